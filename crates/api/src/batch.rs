@@ -48,12 +48,6 @@ impl Batch {
     pub fn of(parts: Vec<Part>) -> Self {
         Self { parts, ..Self::default() }
     }
-
-    /// Returns whether the batch may change anything.
-    #[must_use]
-    pub fn is_write(&self) -> bool {
-        self.parts.iter().any(|part| part.operation.is_write())
-    }
 }
 
 /// The number of the `Batch` variant in the encodings of [`Operation`] and [`crate::Outcome`].

@@ -53,16 +53,4 @@ impl FieldAction {
     pub fn on(self, fields: Vec<Vec<u8>>) -> crate::Operation {
         crate::Operation::Fields(Box::new(FieldsOperation { fields, action: self }))
     }
-
-    pub(crate) const fn is_write(&self) -> bool {
-        !matches!(self, Self::ExpiryOf | Self::AllExpiries)
-    }
-
-    pub(crate) const fn needs_room(&self) -> bool {
-        matches!(self, Self::Set { .. })
-    }
-
-    pub(crate) const fn reads_content(&self) -> bool {
-        matches!(self, Self::ExpiryOf | Self::AllExpiries | Self::Touch(_))
-    }
 }

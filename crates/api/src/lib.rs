@@ -5,6 +5,7 @@
 
 mod batch;
 mod call;
+mod classes;
 mod conditions;
 mod error;
 mod eviction;

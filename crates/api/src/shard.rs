@@ -69,14 +69,6 @@ pub enum ShardOperation {
 }
 coded_enum!(ShardOperation { 0 => Keys { from, count_max }, 1 => Count, 2 => Clear { keyspaces } });
 
-impl ShardOperation {
-    /// Returns whether the operation may change the shard.
-    #[must_use]
-    pub const fn is_write(&self) -> bool {
-        matches!(self, Self::Clear { .. })
-    }
-}
-
 fn read_position(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
     Position::new(reader.varint()?).map(Position::number).ok_or(DecodeError::Number)
 }

@@ -179,50 +179,6 @@ impl StreamOperation {
             _ => None,
         }
     }
-
-    pub(crate) const fn is_write(&self) -> bool {
-        !matches!(
-            self,
-            Self::Length
-                | Self::Range { .. }
-                | Self::Read { .. }
-                | Self::ExpectGroup(_)
-                | Self::Pending { .. }
-                | Self::Info
-                | Self::Groups { .. }
-                | Self::Copy
-        )
-    }
-
-    /// Consumer operations are allowed when space is short, so that a stream can be drained.
-    pub(crate) const fn needs_room(&self) -> bool {
-        matches!(
-            self,
-            Self::Add { .. }
-                | Self::CreateGroup { .. }
-                | Self::CreateConsumer(_)
-                | Self::Replace(_)
-        )
-    }
-
-    pub(crate) const fn reads_content(&self) -> bool {
-        !matches!(
-            self,
-            Self::Add { .. }
-                | Self::Trim(_)
-                | Self::Delete(_)
-                | Self::SetLastId { .. }
-                | Self::Length
-                | Self::CreateGroup { .. }
-                | Self::MoveGroup { .. }
-                | Self::DestroyGroup(_)
-                | Self::ExpectGroup(_)
-                | Self::CreateConsumer(_)
-                | Self::RemoveConsumer(_)
-                | Self::Acknowledge { .. }
-                | Self::Replace(_)
-        )
-    }
 }
 
 impl StreamOutcome {

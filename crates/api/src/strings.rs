@@ -197,61 +197,6 @@ pub enum BitOverflow {
 }
 coded_enum!(BitOverflow { 0 => Wrap, 1 => Saturate, 2 => Fail });
 
-impl StringOperation {
-    /// Returns whether the operation may add data.
-    #[must_use]
-    pub fn needs_room(&self) -> bool {
-        match self {
-            Self::Take | Self::IfEqual { then: None, .. } | Self::Resolve { value: None, .. } => {
-                false
-            }
-            other => other.is_write(),
-        }
-    }
-
-    /// Returns whether the outcome tells what the string holds.
-    #[must_use]
-    pub const fn reads_content(&self) -> bool {
-        match self {
-            Self::Exchange { .. }
-            | Self::Take
-            | Self::IfEqual { .. }
-            | Self::Touch { .. }
-            | Self::Range { .. }
-            | Self::IncrementDecimal { .. }
-            | Self::GetBit { .. }
-            | Self::SetBit { .. }
-            | Self::CountBits { .. }
-            | Self::FindBit { .. }
-            | Self::BitFields { .. } => true,
-            Self::Resolve { .. } | Self::Append { .. } | Self::Overwrite { .. } => false,
-        }
-    }
-
-    /// Returns whether the operation may change the key.
-    #[must_use]
-    pub fn is_write(&self) -> bool {
-        match self {
-            Self::Exchange { .. }
-            | Self::Resolve { .. }
-            | Self::Take
-            | Self::IfEqual { .. }
-            | Self::Touch { .. }
-            | Self::Append { .. }
-            | Self::Overwrite { .. }
-            | Self::IncrementDecimal { .. }
-            | Self::SetBit { .. } => true,
-            Self::Range { .. }
-            | Self::GetBit { .. }
-            | Self::CountBits { .. }
-            | Self::FindBit { .. } => false,
-            Self::BitFields { steps } => {
-                steps.iter().any(|step| !matches!(step, FieldStep::Get(_)))
-            }
-        }
-    }
-}
-
 impl Coded for Field {
     fn put(&self, out: &mut Vec<u8>) {
         self.sign.put(out);

@@ -287,67 +287,6 @@ impl Ord for Score {
     }
 }
 
-impl ZsetOperation {
-    /// Returns whether the operation may add data.
-    #[must_use]
-    pub const fn needs_room(&self) -> bool {
-        let takes_away =
-            matches!(self, Self::Pop { .. } | Self::Remove { .. } | Self::RemoveIn { .. });
-        self.is_write() && !takes_away
-    }
-
-    /// Returns whether the outcome tells what the sorted set holds.
-    #[must_use]
-    pub const fn reads_content(&self) -> bool {
-        match self {
-            Self::Increment { .. }
-            | Self::Scores { .. }
-            | Self::CountIn { .. }
-            | Self::Rank { .. }
-            | Self::Range { .. }
-            | Self::Ranges { .. }
-            | Self::Pop { .. }
-            | Self::Pick { .. }
-            | Self::All => true,
-            Self::Add { .. }
-            | Self::Remove { .. }
-            | Self::Replace { .. }
-            | Self::Count
-            | Self::RemoveIn { .. } => false,
-        }
-    }
-
-    /// Returns whether the operation is a blind write, independent of stored data.
-    #[must_use]
-    pub fn is_blind(&self) -> bool {
-        match self {
-            Self::Add { rule, .. } | Self::Increment { rule, .. } => *rule == ScoreRule::default(),
-            _ => false,
-        }
-    }
-
-    /// Returns whether the operation may change the key.
-    #[must_use]
-    pub const fn is_write(&self) -> bool {
-        match self {
-            Self::Add { .. }
-            | Self::Increment { .. }
-            | Self::Remove { .. }
-            | Self::Replace { .. }
-            | Self::RemoveIn { .. }
-            | Self::Pop { .. } => true,
-            Self::Scores { .. }
-            | Self::Count
-            | Self::CountIn { .. }
-            | Self::Rank { .. }
-            | Self::Range { .. }
-            | Self::Ranges { .. }
-            | Self::Pick { .. }
-            | Self::All => false,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,247 @@
+//! Classifies each operation once: how it changes its key, and what its outcome reveals.
+//!
+//! Routing, admission and permission checks all follow from this table.
+
+use crate::streams::StreamOperation;
+use crate::{
+    Batch, FieldAction, FieldStep, Lifetime, ListOperation, Operation, PushRule, ScoreRule,
+    SetCondition, ShardOperation, StringOperation, ZsetOperation,
+};
+use Change::{BlindWrite, Read, Removal, Write};
+use Reveals::{Content, Metadata};
+
+/// How an operation changes its key. Each variant implies the predicates of those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    Read,
+    /// A write that frees space, or takes next to none.
+    Removal,
+    Write,
+    BlindWrite,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reveals {
+    Metadata,
+    Content,
+}
+
+type Class = (Change, Reveals);
+
+impl Operation {
+    /// Returns whether the operation may change the key.
+    #[must_use]
+    #[inline]
+    pub fn is_write(&self) -> bool {
+        class(self).0 != Read
+    }
+
+    /// Returns whether the operation may add data. A node that is short of memory or disk refuses
+    /// such writes, but still accepts removals.
+    #[must_use]
+    #[inline]
+    pub fn needs_room(&self) -> bool {
+        class(self).0 >= Write
+    }
+
+    /// Returns whether the operation is a blind write: its effect does not depend on stored data,
+    /// so no other owner is read first. Every other write acts on what it sees.
+    #[must_use]
+    #[inline]
+    pub fn is_blind(&self) -> bool {
+        class(self).0 == BlindWrite
+    }
+
+    /// Returns whether the outcome reveals the key's content, beyond its existence, type, size and
+    /// the presence of a given member.
+    #[must_use]
+    pub fn reads_content(&self) -> bool {
+        class(self).1 == Content
+    }
+}
+
+impl StringOperation {
+    /// Returns whether the operation may change the key.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        of_string(self).0 != Read
+    }
+}
+
+impl ListOperation {
+    /// Returns whether the operation may change the key.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        of_list(self).0 != Read
+    }
+}
+
+impl ZsetOperation {
+    /// Returns whether the operation may change the key.
+    #[must_use]
+    pub fn is_write(&self) -> bool {
+        of_zset(self).0 != Read
+    }
+}
+
+#[inline]
+fn class(operation: &Operation) -> Class {
+    use Operation as O;
+    match operation {
+        O::Get
+        | O::ExpiryOf
+        | O::Siblings
+        | O::Page { .. }
+        | O::SetMembers
+        | O::SetPick { .. }
+        | O::MapGet { .. }
+        | O::MapAll
+        | O::MapPick { .. }
+        | O::SketchGet => (Read, Content),
+        O::Exists
+        | O::Type
+        | O::Version
+        | O::Watch
+        | O::SetContains { .. }
+        | O::SetCount
+        | O::MapCount => (Read, Metadata),
+        O::Delete
+        | O::ExpireAt { .. }
+        | O::ExpireIf { .. }
+        | O::SetRemove { .. }
+        | O::MapRemove { .. } => (Removal, Metadata),
+        O::SetPop { .. } => (Removal, Content),
+        O::Set {
+            lifetime: Lifetime::Forever | Lifetime::Until(_),
+            condition: SetCondition::Always,
+            ..
+        }
+        | O::SetAdd { .. }
+        | O::MapSet { .. }
+        | O::SketchAdd { .. }
+        | O::SketchMerge { .. } => (BlindWrite, Metadata),
+        O::Increment { .. } | O::MapIncrement { .. } => (BlindWrite, Content),
+        O::Set { .. } | O::Persist | O::SetReplace { .. } | O::MapSetAbsent { .. } => {
+            (Write, Metadata)
+        }
+        O::MapIncrementDecimal { .. } => (Write, Content),
+        O::Atomic { is_write, .. } => (if *is_write { Write } else { Read }, Metadata),
+        O::OnShard { operation, .. } => of_shard(operation),
+        O::String(operation) => of_string(operation),
+        O::List(operation) => of_list(operation),
+        O::Zset(operation) => of_zset(operation),
+        O::Fields(operation) => of_fields(&operation.action),
+        O::Stream(operation) => of_stream(operation),
+        O::Batch(batch) => of_batch(batch),
+    }
+}
+
+fn of_batch(batch: &Batch) -> Class {
+    let mut is_blind = batch.checks.is_empty() && batch.idempotency_key.is_none();
+    let (mut change, mut reveals) = (Read, Metadata);
+    for part in batch.parts.iter().map(|part| class(&part.operation)) {
+        is_blind &= part.0 == BlindWrite;
+        (change, reveals) = (change.max(part.0), reveals.max(part.1));
+    }
+    (if is_blind { change } else { change.min(Write) }, reveals)
+}
+
+const fn of_shard(operation: &ShardOperation) -> Class {
+    match operation {
+        ShardOperation::Keys { .. } | ShardOperation::Count => (Read, Metadata),
+        ShardOperation::Clear { .. } => (Removal, Metadata),
+    }
+}
+
+fn of_string(operation: &StringOperation) -> Class {
+    use StringOperation as O;
+    match operation {
+        O::Range { .. } | O::GetBit { .. } | O::CountBits { .. } | O::FindBit { .. } => {
+            (Read, Content)
+        }
+        O::BitFields { steps } if steps.iter().all(|step| matches!(step, FieldStep::Get(_))) => {
+            (Read, Content)
+        }
+        O::Take | O::IfEqual { then: None, .. } => (Removal, Content),
+        O::Resolve { value: None, .. } => (Removal, Metadata),
+        O::Exchange { .. }
+        | O::IfEqual { .. }
+        | O::Touch { .. }
+        | O::IncrementDecimal { .. }
+        | O::SetBit { .. }
+        | O::BitFields { .. } => (Write, Content),
+        O::Resolve { .. } | O::Append { .. } | O::Overwrite { .. } => (Write, Metadata),
+    }
+}
+
+const fn of_list(operation: &ListOperation) -> Class {
+    use ListOperation as O;
+    match operation {
+        O::Range { .. } | O::Get { .. } | O::Find { .. } => (Read, Content),
+        O::Count => (Read, Metadata),
+        O::Pop { .. } => (Removal, Content),
+        O::Remove { .. } | O::Trim { .. } => (Removal, Metadata),
+        O::Push { rule: PushRule::Always, .. } => (BlindWrite, Metadata),
+        O::Rotate { .. } => (Write, Content),
+        O::Push { .. } | O::Set { .. } | O::Insert { .. } | O::Replace { .. } => (Write, Metadata),
+    }
+}
+
+fn of_zset(operation: &ZsetOperation) -> Class {
+    use ZsetOperation as O;
+    let write = |rule: &ScoreRule| if *rule == ScoreRule::default() { BlindWrite } else { Write };
+    match operation {
+        O::Scores { .. }
+        | O::CountIn { .. }
+        | O::Rank { .. }
+        | O::Range { .. }
+        | O::Ranges { .. }
+        | O::Pick { .. }
+        | O::All => (Read, Content),
+        O::Count => (Read, Metadata),
+        O::Pop { .. } => (Removal, Content),
+        O::Remove { .. } | O::RemoveIn { .. } => (Removal, Metadata),
+        O::Add { rule, .. } => (write(rule), Metadata),
+        O::Increment { rule, .. } => (write(rule), Content),
+        O::Replace { .. } => (Write, Metadata),
+    }
+}
+
+const fn of_fields(action: &FieldAction) -> Class {
+    match action {
+        FieldAction::ExpiryOf | FieldAction::AllExpiries => (Read, Content),
+        FieldAction::Touch(_) => (Removal, Content),
+        FieldAction::Expire { .. } | FieldAction::Persist => (Removal, Metadata),
+        FieldAction::Set { .. } => (Write, Metadata),
+    }
+}
+
+/// What consumers do counts as removal, so that a stream can be drained when space is short.
+const fn of_stream(operation: &StreamOperation) -> Class {
+    use StreamOperation as O;
+    match operation {
+        O::Range { .. }
+        | O::Read { .. }
+        | O::Pending { .. }
+        | O::Info
+        | O::Groups { .. }
+        | O::Copy => (Read, Content),
+        O::Length | O::ExpectGroup(_) => (Read, Metadata),
+        O::Fence { .. }
+        | O::ReadTo { .. }
+        | O::Deliver { .. }
+        | O::DeliverAgain { .. }
+        | O::Claim { .. }
+        | O::ClaimIdle { .. } => (Removal, Content),
+        O::Trim(_)
+        | O::Delete(_)
+        | O::SetLastId { .. }
+        | O::MoveGroup { .. }
+        | O::DestroyGroup(_)
+        | O::RemoveConsumer(_)
+        | O::Acknowledge { .. } => (Removal, Metadata),
+        O::Add { .. } | O::CreateGroup { .. } | O::CreateConsumer(_) | O::Replace(_) => {
+            (Write, Metadata)
+        }
+    }
+}
