@@ -6,7 +6,6 @@ pub(crate) mod shard_state;
 
 use std::collections::BTreeMap;
 
-use api::{CallError, Outcome};
 use causality::{Instant, Millis, NodeId};
 use replica::Replica;
 use storage::{ByShard, Store};
@@ -18,7 +17,7 @@ use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
 use crate::config::{Config, QuorumMode};
 use crate::effect::Effect;
-use crate::event::{Outbox, RequestId};
+use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
 use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
@@ -105,14 +104,6 @@ impl Context {
         if self.is_reachable(to) {
             self.out.sends.push((to, message));
         }
-    }
-
-    pub(crate) fn reply(&mut self, client: RequestId, outcome: Outcome) {
-        self.out.replies.push((client, outcome));
-    }
-
-    pub(crate) fn fail(&mut self, client: RequestId, error: CallError) {
-        self.reply(client, Outcome::Failed(error));
     }
 
     /// Whether the node has just started, and does not serve yet.

@@ -13,11 +13,11 @@ pub(crate) mod fast_path;
 mod forwarding;
 pub(crate) mod forwards;
 mod latencies;
-pub(crate) mod open_transactions;
 mod owner_choice;
 mod pipelines;
 mod read_plan;
 mod reads;
+mod replies;
 mod rerouting;
 mod routing;
 pub(crate) mod sampling;
@@ -37,10 +37,11 @@ use crate::primaries::Primaries;
 use call::IncomingCall;
 use calls::Calls;
 use forwards::Forwards;
-use open_transactions::{RunTime, Transactions};
 use pipelines::Pipelines;
+use replies::Queued;
 use sampling::Sampler;
 use sessions::Sessions;
+use transactions::{RunTime, Transactions};
 use waits::Waits;
 
 /// The calls under way at this node.
@@ -55,6 +56,7 @@ pub(crate) struct Coordinator {
     pub(crate) pipelines: Pipelines,
     transactions: Transactions,
     sampler: Sampler,
+    replies: Vec<Queued>,
 }
 
 /// A call that waits for a primary.
@@ -87,17 +89,10 @@ impl Coordinator {
         self.calls.latencies.turn(now);
     }
 
-    /// Takes the replies for transaction parts and for peers out of the outbox, from `first` on.
-    pub(crate) fn route_replies(&mut self, cx: &mut Context, first: usize) {
-        self.transactions.collect_parts(cx, first);
-        self.forwards.return_forwarded(cx, first);
-        self.pipelines.end_answered(cx, first);
-    }
-
     /// Lets a call wait for a primary.
     fn park(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
         if self.is_full(cx) {
-            cx.fail(incoming.client, CallError::Busy);
+            self.fail(incoming.requester, CallError::Busy);
             return;
         }
         self.primaries.note_waiting(cx.now);

@@ -13,6 +13,10 @@ use crate::time::cluster_clock::SavedTime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
+/// Names a transaction until it is answered; chosen by the node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TransactionId(pub(crate) u64);
+
 /// An input to the node.
 #[derive(Debug)]
 pub enum Event {
@@ -40,6 +44,17 @@ pub enum Event {
     Woken,
 }
 
+/// The answer to a client's call.
+#[derive(Debug)]
+pub struct Reply {
+    /// The id that came with the call.
+    pub request: RequestId,
+    /// The result.
+    pub outcome: Outcome,
+    /// Fallback nodes took part, or fewer owners than the level names.
+    pub is_sloppy: bool,
+}
+
 /// How many owners have a session's writes, for [`Node::begin_wait`](crate::Node::begin_wait).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WaitProgress {
@@ -57,13 +72,11 @@ pub struct Outbox {
     /// Messages to peers; those to a peer without a link are dropped by the driver.
     pub sends: Vec<(NodeId, Message)>,
     /// Answers to clients.
-    pub replies: Vec<(RequestId, Outcome)>,
-    /// Those among the answers in which fallback nodes for owners took part.
-    pub sloppy: Vec<RequestId>,
+    pub replies: Vec<Reply>,
     /// New counts of waits. Like answers, they hold once the turn is flushed.
     pub waits: Vec<WaitProgress>,
     /// Transactions answered in this turn, here or to a peer, and whether each met its level.
-    pub answered: Vec<(RequestId, bool)>,
+    pub answered: Vec<(TransactionId, bool)>,
     /// Transactions that the driver must run in this turn.
     pub commands: Vec<AtomicCommand>,
     /// Notices for the operator.
@@ -83,7 +96,6 @@ impl Outbox {
         let Self {
             sends,
             replies,
-            sloppy,
             waits,
             answered,
             commands,
@@ -97,7 +109,6 @@ impl Outbox {
         sends.shrink_to(count_max);
         replies.clear();
         replies.shrink_to(count_max);
-        sloppy.clear();
         waits.clear();
         answered.clear();
         notices.clear();
@@ -108,6 +119,8 @@ impl Outbox {
 /// A transaction that the driver must run now.
 #[derive(Debug)]
 pub struct AtomicCommand {
+    /// Its name in [`Outbox::answered`].
+    pub id: TransactionId,
     /// The command, as encoded by the surface that received it.
     pub command: Vec<u8>,
     /// The session, if the client is connected to this node.
@@ -115,26 +128,21 @@ pub struct AtomicCommand {
     pub(crate) reply_to: ReplyTo,
 }
 
-impl AtomicCommand {
-    /// Returns the id under which [`Outbox::answered`] names it.
-    #[must_use]
-    pub const fn id(&self) -> RequestId {
-        self.reply_to.client
-    }
-
-    pub(crate) const fn new(
-        command: Vec<u8>,
-        session: Option<SessionId>,
-        reply_to: ReplyTo,
-    ) -> Self {
-        Self { command, session, reply_to }
-    }
+/// Who waits for the outcome of a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Requester {
+    /// A client of this node.
+    Client(RequestId),
+    /// The peer that forwarded it, under a number that this node has given the call.
+    Peer(u64),
+    /// A committed transaction, for its writes to one shard.
+    Transaction(TransactionId),
 }
 
 /// Where a call's reply goes, its deadline, and what the reply promises.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyTo {
-    pub(crate) client: RequestId,
+    pub(crate) requester: Requester,
     pub(crate) deadline: Instant,
     /// A fallback node has taken part, or the read phase reached too few owners.
     pub(crate) is_sloppy: bool,

@@ -48,10 +48,11 @@ pub use config::{
 pub use context::shard_state::ReplicaHealth;
 pub use context::{Delivered, LeftoverCounts};
 pub use coordinator::forwards::HedgeCounts;
-pub use coordinator::open_transactions::RunTime;
+pub use coordinator::transactions::RunTime;
 pub use error::OpenError;
-pub use event::WaitProgress;
-pub use event::{AtomicCommand, Event, KeyOf, Outbox, RequestId};
+pub use event::{
+    AtomicCommand, Event, KeyOf, Outbox, Reply, RequestId, TransactionId, WaitProgress,
+};
 pub use fallbacks::actor::is_fallback_actor;
 pub use fallbacks::late::is_late_actor;
 pub use ledger::histogram::{Histogram, Micros};

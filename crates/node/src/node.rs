@@ -25,7 +25,6 @@ use crate::cluster::bootstrap::drop_checkpointed;
 use crate::cluster::changes::apply_ordered_change;
 use crate::context::Context;
 use crate::coordinator::Coordinator;
-use crate::coordinator::forwards::PEER_CALL_BIT;
 use crate::event::{Event, Outbox};
 use crate::ledger::histogram::Micros;
 use crate::maintenance::Maintenance;
@@ -84,10 +83,9 @@ impl Node<dyn Store> {
 
     /// Lends the driver's outbox to the components for one step.
     fn with_outbox(&mut self, out: &mut Outbox, step: impl FnOnce(&mut Self)) {
-        let first_reply = out.replies.len();
         std::mem::swap(&mut self.cx.out, out);
         step(self);
-        self.coordinator.route_replies(&mut self.cx, first_reply);
+        self.coordinator.deliver_replies(&mut self.cx);
         std::mem::swap(&mut self.cx.out, out);
     }
 
@@ -99,13 +97,10 @@ impl Node<dyn Store> {
         self.coordinator.primaries.end_tenures(&mut self.cx);
         self.run_effects();
         match event {
-            Event::Called { request, call } => {
-                assert!(request.0 & PEER_CALL_BIT == 0, "drivers leave the top bit to the node");
-                match self.cx.is_starting() {
-                    true => self.startup.call_later(&mut self.cx, request, call),
-                    false => self.coordinator.on_call(&mut self.cx, request, call),
-                }
-            }
+            Event::Called { request, call } => match self.cx.is_starting() {
+                true => self.startup.call_later(&mut self.cx, request, call),
+                false => self.coordinator.on_call(&mut self.cx, request, call),
+            },
             Event::Received { from, message } => self.receive(from, message),
             Event::LinkUp(peer) => self.link_up(peer),
             Event::LinkDown(peer) => self.link_down(peer),

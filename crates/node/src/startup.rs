@@ -13,14 +13,14 @@
 
 use std::collections::BTreeSet;
 
-use api::{Call, CallError};
+use api::{Call, CallError, Outcome};
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
 use wire::{ControlMessage, Message, MintedIn, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
 use crate::context::Context;
-use crate::event::RequestId;
+use crate::event::{Reply, RequestId};
 use crate::fallbacks::actor::fallback_actor;
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
@@ -78,7 +78,8 @@ impl Startup {
         if self.calls.len() < CALLS_MAX {
             self.calls.push((request, call));
         } else {
-            cx.fail(request, CallError::Busy);
+            let outcome = Outcome::Failed(CallError::Busy);
+            cx.out.replies.push(Reply { request, outcome, is_sloppy: false });
         }
     }
 

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use api::{Call, Outcome};
 use causality::NodeId;
-use node::{Event, Micros, RequestId, WaitProgress};
+use node::{Event, Micros, Reply, RequestId, WaitProgress};
 use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, ReadyKey};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
@@ -44,7 +44,6 @@ use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::shared::Shared;
 use crate::tls::Tls;
-use crate::turns::caller::Answered;
 use crate::turns::inbox::Inbox;
 use connection::Client;
 use held_replies::HeldReplies;
@@ -80,7 +79,7 @@ pub(crate) struct Clients {
     input_arrived: Notify,
     transactions: RefCell<TransactionQueue>,
     /// The notifications of transactions that ran here and are not answered yet.
-    notifications: RefCell<BTreeMap<RequestId, transactions::Notifications>>,
+    notifications: RefCell<BTreeMap<node::TransactionId, transactions::Notifications>>,
     subscriptions: RefCell<invalidations::Subscriptions>,
     /// A pool of input buffers.
     inputs: RefCell<Vec<Vec<u8>>>,
@@ -179,14 +178,14 @@ impl Clients {
     pub(crate) fn answer(
         &self,
         served: impl IntoIterator<Item = Served>,
-        outcomes: impl IntoIterator<Item = Answered>,
+        outcomes: impl IntoIterator<Item = Reply>,
     ) {
         let mut touched: Vec<Rc<Client>> = Vec::new();
         for Served { turn, clients, .. } in served {
             clients.iter().for_each(|client| client.release(turn));
             touched.extend(clients);
         }
-        for Answered { request, outcome, is_sloppy } in outcomes {
+        for Reply { request, outcome, is_sloppy } in outcomes {
             let open_call = self.open_calls.borrow_mut().take(request);
             if let Some(OpenCall { client, ticket, call, fed, events, work }) = open_call {
                 if is_sloppy {

@@ -41,7 +41,7 @@ use crate::http::Http;
 use crate::log::Log;
 use crate::peers::Peers;
 use crate::serve::ServeError;
-use crate::turns::caller::{Answered, Caller};
+use crate::turns::caller::Caller;
 use crate::turns::inbox::{Arrivals, Inbox};
 use held::Held;
 use profile::Phase;
@@ -344,7 +344,7 @@ impl Turns {
         }
         let at = clock::steady();
         let answered = out.replies[replies_before..].iter();
-        self.clients.note_done(answered.map(|(request, _)| *request), at);
+        self.clients.note_done(answered.map(|reply| reply.request), at);
         at
     }
 
@@ -425,13 +425,7 @@ impl Turns {
             out.waits.iter().for_each(|progress| self.clients.count_replicas(*progress));
             out.answered.iter().for_each(|(id, is_done)| self.clients.on_answered(*id, *is_done));
         }
-        let replies = turns.iter_mut().flat_map(|Outbox { replies, sloppy, .. }| {
-            let answered = |(request, outcome)| {
-                let is_sloppy = sloppy.contains(&request);
-                Answered { request, outcome, is_sloppy }
-            };
-            replies.drain(..).map(answered)
-        });
+        let replies = turns.iter_mut().flat_map(|out| out.replies.drain(..));
         self.clients.answer(served, replies.filter_map(|one| self.caller.take(one)));
         turns.pop().into_iter().for_each(|out| self.recycle(out));
     }

@@ -36,7 +36,7 @@ pub(crate) fn outbox(out: &Outbox) -> String {
     for (to, message) in &out.sends {
         text += &format!("; -> n{} {:?}", to.0, message.kind());
     }
-    for (request, outcome) in &out.replies {
+    for node::Reply { request, outcome, .. } in &out.replies {
         text += &format!("; #{} {outcome:?}", request.0 & 0xffff_ffff);
     }
     text

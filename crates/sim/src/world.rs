@@ -385,8 +385,7 @@ impl<'a> World<'a> {
             let delay = if is_near { &self.setup.near } else { &self.setup.far };
             self.network.send(self.now, delay, Arrival { from, to, message });
         }
-        for (request, outcome) in out.replies {
-            let is_sloppy = out.sloppy.contains(&request);
+        for node::Reply { request, outcome, is_sloppy } in out.replies {
             self.reply(request, outcome, is_sloppy);
         }
         self.observe(&Observed::Turned { at });

@@ -68,9 +68,8 @@ impl Coordinator {
     fn finish(&mut self, cx: &mut Context, waiting: Box<PendingCall>) {
         match waiting.phase {
             Phase::Replicating(outcome) => {
-                let ReplyTo { client, is_sloppy, .. } = waiting.reply_to;
-                cx.out.sloppy.extend(is_sloppy.then_some(client));
-                cx.reply(client, outcome);
+                let ReplyTo { requester, is_sloppy, .. } = waiting.reply_to;
+                self.reply(requester, outcome, is_sloppy);
             }
             Phase::CatchingUp { call, .. } => {
                 self.run_call(cx, waiting.reply_to, waiting.shard, &call);
@@ -89,7 +88,7 @@ impl Coordinator {
                 Phase::Replicating(done) if cx.is_mutated(Mutation::TimeoutIsSuccess) => done,
                 _ => Outcome::Failed(error),
             };
-            cx.reply(late.reply_to.client, outcome);
+            self.reply(late.reply_to.requester, outcome, false);
         }
     }
 

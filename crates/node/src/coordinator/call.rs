@@ -6,13 +6,13 @@ use replica::Replica;
 
 use super::sessions::Needs;
 use crate::cluster::levels::{FallbackNode, Nodes, Owner, Requirement};
-use crate::event::{ReplyTo, RequestId};
+use crate::event::{ReplyTo, Requester};
 use crate::ledger::histogram::Micros;
 
 /// A call as it comes in.
 #[derive(Debug)]
 pub(crate) struct IncomingCall {
-    pub(crate) client: RequestId,
+    pub(crate) requester: Requester,
     pub(crate) call: Call,
     /// What its session has seen of the shard.
     pub(crate) needs: Needs,
@@ -99,15 +99,15 @@ impl PendingCall {
         }
     }
 
-    /// Returns the call if it has not run yet, or else the id to reply to.
-    pub(crate) fn into_incoming(self) -> Result<IncomingCall, RequestId> {
-        let ReplyTo { client, deadline, .. } = self.reply_to;
+    /// Returns the call if it has not run yet, or else its requester.
+    pub(crate) fn into_incoming(self) -> Result<IncomingCall, Requester> {
+        let ReplyTo { requester, deadline, .. } = self.reply_to;
         match self.phase {
             Phase::CatchingUp { call, until, .. } => {
                 let needs = until.map_or(Needs::Nothing, Needs::Clock);
-                Ok(IncomingCall { client, call, needs, deadline })
+                Ok(IncomingCall { requester, call, needs, deadline })
             }
-            Phase::Replicating(_) => Err(client),
+            Phase::Replicating(_) => Err(requester),
         }
     }
 

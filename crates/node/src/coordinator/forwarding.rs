@@ -33,13 +33,13 @@ impl Coordinator {
         let mut others = owners.iter().filter(|owner| owner.node != cx.config.me);
         if cx.topology.is_owner(shard, cx.config.me) {
             // This owner cannot serve the shard yet, and no other is available.
-            cx.fail(incoming.client, CallError::NoOwner);
+            self.fail(incoming.requester, CallError::NoOwner);
             return;
         }
         let is_out_of_reach = others.all(|owner| !cx.is_reachable(owner.node));
         if !is_out_of_reach && !cx.is_sloppy() {
             let missed = Requirement::new(level, &owners).missed(|_| false);
-            cx.fail(incoming.client, missed);
+            self.fail(incoming.requester, missed);
             return;
         }
         match first_fallback_node(cx, shard) {
@@ -57,7 +57,7 @@ impl Coordinator {
         mut tried: Vec<NodeId>,
     ) {
         if self.is_full(cx) {
-            cx.fail(incoming.client, CallError::Busy);
+            self.fail(incoming.requester, CallError::Busy);
             return;
         }
         tried.push(to);
@@ -102,11 +102,11 @@ impl Coordinator {
         if held.role.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
-                    cx.reply(held.incoming.client, outcome);
+                    self.reply(held.incoming.requester, outcome, false);
                 }
                 // A proxy leaves the retry to the node that knows the order.
                 _ if held.role.sequence().is_some() && held.incoming.call.session.is_none() => {
-                    cx.reply(held.incoming.client, outcome);
+                    self.reply(held.incoming.requester, outcome, false);
                 }
                 _ if held.role.sequence().is_some() => {
                     self.pipelines.retry(held.shard, held.incoming);
@@ -120,7 +120,7 @@ impl Coordinator {
             Some(to) => {
                 self.forward_to(cx, to, held.shard, (held.incoming, held.role), held.tried);
             }
-            None => cx.reply(held.incoming.client, outcome),
+            None => self.reply(held.incoming.requester, outcome, false),
         }
     }
 
@@ -149,7 +149,7 @@ impl Coordinator {
             return;
         }
         self.forwards.note_latencies(cx, from, &held);
-        let IncomingCall { client, call, .. } = &held.incoming;
+        let IncomingCall { requester, call, .. } = &held.incoming;
         if let Some(session) = call.session {
             seen.inspect(|seen| self.sessions.saw(session, held.shard, seen));
             if call.operation.is_write() {
@@ -159,13 +159,20 @@ impl Coordinator {
                 self.sessions.saw(session, *shard, clock);
                 self.sessions.wrote(call.session, *shard);
             }
-        } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(client) {
+        } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(requester) {
             (peer_call.seen, peer_call.written) = (seen, written);
         }
-        if is_sloppy {
-            cx.out.sloppy.push(held.incoming.client);
+        self.reply(held.incoming.requester, outcome, is_sloppy);
+    }
+
+    /// Fails the calls whose owner has not responded in time. A write may have been done.
+    pub(crate) fn time_out_forwards(&mut self, cx: &Context) {
+        while let Some((deadline, request)) = self.forwards.deadlines.first()
+            && deadline <= cx.now
+        {
+            let held = self.forwards.remove(request).expect("its deadline is noted");
+            self.fail(held.incoming.requester, CallError::Unanswered);
         }
-        cx.reply(held.incoming.client, outcome);
     }
 
     /// Handles a lost link to an owner. Reads are retried; writes fail, since they may have run.
@@ -195,9 +202,9 @@ impl Coordinator {
             let outcome = Outcome::Failed(CallError::Unanswered);
             let is_write = held.incoming.call.operation.is_write();
             if is_write && !cx.is_mutated(Mutation::LostWriteRetried)
-                || self.pipelines.is_before_write(held.incoming.client)
+                || self.pipelines.is_before_write(held.incoming.requester)
             {
-                cx.reply(held.incoming.client, outcome);
+                self.reply(held.incoming.requester, outcome, false);
             } else {
                 self.forward_to_next(cx, held, outcome);
             }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::CallError;
+use api::Outcome;
 use causality::{Clock, Instant, NodeId};
 use codec::Coded;
 use wire::Message;
@@ -15,14 +15,11 @@ use super::envelope;
 use super::envelope::{ForwardedAnswer, Role};
 use super::latencies::{HedgeBudget, Latencies};
 use crate::context::Context;
-use crate::event::RequestId;
+use crate::event::Requester;
 use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 use crate::requests::{ByRequest, Deadlines};
-
-/// Request ids of calls taken from peers have the top bit set; drivers' ids do not.
-pub(crate) const PEER_CALL_BIT: u64 = 1 << 63;
 
 /// How much longer than its own timeout an owner may take to answer.
 const GRACE_MS: u64 = 500;
@@ -38,7 +35,7 @@ const SILENT_AFTER_MS: u64 = 50;
 pub(crate) struct Forwards {
     pub(super) out: ByRequest<Forwarded>,
     /// The forwarded calls by deadline, and by owner.
-    deadlines: Deadlines,
+    pub(super) deadlines: Deadlines,
     by_owner: BTreeSet<(NodeId, wire::RequestId)>,
     /// When each read is hedged to a second owner.
     pub(super) hedges: Deadlines,
@@ -46,9 +43,9 @@ pub(crate) struct Forwards {
     pub(crate) latencies: Latencies,
     pub(crate) counts: HedgeCounts,
     bytes: usize,
-    /// Calls taken from peers, by the request id they have here.
-    pub(super) peer_calls: BTreeMap<RequestId, PeerCall>,
-    pub(super) next_peer_call: u64,
+    /// Calls taken from peers.
+    pub(super) peer_calls: BTreeMap<Requester, PeerCall>,
+    last_peer_call: u64,
     /// Peers' sequences in which a call did not run here at once.
     sequences: BTreeMap<(NodeId, u64), PeerSequence>,
 }
@@ -96,7 +93,7 @@ pub(super) struct PeerCall {
 struct PeerSequence {
     /// The primary to which it is passed on; `None` if it is interrupted.
     primary: Option<NodeId>,
-    last_call: RequestId,
+    last_call: Requester,
     /// Until when later calls may still arrive.
     until: Instant,
 }
@@ -124,7 +121,7 @@ impl Forwards {
         &mut self,
         cx: &Context,
         (from, role): (NodeId, Role),
-        last_call: RequestId,
+        last_call: Requester,
         primary: Option<NodeId>,
     ) {
         if let Some(id) = role.sequence() {
@@ -166,7 +163,7 @@ impl Forwards {
         let has_session = incoming.call.session.is_some()
             || self
                 .peer_calls
-                .get(&incoming.client)
+                .get(&incoming.requester)
                 .is_some_and(|peer_call| peer_call.seen_of.is_some());
         envelope::encode_call(
             &incoming.call,
@@ -179,9 +176,9 @@ impl Forwards {
     }
 
     /// Notes that a transaction wrote to a shard, for the session of the peer that forwarded it.
-    pub(super) fn note_written(&mut self, cx: &Context, client: RequestId, shard: u16) {
+    pub(super) fn note_written(&mut self, cx: &Context, requester: Requester, shard: u16) {
         if let Some(peer_call) =
-            self.peer_calls.get_mut(&client).filter(|peer_call| peer_call.seen_of.is_some())
+            self.peer_calls.get_mut(&requester).filter(|peer_call| peer_call.seen_of.is_some())
         {
             peer_call.written.extend(seen_here(cx, shard).map(|clock| (shard, clock)));
         }
@@ -208,34 +205,27 @@ impl Forwards {
         waits.into_iter().flatten().map(|(at, _)| at).min()
     }
 
-    /// Fails the calls whose owner has not responded in time. A write may have been done.
-    pub(crate) fn time_out(&mut self, cx: &mut Context) {
-        while let Some((deadline, request)) = self.deadlines.first()
-            && deadline <= cx.now
-        {
-            let held = self.remove(request).expect("its deadline is noted");
-            cx.fail(held.incoming.client, CallError::Unanswered);
-        }
+    /// Keeps a call that a peer has forwarded, until it is answered.
+    pub(super) fn accept(&mut self, peer_call: PeerCall) -> Requester {
+        self.last_peer_call += 1;
+        let requester = Requester::Peer(self.last_peer_call);
+        self.peer_calls.insert(requester, peer_call);
+        requester
     }
 
-    /// Turns the replies to peers' calls into messages. Those before `first` were handled earlier.
-    pub(crate) fn return_forwarded(&mut self, cx: &mut Context, first: usize) {
-        if self.peer_calls.is_empty() {
-            return;
-        }
-        for (client, outcome) in cx.out.replies.split_off(first) {
-            match self.peer_calls.remove(&client) {
-                Some(PeerCall { from, request, seen_of, seen, written }) => {
-                    let seen = seen.or_else(|| seen_here(cx, seen_of?));
-                    let at = cx.out.sloppy.iter().position(|sloppy| *sloppy == client);
-                    let is_sloppy = at.map(|at| cx.out.sloppy.swap_remove(at)).is_some();
-                    let response = ForwardedAnswer { outcome, seen, written, is_sloppy };
-                    let bytes = response.to_bytes().into();
-                    cx.send(from, Message::Forwarded { request, bytes });
-                }
-                None => cx.reply(client, outcome),
-            }
-        }
+    /// Sends the outcome of a call to the peer that forwarded it.
+    pub(super) fn answer_peer(
+        &mut self,
+        cx: &mut Context,
+        requester: Requester,
+        outcome: Outcome,
+        is_sloppy: bool,
+    ) {
+        let Some(peer_call) = self.peer_calls.remove(&requester) else { return };
+        let PeerCall { from, request, seen_of, seen, written } = peer_call;
+        let seen = seen.or_else(|| seen_here(cx, seen_of?));
+        let bytes = ForwardedAnswer { outcome, seen, written, is_sloppy }.to_bytes().into();
+        cx.send(from, Message::Forwarded { request, bytes });
     }
 
     /// Notes how fast an owner has answered a read; others that have it take longer than that.
@@ -257,7 +247,9 @@ impl Forwards {
     pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
         let Some(mut held) = self.remove(request) else { return };
         held.incoming.deadline = cx.deadline();
-        self.peer_calls.get(&held.incoming.client).inspect(|peer_call| keep_waiting(cx, peer_call));
+        self.peer_calls
+            .get(&held.incoming.requester)
+            .inspect(|peer_call| keep_waiting(cx, peer_call));
         self.insert(request, held);
     }
 

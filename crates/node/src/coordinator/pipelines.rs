@@ -18,14 +18,14 @@ use smallvec::SmallVec;
 
 use super::call::IncomingCall;
 use crate::context::Context;
-use crate::event::RequestId;
+use crate::event::Requester;
 
 /// The sessions with calls in flight or held back.
 #[derive(Debug, Default)]
 pub(crate) struct Pipelines {
     /// Neither hash map is ever iterated.
     open: HashMap<SessionId, Pipeline>,
-    in_flight: HashMap<RequestId, (Position, Option<u16>)>,
+    in_flight: HashMap<Requester, (Position, Option<u16>)>,
     /// Sessions whose first held call may be free to start.
     ready: BTreeSet<SessionId>,
     held_count: usize,
@@ -134,13 +134,13 @@ impl Pipelines {
     /// Records that a call is in flight; returns the id of its sequence.
     pub(super) fn begin(
         &mut self,
-        client: RequestId,
+        requester: Requester,
         position: Position,
         access: Access,
         is_write: bool,
     ) -> u64 {
         let last_write = if is_write { position.number } else { 0 };
-        self.in_flight.insert(client, (position, access.shard));
+        self.in_flight.insert(requester, (position, access.shard));
         let pipeline = self.open.entry(position.session).or_default();
         pipeline.needs_backoff = false;
         if let Some(group) = pipeline.groups.iter_mut().find(|group| group.access == access) {
@@ -154,8 +154,8 @@ impl Pipelines {
     }
 
     /// Records that a call is in flight no more; held calls get time until `deadline`.
-    pub(super) fn end(&mut self, client: RequestId, deadline: Instant) {
-        let Some((Position { session, .. }, shard)) = self.in_flight.remove(&client) else {
+    pub(super) fn end(&mut self, requester: Requester, deadline: Instant) {
+        let Some((Position { session, .. }, shard)) = self.in_flight.remove(&requester) else {
             return;
         };
         let pipeline = self.open.get_mut(&session).expect("it has a call in flight");
@@ -171,20 +171,17 @@ impl Pipelines {
         }
     }
 
-    /// Ends the calls that were answered, from the reply `first` on.
+    /// Records that a call was answered.
     #[inline]
-    pub(super) fn end_answered(&mut self, cx: &Context, first: usize) {
-        if self.in_flight.is_empty() {
-            return;
-        }
-        for (client, outcome) in &cx.out.replies[first..] {
-            self.end(*client, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() });
+    pub(super) fn end_answered(&mut self, cx: &Context, requester: Requester, outcome: &Outcome) {
+        if !self.in_flight.is_empty() {
+            self.end(requester, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() });
         }
     }
 
     /// Whether a write was sent after this call of a sequence. A retry could then see that write.
-    pub(super) fn is_before_write(&self, client: RequestId) -> bool {
-        self.in_flight.get(&client).is_some_and(|(position, shard)| {
+    pub(super) fn is_before_write(&self, requester: Requester) -> bool {
+        self.in_flight.get(&requester).is_some_and(|(position, shard)| {
             let mut groups = self.open[&position.session].groups.iter();
             groups.any(|group| group.access.shard == *shard && group.last_write > position.number)
         })
@@ -192,15 +189,15 @@ impl Pipelines {
 
     /// Holds a call of a sequence again that had no effect, and closes the sequence.
     pub(super) fn retry(&mut self, shard: u16, incoming: IncomingCall) {
-        let client = incoming.client;
-        let (position, scope) = self.in_flight[&client];
+        let requester = incoming.requester;
+        let (position, scope) = self.in_flight[&requester];
         let pipeline = self.open.get_mut(&position.session).expect("it has a call in flight");
         pipeline.needs_backoff = true;
         for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
             group.access.mode = Mode::Exclusive;
         }
         self.hold(position, shard, incoming);
-        self.end(client, Instant(0));
+        self.end(requester, Instant(0));
     }
 
     /// Takes the first held call of a ready session. The caller starts it, or puts it back.

@@ -27,11 +27,11 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        IncomingCall { client, call, needs, deadline }: IncomingCall,
+        IncomingCall { requester, call, needs, deadline }: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
         if self.is_full(cx) {
-            cx.fail(client, CallError::Busy);
+            self.fail(requester, CallError::Busy);
             return false;
         }
         let read = read_phase_level(cx, shard, &call, ack_policy);
@@ -45,7 +45,7 @@ impl Coordinator {
         };
         let until = until.filter(|clock| !cx.replicas[shard].covers(clock));
         let is_sloppy = is_cut_off(cx, shard, &call);
-        let reply_to = ReplyTo { client, deadline, is_sloppy, ack_policy };
+        let reply_to = ReplyTo { requester, deadline, is_sloppy, ack_policy };
         if until.is_none() && is_one(level) {
             self.run_call(cx, reply_to, shard, &call);
             self.sampler.sample(cx, shard, &call);
@@ -70,7 +70,7 @@ impl Coordinator {
         requirement.answered(cx.config.me);
         if !requirement.can_be_met(|node| cx.is_reachable(node)) {
             let error = waiting.refusal(|node| cx.is_reachable(node));
-            cx.fail(waiting.reply_to.client, error);
+            self.fail(waiting.reply_to.requester, error);
             return;
         }
         let request = cx.new_request();

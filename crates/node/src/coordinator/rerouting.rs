@@ -45,14 +45,14 @@ impl Coordinator {
             && let Some(waiting) = self.calls.remove(request)
         {
             let (shard, ack_policy) = (waiting.shard, waiting.reply_to.ack_policy);
-            if let Ok(IncomingCall { client, call, needs, deadline }) = waiting.into_incoming() {
+            if let Ok(IncomingCall { requester, call, needs, deadline }) = waiting.into_incoming() {
                 if ack_policy == AckPolicy::WithPrimary {
-                    let incoming = IncomingCall { client, call, needs, deadline };
+                    let incoming = IncomingCall { requester, call, needs, deadline };
                     self.park(cx, shard, incoming);
                     return;
                 }
                 let needs = if needs == Needs::Nothing { Needs::Forgotten } else { needs };
-                self.forward(cx, shard, IncomingCall { client, call, needs, deadline });
+                self.forward(cx, shard, IncomingCall { requester, call, needs, deadline });
             }
         }
     }
@@ -87,8 +87,8 @@ impl Coordinator {
             let Some(waiting) = self.calls.remove(request) else { continue };
             match waiting.into_incoming() {
                 Ok(incoming) => self.park(cx, shard, incoming),
-                Err(client) => {
-                    cx.fail(client, CallError::Unanswered);
+                Err(requester) => {
+                    self.fail(requester, CallError::Unanswered);
                 }
             }
         }

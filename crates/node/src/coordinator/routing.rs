@@ -5,15 +5,15 @@ use causality::NodeId;
 
 use super::call::IncomingCall;
 use super::envelope::{ForwardedCall, Role};
-use super::forwards::{PEER_CALL_BIT, PeerCall};
-use super::open_transactions::RunTime;
+use super::forwards::PeerCall;
 use super::pipelines::{Access, Held, Mode, Position};
 use super::reads::{is_met_by_primary, needs_no_read_phase};
 use super::sessions::Needs;
+use super::transactions::RunTime;
 use super::{Coordinator, Parked, envelope, local_ack_policy};
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
-use crate::event::RequestId;
+use crate::event::{RequestId, Requester};
 use crate::mutation::Mutation;
 use crate::primaries::route::Route;
 
@@ -26,13 +26,14 @@ const RELEASE_WORK_MAX: u64 = 512;
 
 impl Coordinator {
     /// Handles a client's call.
-    pub(crate) fn on_call(&mut self, cx: &mut Context, client: RequestId, call: Call) {
+    pub(crate) fn on_call(&mut self, cx: &mut Context, request: RequestId, call: Call) {
+        let requester = Requester::Client(request);
         let Some(shard) = shard_of_call(cx, &call) else {
-            cx.fail(client, CallError::EmptyKey);
+            self.fail(requester, CallError::EmptyKey);
             return;
         };
         let incoming =
-            IncomingCall { client, call, needs: Needs::Nothing, deadline: cx.deadline() };
+            IncomingCall { requester, call, needs: Needs::Nothing, deadline: cx.deadline() };
         let route = self.route(cx, shard, &incoming.call);
         let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
@@ -44,7 +45,7 @@ impl Coordinator {
         if !self.pipelines.must_hold(position, access) {
             self.start(cx, shard, incoming, route, (position, access));
         } else if self.is_full(cx) {
-            cx.fail(client, CallError::Busy);
+            self.fail(requester, CallError::Busy);
         } else {
             self.pipelines.hold(position, shard, incoming);
         }
@@ -70,7 +71,7 @@ impl Coordinator {
             if self.pipelines.must_hold(position, access) {
                 self.pipelines.put_back(held);
             } else if incoming.deadline <= cx.now {
-                cx.fail(incoming.client, CallError::Busy);
+                self.fail(incoming.requester, CallError::Busy);
             } else {
                 self.start(cx, shard, held.incoming, route, (position, access));
             }
@@ -87,14 +88,14 @@ impl Coordinator {
         route: Route,
         (position, access): (Position, Access),
     ) {
-        let (client, is_write) = (incoming.client, incoming.call.operation.is_write());
+        let (requester, is_write) = (incoming.requester, incoming.call.operation.is_write());
         // The driver runs a transaction later, perhaps over several turns.
         let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
         if let Mode::Sequence(_) | Mode::ProxiedSequence(_) = access.mode {
-            let sequence = self.pipelines.begin(client, position, access, is_write);
+            let sequence = self.pipelines.begin(requester, position, access, is_write);
             self.dispatch(cx, shard, incoming, route, Some(sequence));
         } else if !self.dispatch(cx, shard, incoming, route, None) || is_atomic {
-            self.pipelines.begin(client, position, access, is_write);
+            self.pipelines.begin(requester, position, access, is_write);
         }
     }
 
@@ -155,9 +156,9 @@ impl Coordinator {
             }
             let route = self.route(cx, shard, &incoming.call);
             if self.transactions.run_time == RunTime::TooLong {
-                cx.fail(incoming.client, CallError::HeldUp);
+                self.fail(incoming.requester, CallError::HeldUp);
             } else if incoming.deadline <= cx.now {
-                cx.fail(incoming.client, CallError::NoPrimary);
+                self.fail(incoming.requester, CallError::NoPrimary);
             } else if route != Route::Later {
                 self.dispatch(cx, shard, incoming, route, None);
             } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
@@ -180,24 +181,21 @@ impl Coordinator {
         let ForwardedCall { call, role, needs, wants_seen, timeout_ms } = forwarded;
         let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
-        let here = RequestId(PEER_CALL_BIT | self.forwards.next_peer_call);
-        self.forwards.next_peer_call += 1;
         let seen_of = shard.filter(|_| wants_seen);
-        self.forwards
-            .peer_calls
-            .insert(here, PeerCall { from, request, seen_of, seen: None, written: Vec::new() });
+        let peer_call = PeerCall { from, request, seen_of, seen: None, written: Vec::new() };
+        let requester = self.forwards.accept(peer_call);
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
-        let incoming = IncomingCall { client: here, call, needs, deadline };
+        let incoming = IncomingCall { requester, call, needs, deadline };
         if cx.is_mutated(Mutation::ForwardedTwice)
             && let Some(shard) = shard.filter(|shard| cx.serves(*shard))
         {
             let (call, needs) = (incoming.call.clone(), incoming.needs.clone());
             let again =
-                IncomingCall { client: RequestId(here.0 | (1 << 62)), call, needs, deadline };
+                IncomingCall { requester: Requester::Peer(u64::MAX), call, needs, deadline };
             self.coordinate(cx, shard, again, AckPolicy::All);
         }
         match shard {
-            None => cx.fail(here, CallError::EmptyKey),
+            None => self.fail(requester, CallError::EmptyKey),
             Some(shard) if role.is_ordered() => {
                 self.on_forward_as_primary(cx, shard, incoming, (from, role));
             }
@@ -207,7 +205,7 @@ impl Coordinator {
             }
             // An owner that cannot serve yet is not its own fallback; other owners may serve.
             Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
-                cx.fail(here, CallError::NoOwner);
+                self.fail(requester, CallError::NoOwner);
             }
             // Never forwarded twice: two nodes that disagree would bounce it back and forth.
             Some(shard) => self.run_on_fallback(cx, shard, &incoming),
@@ -222,13 +220,13 @@ impl Coordinator {
         incoming: IncomingCall,
         sender @ (from, role): (NodeId, Role),
     ) {
-        let (client, route) = (incoming.client, self.route(cx, shard, &incoming.call));
+        let (requester, route) = (incoming.requester, self.route(cx, shard, &incoming.call));
         let mut passed_to = None;
         match route {
             _ if self.forwards.could_overtake(sender, route)
                 && !cx.is_mutated(Mutation::SequenceContinued) =>
             {
-                cx.fail(client, CallError::NoPrimary);
+                self.fail(requester, CallError::NoPrimary);
             }
             Route::Here => {
                 if self.coordinate(cx, shard, incoming, AckPolicy::WithPrimary) {
@@ -245,10 +243,10 @@ impl Coordinator {
 
             // The sender has newer information on the primary, or will soon.
             Route::Primary(_) | Route::ViaProxy(_) | Route::Near => {
-                cx.fail(incoming.client, CallError::NoPrimary);
+                self.fail(incoming.requester, CallError::NoPrimary);
             }
         }
-        self.forwards.pin_sequence(cx, sender, client, passed_to);
+        self.forwards.pin_sequence(cx, sender, requester, passed_to);
     }
 
     /// Runs elections and claims when they are due, and routes the calls that wait for a primary.

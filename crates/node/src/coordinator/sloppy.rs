@@ -27,14 +27,14 @@ impl Coordinator {
         shard: u16,
         incoming: &IncomingCall,
     ) {
-        let (client, call) = (incoming.client, &incoming.call);
+        let (requester, call) = (incoming.requester, &incoming.call);
         if self.is_full(cx) {
-            cx.fail(client, CallError::Busy);
+            self.fail(requester, CallError::Busy);
             return;
         }
         // A write is accepted anyway: it becomes a sibling of what its session has seen.
         if !call.operation.is_write() && !fallback_has(cx, shard, &incoming.needs) {
-            cx.fail(client, CallError::SessionAhead);
+            self.fail(requester, CallError::SessionAhead);
             return;
         }
         let fallback = self.fallback(cx, shard, call);
@@ -44,11 +44,8 @@ impl Coordinator {
             self.sessions.saw(session, shard, &fallback.whole_clock());
         }
         match fallback {
-            Err(error) => cx.fail(client, error),
-            Ok((outcome, ops)) if ops.is_empty() => {
-                cx.out.sloppy.push(client);
-                cx.reply(client, outcome);
-            }
+            Err(error) => self.fail(requester, error),
+            Ok((outcome, ops)) if ops.is_empty() => self.reply(requester, outcome, true),
             Ok((outcome, ops)) => {
                 self.sessions.wrote(call.session, shard);
                 self.replicate_from_fallback(cx, shard, incoming, outcome, ops.into());
@@ -96,7 +93,7 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         shard: u16,
-        IncomingCall { client, call, deadline, .. }: &IncomingCall,
+        IncomingCall { requester, call, deadline, .. }: &IncomingCall,
         outcome: Outcome,
         ops: Ops,
     ) {
@@ -116,8 +113,8 @@ impl Coordinator {
                 fallback_nodes.iter().filter(|fallback_node| fallback_node.node == cx.config.me);
             mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
         }
-        let (client, deadline, ack_policy) = (*client, *deadline, local_ack_policy(cx, call));
-        let reply_to = ReplyTo { client, deadline, is_sloppy: true, ack_policy };
+        let (requester, deadline, ack_policy) = (*requester, *deadline, local_ack_policy(cx, call));
+        let reply_to = ReplyTo { requester, deadline, is_sloppy: true, ack_policy };
         let (phase, size) = (Phase::Replicating(outcome), 0);
         let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
         self.send_and_wait(cx, ReplicaKind::Fallback, ops, Box::new(waiting));

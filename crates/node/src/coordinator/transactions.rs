@@ -12,12 +12,12 @@ use cells::OwnedOp;
 use wire::{Message, ShardOps};
 
 use super::Coordinator;
-use super::open_transactions::{PART_BIT, PendingTransaction, RunTime};
+use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::sessions::Touch;
 use super::writes::admit_call;
 use crate::context::Context;
-use crate::event::{AtomicCommand, Outbox, ReplyTo, RequestId};
+use crate::event::{AtomicCommand, Outbox, ReplyTo, Requester, TransactionId};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
 
@@ -28,6 +28,68 @@ const WRITTEN_SIZE_MAX: usize = 256 << 20;
 /// The largest transaction that is replicated as one message. An owner applies a message in one
 /// turn.
 const MESSAGE_SIZE_MAX: usize = 16 << 20;
+
+/// The running transaction, and those that wait for acknowledgements.
+#[derive(Debug, Default)]
+pub(crate) struct Transactions {
+    /// What the running transaction has written, by message and shard.
+    written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
+    /// About how much memory that takes.
+    written_size: usize,
+    level: Option<Level>,
+    pub(super) run_time: RunTime,
+    committed: BTreeMap<TransactionId, Committed>,
+    last_id: TransactionId,
+}
+
+/// A transaction that waits for acknowledgements.
+#[derive(Debug)]
+struct Committed {
+    /// In how many shards too few owners are known to have it.
+    parts_left: usize,
+    reply: Queued,
+}
+
+/// How long the running transaction has taken.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RunTime {
+    /// Less than a turn.
+    #[default]
+    Short,
+    /// Several turns: later calls wait.
+    Long,
+    /// So long that later calls are refused.
+    TooLong,
+}
+
+impl Transactions {
+    pub(super) const fn new_id(&mut self) -> TransactionId {
+        self.last_id.0 += 1;
+        self.last_id
+    }
+
+    /// Takes the outcome of a transaction's writes to one shard. Returns the transaction's reply
+    /// once all shards have met the level, or one has failed.
+    pub(super) fn end_part(
+        &mut self,
+        cx: &mut Context,
+        id: TransactionId,
+        outcome: Outcome,
+        is_sloppy: bool,
+    ) -> Option<Queued> {
+        let committed = self.committed.get_mut(&id)?;
+        committed.parts_left -= 1;
+        committed.reply.is_sloppy |= is_sloppy;
+        let is_failed = matches!(outcome, Outcome::Failed(_));
+        if is_failed {
+            committed.reply.outcome = outcome;
+        } else if committed.parts_left > 0 {
+            return None;
+        }
+        cx.out.answered.push((id, !is_failed));
+        self.committed.remove(&id).map(|committed| committed.reply)
+    }
+}
 
 impl Coordinator {
     /// Runs one call of the current transaction on the local replica.
@@ -72,36 +134,32 @@ impl Coordinator {
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
-        AtomicCommand { reply_to, session, .. }: AtomicCommand,
+        AtomicCommand { id, reply_to, session, .. }: AtomicCommand,
         reply: Vec<u8>,
     ) -> bool {
         if self.is_in_transaction() {
             self.transactions.run_time = RunTime::Short;
             self.primaries.schedule_now();
         }
-        self.pipelines.end(reply_to.client, cx.deadline());
+        self.pipelines.end(reply_to.requester, cx.deadline());
         let written = std::mem::take(&mut self.transactions.written);
         let fits = std::mem::take(&mut self.transactions.written_size) <= MESSAGE_SIZE_MAX;
         let is_joined = written.len() > 1 && fits;
         let level = self.transactions.level.take().unwrap_or(Level::One);
-        let (client, outcome) = (reply_to.client, Outcome::Value(reply));
+        let (requester, outcome) = (reply_to.requester, Outcome::Value(reply));
         if written.is_empty() {
-            cx.out.answered.push((client, true));
-            cx.reply(client, outcome);
+            cx.out.answered.push((id, true));
+            self.reply(requester, outcome, false);
         } else {
-            self.transactions.last += 1;
-            self.transactions.parts_left += written.len();
-            let part = RequestId(PART_BIT | self.transactions.last);
-            self.transactions.open.insert(
-                part,
-                PendingTransaction { client, left: written.len(), is_sloppy: false, outcome },
-            );
+            let reply = Queued { requester, outcome, is_sloppy: false };
+            self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
             for ((_, shard), ops) in written {
                 self.sessions.touch(session, shard, Touch::WrittenUnchecked);
-                self.forwards.note_written(cx, client, shard);
+                self.forwards.note_written(cx, requester, shard);
                 // The transaction may have run past the caller's deadline.
                 let deadline = reply_to.deadline.max(cx.deadline());
-                let reply_to = ReplyTo { client: part, deadline, ..reply_to };
+                let reply_to =
+                    ReplyTo { requester: Requester::Transaction(id), deadline, ..reply_to };
                 self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));
             }
         }

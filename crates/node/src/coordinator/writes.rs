@@ -37,17 +37,15 @@ impl Coordinator {
             // Its shards are not known in advance, and a partial run could not be rolled back.
             let mut shards = 0..cx.topology.shard_count();
             if *is_write && *spans_all && !shards.all(|shard| cx.serves(shard)) {
-                return cx.fail(reply_to.client, CallError::NoOwner);
+                return self.fail(reply_to.requester, CallError::NoOwner);
             }
-            return cx.out.commands.push(AtomicCommand::new(
-                command.clone(),
-                call.session,
-                reply_to,
-            ));
+            let (id, command, session) =
+                (self.transactions.new_id(), command.clone(), call.session);
+            return cx.out.commands.push(AtomicCommand { id, command, session, reply_to });
         }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);
-            cx.fail(reply_to.client, error);
+            self.fail(reply_to.requester, error);
             return;
         }
         // A sole owner has tried the fast path before the command became a call.
@@ -73,7 +71,7 @@ impl Coordinator {
         level: Level,
         (outcome, ops): Executed,
     ) {
-        let ReplyTo { client, is_sloppy, .. } = reply_to;
+        let ReplyTo { requester, is_sloppy, .. } = reply_to;
         let is_changed = !ops.is_empty();
         let fallback_nodes = if is_changed { fallback_nodes(cx, shard) } else { Vec::new() };
         let is_alone = cx.topology.others(shard).is_empty() && fallback_nodes.is_empty();
@@ -86,8 +84,7 @@ impl Coordinator {
         }
         if !is_changed || is_alone {
             // Nothing to replicate. Admission has checked that one owner can meet the level.
-            cx.out.sloppy.extend(is_sloppy.then_some(client));
-            cx.reply(client, outcome);
+            self.reply(requester, outcome, is_sloppy);
             return;
         }
         let level = promised_level(cx, level);

@@ -7,8 +7,7 @@ use storage::Store;
 use wire::Message;
 
 use super::Node;
-use crate::coordinator::open_transactions::RunTime;
-use crate::coordinator::transactions::join_shards;
+use crate::coordinator::transactions::{RunTime, join_shards};
 use crate::event::{AtomicCommand, Outbox};
 
 impl Node<dyn Store> {

@@ -52,7 +52,7 @@ const BY_DEADLINE: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.release_held(cx),
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
-    |Node { coordinator, cx, .. }| coordinator.forwards.time_out(cx),
+    |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
 ];
 
 impl Node<dyn Store> {

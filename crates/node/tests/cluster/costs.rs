@@ -154,7 +154,7 @@ impl SingleNode {
         let before = self.node.store_mut().touched;
         let mut out = Outbox::default();
         self.node.handle(Instant(1_000_000), Event::Called { request, call }, &mut out);
-        let failed = out.replies.iter().any(|(_, reply)| matches!(reply, Outcome::Failed(_)));
+        let failed = out.replies.iter().any(|reply| matches!(reply.outcome, Outcome::Failed(_)));
         assert!(!failed && out.replies.len() == 1, "{:?}", out.replies);
         self.node.store_mut().touched - before
     }

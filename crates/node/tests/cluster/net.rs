@@ -23,8 +23,7 @@ pub struct Net {
     forwards_sent_to: BTreeMap<NodeId, u64>,
     /// Pairs whose messages are dropped while their link stays up.
     silent: BTreeSet<(NodeId, NodeId)>,
-    replies: BTreeMap<RequestId, Outcome>,
-    sloppy: BTreeSet<RequestId>,
+    replies: BTreeMap<RequestId, (Outcome, bool)>,
     pub waits: Vec<node::WaitProgress>,
     configs: BTreeMap<NodeId, Config>,
     /// Messages that carry operations, by recipient.
@@ -156,7 +155,6 @@ impl Net {
             forwards_sent_to: BTreeMap::new(),
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
-            sloppy: BTreeSet::new(),
             waits: Vec::new(),
             configs,
             batches_sent_to: BTreeMap::new(),
@@ -279,18 +277,17 @@ impl Net {
 
     /// Sends a call and waits for its outcome.
     pub fn ask(&mut self, node: NodeId, call: Call) -> Outcome {
+        self.ask_with_sloppy(node, call).0
+    }
+
+    /// Sends a call and also returns whether fallback nodes took part.
+    pub fn ask_with_sloppy(&mut self, node: NodeId, call: Call) -> (Outcome, bool) {
         let request = self.ask_later(node, call);
         let end = self.now.plus(5_000);
         while !self.replies.contains_key(&request) && self.now < end {
             self.step();
         }
         self.replies.remove(&request).expect("every call is answered")
-    }
-
-    /// Sends a call and also returns whether fallback nodes took part.
-    pub fn ask_with_sloppy(&mut self, node: NodeId, call: Call) -> (Outcome, bool) {
-        let outcome = self.ask(node, call);
-        (outcome, self.sloppy.contains(&RequestId(self.asked)))
     }
 
     /// Restarts a node cleanly on the same store.
@@ -413,8 +410,7 @@ impl Net {
     /// Takes the replies so far, each with whether fallback nodes took part.
     pub fn take_replies(&mut self) -> Vec<(RequestId, Outcome, bool)> {
         let replies = std::mem::take(&mut self.replies).into_iter();
-        let sloppy = &self.sloppy;
-        replies.map(|(request, outcome)| (request, outcome, sloppy.contains(&request))).collect()
+        replies.map(|(request, (outcome, is_sloppy))| (request, outcome, is_sloppy)).collect()
     }
 
     /// The owners of a key.
@@ -525,8 +521,9 @@ impl Net {
         let mut out = Outbox::default();
         let Some(node) = self.nodes.get_mut(&to) else { return };
         node.handle(Instant(self.now.0), event, &mut out);
-        self.replies.extend(out.replies);
-        self.sloppy.extend(out.sloppy);
+        for node::Reply { request, outcome, is_sloppy } in out.replies {
+            self.replies.insert(request, (outcome, is_sloppy));
+        }
         self.waits.extend(out.waits);
         if let Some(incarnation) = out.incarnation {
             self.configs.get_mut(&to).unwrap().incarnation = incarnation;

@@ -114,7 +114,7 @@ impl World {
         let mut out = Outbox::default();
         let node = self.nodes.get_mut(&at).expect("no node exits");
         node.handle(self.now, event, &mut out);
-        self.replies.extend(out.replies);
+        self.replies.extend(out.replies.into_iter().map(|reply| (reply.request, reply.outcome)));
         for (to, message) in out.sends {
             if !self.is_cut || datacenter(at) == datacenter(to) {
                 self.sent += 1;

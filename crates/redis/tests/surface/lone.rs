@@ -143,8 +143,8 @@ impl Lone {
             };
             self.node.finish_transaction(self.now, command, reply, &mut out);
         }
-        let answered = out.replies.into_iter().find(|(replied, _)| *replied == request);
-        answered.expect("a single node answers at once").1
+        let answered = out.replies.into_iter().find(|reply| reply.request == request);
+        answered.expect("a single node answers at once").outcome
     }
 }
 

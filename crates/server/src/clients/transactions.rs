@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use api::{Call, Outcome};
 use causality::Millis;
-use node::{AtomicCommand, Micros, Node, Outbox, RequestId, RunTime};
+use node::{AtomicCommand, Micros, Node, Outbox, RunTime, TransactionId};
 use redis::{
     BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, Publication, ReadyKey, World,
 };
@@ -61,7 +61,7 @@ struct NodeWorld<'a> {
     node: &'a mut Node<Store>,
     now: causality::Instant,
     until: Micros,
-    id: RequestId,
+    id: TransactionId,
     event_classes: EventClasses,
 }
 
@@ -152,7 +152,7 @@ impl Clients {
             if running.run.is_caching() {
                 self.send_invalidations(node, now, None);
             }
-            let (id, event_classes) = (running.command.id(), running.run.event_classes());
+            let (id, event_classes) = (running.command.id, running.run.event_classes());
             let mut here = NodeWorld { clients: self, node, now, until, id, event_classes };
             let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
             let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
@@ -196,7 +196,7 @@ impl Clients {
 
     /// Publishes the events of a transaction that has met its level. Blocked clients are woken in
     /// any case: its writes may have been applied.
-    pub(crate) fn on_answered(&self, transaction: RequestId, is_done: bool) {
+    pub(crate) fn on_answered(&self, transaction: TransactionId, is_done: bool) {
         let Some(held) = self.notifications.borrow_mut().remove(&transaction) else { return };
         if is_done {
             self.hub.publish_events(held.events);

@@ -8,6 +8,7 @@ use http::{
     Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
     TextFormat, finish,
 };
+use node::Reply;
 
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ use crate::admin::prediction;
 use crate::admin::trace;
 use crate::http::background_tasks;
 use crate::http::repairs;
-use crate::turns::caller::{Answered, Caller};
+use crate::turns::caller::Caller;
 
 /// Adds the header that marks a sloppy quorum.
 fn marked(response: Response, is_sloppy: bool) -> Response {
@@ -172,7 +173,7 @@ async fn call_all(
             outcomes.push(Outcome::Failed(CallError::Busy));
             continue;
         }
-        let Answered { outcome, is_sloppy, .. } = caller.call(call).await?;
+        let Reply { outcome, is_sloppy, .. } = caller.call(call).await?;
         size += outcome.size();
         outcomes.push(outcome);
         is_any_sloppy |= is_sloppy;
@@ -198,7 +199,7 @@ mod tests {
             inbox.take(1, &mut arrivals);
             if let Some((_, Event::Called { request, .. })) = arrivals.pop() {
                 tokio::time::advance(Duration::from_secs(16)).await;
-                caller.take(Answered { request, outcome: Outcome::Done, is_sloppy: false });
+                caller.take(Reply { request, outcome: Outcome::Done, is_sloppy: false });
             }
         }
     }

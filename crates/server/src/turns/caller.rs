@@ -8,29 +8,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use api::{Call, Outcome};
-use node::{Event, RequestId};
+use api::Call;
+use node::{Event, Reply, RequestId};
 use tokio::sync::oneshot;
 
 use crate::turns::inbox::Inbox;
 
-/// Set in the request ids of these calls, and clear in those of Redis clients. The top bit is
-/// reserved for the node.
+/// Set in the request ids of these calls, and clear in those of Redis clients.
 const ID_BIT: u64 = 1 << 62;
-
-/// The outcome of a call.
-#[derive(Debug)]
-pub(crate) struct Answered {
-    pub(crate) request: RequestId,
-    pub(crate) outcome: Outcome,
-    /// Fallback nodes took part.
-    pub(crate) is_sloppy: bool,
-}
 
 /// The callers waiting for outcomes.
 pub(crate) struct Caller {
     inbox: Rc<Inbox>,
-    asked: RefCell<BTreeMap<RequestId, oneshot::Sender<Answered>>>,
+    asked: RefCell<BTreeMap<RequestId, oneshot::Sender<Reply>>>,
     last_id: Cell<u64>,
 }
 
@@ -52,7 +42,7 @@ impl Caller {
     }
 
     /// Makes a call and waits for its outcome; `None` if the node has stopped.
-    pub(crate) async fn call(&self, call: Call) -> Option<Answered> {
+    pub(crate) async fn call(&self, call: Call) -> Option<Reply> {
         self.inbox.room().await;
         let request = RequestId(self.new_id());
         let (sender, outcome) = oneshot::channel();
@@ -62,13 +52,13 @@ impl Caller {
     }
 
     /// Delivers the outcome of a call that was made here; returns any other outcome.
-    pub(crate) fn take(&self, answered: Answered) -> Option<Answered> {
-        if answered.request.0 & ID_BIT == 0 {
-            return Some(answered);
+    pub(crate) fn take(&self, reply: Reply) -> Option<Reply> {
+        if reply.request.0 & ID_BIT == 0 {
+            return Some(reply);
         }
-        if let Some(waiting) = self.asked.borrow_mut().remove(&answered.request) {
+        if let Some(waiting) = self.asked.borrow_mut().remove(&reply.request) {
             // The caller may be gone.
-            let _ = waiting.send(answered);
+            let _ = waiting.send(reply);
         }
         None
     }

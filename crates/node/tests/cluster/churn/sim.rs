@@ -525,7 +525,7 @@ impl Sim {
             self.sent += 1;
             self.flights.insert((*last, self.sent), (from, to, message));
         }
-        for (request, outcome) in out.replies {
+        for node::Reply { request, outcome, .. } in out.replies {
             if request.0 & CHECK_BIT != 0 {
                 self.checked = Some(outcome);
             } else if let Err(broken) = self.clients.answered(request, &outcome) {

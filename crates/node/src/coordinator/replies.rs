@@ -1,0 +1,51 @@
+//! The outcomes of calls. They are queued while an event is handled, and delivered at its end: to
+//! the client, to the peer that forwarded the call, or to the transaction that it is part of.
+
+use api::{CallError, Outcome};
+
+use super::Coordinator;
+use crate::context::Context;
+use crate::event::{Reply, Requester};
+
+/// An outcome on its way to the requester.
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub(super) requester: Requester,
+    pub(super) outcome: Outcome,
+    pub(super) is_sloppy: bool,
+}
+
+impl Coordinator {
+    pub(super) fn reply(&mut self, requester: Requester, outcome: Outcome, is_sloppy: bool) {
+        self.replies.push(Queued { requester, outcome, is_sloppy });
+    }
+
+    pub(super) fn fail(&mut self, requester: Requester, error: CallError) {
+        self.reply(requester, Outcome::Failed(error), false);
+    }
+
+    #[inline]
+    pub(crate) fn deliver_replies(&mut self, cx: &mut Context) {
+        if self.replies.is_empty() {
+            return;
+        }
+        let mut replies = std::mem::take(&mut self.replies);
+        replies.drain(..).for_each(|reply| self.deliver(cx, reply));
+        self.replies = replies;
+    }
+
+    fn deliver(&mut self, cx: &mut Context, Queued { requester, outcome, is_sloppy }: Queued) {
+        match requester {
+            Requester::Client(request) => {
+                self.pipelines.end_answered(cx, requester, &outcome);
+                cx.out.replies.push(Reply { request, outcome, is_sloppy });
+            }
+            Requester::Peer(_) => self.forwards.answer_peer(cx, requester, outcome, is_sloppy),
+            Requester::Transaction(id) => {
+                if let Some(reply) = self.transactions.end_part(cx, id, outcome, is_sloppy) {
+                    self.deliver(cx, reply);
+                }
+            }
+        }
+    }
+}
