@@ -85,8 +85,8 @@ impl Coordinator {
     }
 
     pub(crate) fn age_latencies(&mut self, now: Instant) {
-        self.forwards.latencies.turn(now);
-        self.calls.latencies.turn(now);
+        self.forwards.latencies.rotate(now);
+        self.calls.latencies.rotate(now);
     }
 
     /// Lets a call wait for a primary.

@@ -71,7 +71,7 @@ impl Coordinator {
                 let ReplyTo { requester, is_sloppy, .. } = waiting.reply_to;
                 self.reply(requester, outcome, is_sloppy);
             }
-            Phase::CatchingUp { call, .. } => {
+            Phase::Reading { call, .. } => {
                 self.run_call(cx, waiting.reply_to, waiting.shard, &call);
             }
         }

@@ -36,7 +36,7 @@ pub(crate) struct PendingCall {
 #[derive(Debug)]
 pub(crate) enum Phase {
     /// The read phase: missing operations are fetched from other owners, then the call runs.
-    CatchingUp {
+    Reading {
         call: Call,
         /// A clock that the replica must also cover, for the call's session.
         until: Option<Clock>,
@@ -80,7 +80,7 @@ impl PendingCall {
     ) -> bool {
         self.requirement.is_met_among(|node| self.reply_to.is_sloppy || counts(node))
             && match (&self.phase, replica) {
-                (Phase::CatchingUp { until: Some(clock), .. }, Some(here)) => here.covers(clock),
+                (Phase::Reading { until: Some(clock), .. }, Some(here)) => here.covers(clock),
                 _ => true,
             }
     }
@@ -88,10 +88,10 @@ impl PendingCall {
     /// The error to return when only these nodes answer.
     pub(super) fn refusal(&self, answers: impl Fn(NodeId) -> bool) -> CallError {
         match &self.phase {
-            Phase::CatchingUp { until: Some(_), .. } if self.requirement.is_met() => {
+            Phase::Reading { until: Some(_), .. } if self.requirement.is_met() => {
                 CallError::SessionAhead
             }
-            Phase::CatchingUp { call, .. } if !call.operation.is_write() => match call.staleness {
+            Phase::Reading { call, .. } if !call.operation.is_write() => match call.staleness {
                 Some(Staleness(bound_ms)) => CallError::TooStale { bound_ms },
                 None => self.requirement.missed(answers),
             },
@@ -103,7 +103,7 @@ impl PendingCall {
     pub(crate) fn into_incoming(self) -> Result<IncomingCall, Requester> {
         let ReplyTo { requester, deadline, .. } = self.reply_to;
         match self.phase {
-            Phase::CatchingUp { call, until, .. } => {
+            Phase::Reading { call, until, .. } => {
                 let needs = until.map_or(Needs::Nothing, Needs::Clock);
                 Ok(IncomingCall { requester, call, needs, deadline })
             }
@@ -112,16 +112,16 @@ impl PendingCall {
     }
 
     /// When the read is hedged to further owners.
-    pub(super) fn rest_at(&self) -> Option<Instant> {
+    pub(super) fn hedge_at(&self) -> Option<Instant> {
         match &self.phase {
-            Phase::CatchingUp { plan, .. } => plan.rest_at,
+            Phase::Reading { plan, .. } => plan.hedge_at,
             Phase::Replicating(_) => None,
         }
     }
 
     /// Whether it waits for the replica to cover a clock, with operations from any source.
     pub(super) const fn is_behind(&self) -> bool {
-        matches!(self.phase, Phase::CatchingUp { until: Some(_), .. })
+        matches!(self.phase, Phase::Reading { until: Some(_), .. })
     }
 }
 
@@ -132,13 +132,13 @@ pub(crate) struct ReadPlan {
     /// How many of them were asked at first.
     pub(crate) first_count: usize,
     pub(crate) asked_at: Micros,
-    pub(crate) rest: Nodes,
-    /// When the rest is asked too.
-    pub(crate) rest_at: Option<Instant>,
+    pub(crate) reserve: Nodes,
+    /// When the reserve is asked too.
+    pub(crate) hedge_at: Option<Instant>,
     /// Whether that was postponed because the hedge budget was spent.
     pub(crate) is_postponed: bool,
     /// The local hash around the keys when the owners were asked.
-    pub(crate) held: u128,
+    pub(crate) local_hash: u128,
     /// The owners that had nothing to add to that.
     pub(crate) equal: Nodes,
     /// Whether owners send every missing operation, even if their versions are equal.

@@ -18,8 +18,8 @@ pub(crate) struct Calls {
     pub(super) deadlines: Deadlines,
     /// Those that wait for operations which their sessions have seen, by shard.
     pub(super) behind: BTreeSet<(u16, wire::RequestId)>,
-    /// The hedge deadlines.
-    rest: Deadlines,
+    /// When each read is hedged to its reserve owners.
+    hedges: Deadlines,
     pub(crate) latencies: Latencies,
     pub(crate) budget: HedgeBudget,
     pub(super) bytes: usize,
@@ -27,7 +27,7 @@ pub(crate) struct Calls {
 
 impl Calls {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let waits = [self.deadlines.first(), self.rest.first()];
+        let waits = [self.deadlines.first(), self.hedges.first()];
         waits.into_iter().flatten().map(|(at, _)| at).min()
     }
 
@@ -36,12 +36,12 @@ impl Calls {
     }
 
     /// Returns a call if it is in its read phase.
-    pub(crate) fn catching_up(&self, request: wire::RequestId) -> Option<CatchingUp<'_>> {
+    pub(crate) fn reading(&self, request: wire::RequestId) -> Option<Reading<'_>> {
         let PendingCall { phase, reply_to, .. } = self.waiting.get(request)?;
         match phase {
-            Phase::CatchingUp { call, scope, plan, .. } => {
+            Phase::Reading { call, scope, plan, .. } => {
                 let (scope, is_exact) = (*scope, plan.is_exact);
-                Some(CatchingUp { call, scope, deadline: reply_to.deadline, is_exact })
+                Some(Reading { call, scope, deadline: reply_to.deadline, is_exact })
             }
             Phase::Replicating(_) => None,
         }
@@ -51,8 +51,8 @@ impl Calls {
         if waiting.is_behind() {
             self.behind.insert((waiting.shard, request));
         }
-        if let Some(due) = waiting.rest_at() {
-            self.rest.insert(due, request);
+        if let Some(due) = waiting.hedge_at() {
+            self.hedges.insert(due, request);
         }
         self.deadlines.insert(waiting.reply_to.deadline, request);
         self.bytes += waiting.size;
@@ -67,10 +67,10 @@ impl Calls {
     /// Those of a shard that this node runs as its primary.
     pub(crate) fn led(&self, shard: u16) -> impl Iterator<Item = (wire::RequestId, &Phase)> {
         let waiting = self.waiting.iter();
-        let led = waiting.filter(move |(_, held)| {
-            held.shard == shard && held.reply_to.ack_policy == AckPolicy::WithPrimary
+        let led = waiting.filter(move |(_, waiting)| {
+            waiting.shard == shard && waiting.reply_to.ack_policy == AckPolicy::WithPrimary
         });
-        led.map(|(request, held)| (request, &held.phase))
+        led.map(|(request, waiting)| (request, &waiting.phase))
     }
 
     /// The shards in which calls wait that this node runs as primary.
@@ -78,8 +78,8 @@ impl Calls {
         let led = self
             .waiting
             .iter()
-            .filter(|(_, held)| held.reply_to.ack_policy == AckPolicy::WithPrimary);
-        led.map(|(_, held)| held.shard)
+            .filter(|(_, waiting)| waiting.reply_to.ack_policy == AckPolicy::WithPrimary);
+        led.map(|(_, waiting)| waiting.shard)
     }
 
     /// Turns a shard's pending primary writes into writes without a primary.
@@ -109,8 +109,8 @@ impl Calls {
 
     pub(crate) fn remove(&mut self, request: wire::RequestId) -> Option<Box<PendingCall>> {
         let waiting = self.waiting.remove(request)?;
-        if let Some(due) = waiting.rest_at() {
-            self.rest.remove(due, request);
+        if let Some(due) = waiting.hedge_at() {
+            self.hedges.remove(due, request);
         }
         self.deadlines.remove(waiting.reply_to.deadline, request);
         self.bytes -= waiting.size;
@@ -119,32 +119,30 @@ impl Calls {
         }
         Some(waiting)
     }
-}
 
-impl Calls {
     /// The call with the earliest hedge deadline.
-    pub(crate) fn next_rest(&self) -> Option<(Instant, wire::RequestId)> {
-        self.rest.first()
+    pub(crate) fn next_hedge(&self) -> Option<(Instant, wire::RequestId)> {
+        self.hedges.first()
     }
 
     fn plan(&mut self, request: wire::RequestId) -> Option<&mut ReadPlan> {
         match &mut self.waiting.get_mut(request)?.phase {
-            Phase::CatchingUp { plan, .. } => Some(plan),
+            Phase::Reading { plan, .. } => Some(plan),
             Phase::Replicating(_) => None,
         }
     }
 
     /// Returns the owners that a call has not asked yet, and marks them as asked.
-    pub(crate) fn take_rest(&mut self, request: wire::RequestId) -> Option<(u16, Nodes)> {
+    pub(crate) fn take_reserve(&mut self, request: wire::RequestId) -> Option<(u16, Nodes)> {
         let plan = self.plan(request)?;
-        let (rest, due) = (std::mem::take(&mut plan.rest), plan.rest_at.take());
-        plan.asked.extend(rest.iter().copied());
-        due.inspect(|due| self.rest.remove(*due, request));
-        Some((self.waiting.get(request)?.shard, rest))
+        let (reserve, due) = (std::mem::take(&mut plan.reserve), plan.hedge_at.take());
+        plan.asked.extend(reserve.iter().copied());
+        due.inspect(|due| self.hedges.remove(*due, request));
+        Some((self.waiting.get(request)?.shard, reserve))
     }
 
     /// Postpones a hedge; false if it was postponed before.
-    pub(crate) fn postpone_rest(
+    pub(crate) fn postpone_hedge(
         &mut self,
         request: wire::RequestId,
         due: Instant,
@@ -155,19 +153,19 @@ impl Calls {
             return false;
         }
         let later = due.plus(wait_ms);
-        plan.rest_at = Some(later);
-        self.rest.remove(due, request);
-        self.rest.insert(later, request);
+        plan.hedge_at = Some(later);
+        self.hedges.remove(due, request);
+        self.hedges.insert(later, request);
         true
     }
 
     /// The calls that have asked an owner and not all others.
     pub(crate) fn asking(&self, owner: NodeId) -> Vec<wire::RequestId> {
         let has_asked = |waiting: &PendingCall| match &waiting.phase {
-            Phase::CatchingUp { plan, .. } => plan.asked.contains(&owner),
+            Phase::Reading { plan, .. } => plan.asked.contains(&owner),
             Phase::Replicating(_) => false,
         };
-        let requests = self.rest.iter().map(|(_, request)| request);
+        let requests = self.hedges.iter().map(|(_, request)| request);
         requests.filter(|request| self.waiting.get(*request).is_some_and(has_asked)).collect()
     }
 
@@ -195,7 +193,7 @@ impl Calls {
 
     /// Notes the owners that a call asked first and did not have to wait for: they take longer.
     pub(super) fn note_slow(&mut self, waiting: &PendingCall, now: Micros) {
-        let Phase::CatchingUp { plan, .. } = &waiting.phase else { return };
+        let Phase::Reading { plan, .. } = &waiting.phase else { return };
         let is_slow = |node: &&NodeId| !waiting.requirement.is_answered_by(**node);
         for node in plan.first().iter().filter(is_slow) {
             self.latencies.answered(*node, plan.asked_at, now);
@@ -204,7 +202,7 @@ impl Calls {
 }
 
 /// A call in its read phase.
-pub(crate) struct CatchingUp<'a> {
+pub(crate) struct Reading<'a> {
     pub(crate) call: &'a Call,
     pub(crate) scope: Scope,
     pub(crate) deadline: Instant,

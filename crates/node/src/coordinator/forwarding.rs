@@ -25,7 +25,7 @@ impl Coordinator {
     pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
         let role = role_without_primary(cx, &incoming.call);
         if let Some(to) = self.forwards.next_owner(cx, shard, &incoming.call, &[]) {
-            self.forward_to(cx, to, shard, (incoming, role), Vec::new());
+            self.forward_to(cx, to, shard, incoming, role, Vec::new());
             return;
         }
         let owners = cx.topology.owners(shard);
@@ -44,7 +44,7 @@ impl Coordinator {
         }
         match first_fallback_node(cx, shard) {
             me if me == cx.config.me => self.run_on_fallback(cx, shard, &incoming),
-            to => self.forward_to(cx, to, shard, (incoming, role), Vec::new()),
+            to => self.forward_to(cx, to, shard, incoming, role, Vec::new()),
         }
     }
 
@@ -53,7 +53,8 @@ impl Coordinator {
         cx: &mut Context,
         to: NodeId,
         shard: u16,
-        (incoming, role): (IncomingCall, Role),
+        incoming: IncomingCall,
+        role: Role,
         mut tried: Vec<NodeId>,
     ) {
         if self.is_full(cx) {
@@ -67,8 +68,8 @@ impl Coordinator {
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
             && (!incoming.call.operation.is_write() || cx.is_mutated(Mutation::WritesHedged));
-        let slowest_ms = self.forwards.latencies.slowest_ms(to).filter(|_| is_hedged);
-        let hedge_at = slowest_ms.map(|slowest_ms| cx.now.plus(slowest_ms));
+        let p99_ms = self.forwards.latencies.p99_ms(to).filter(|_| is_hedged);
+        let hedge_at = p99_ms.map(|p99_ms| cx.now.plus(p99_ms));
         self.forwards.budget.asked();
         let forwarded = Forwarded { incoming, role, shard, attempts, hedge_at, tried, size };
         self.forwards.insert(request, Box::new(forwarded));
@@ -80,47 +81,66 @@ impl Coordinator {
         while let Some((due, request)) = self.forwards.hedges.first()
             && due <= cx.now
         {
-            let mut held = self.forwards.remove(request).expect("its hedge is noted");
-            held.hedge_at = None;
-            let next = self.forwards.next_owner(cx, held.shard, &held.incoming.call, &held.tried);
-            if let Some(to) = next.filter(|_| cx.now < held.incoming.deadline)
+            let mut forwarded = self.forwards.remove(request).expect("its hedge is noted");
+            forwarded.hedge_at = None;
+            let next = self.forwards.next_owner(
+                cx,
+                forwarded.shard,
+                &forwarded.incoming.call,
+                &forwarded.tried,
+            );
+            if let Some(to) = next.filter(|_| cx.now < forwarded.incoming.deadline)
                 && self.forwards.budget.take()
             {
-                let bytes = self.forwards.envelope(cx.now, &held.incoming, held.role);
-                held.tried.push(to);
-                held.attempts.push((to, cx.steady_time()));
+                let bytes = self.forwards.envelope(cx.now, &forwarded.incoming, forwarded.role);
+                forwarded.tried.push(to);
+                forwarded.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
                 cx.send(to, Message::Forward { request, bytes });
             }
-            self.forwards.insert(request, held);
+            self.forwards.insert(request, forwarded);
         }
     }
 
     /// Retries a call that had no effect at the next owner, or replies with `outcome`. A call for
     /// the primary is parked until the primary is known again.
-    fn forward_to_next(&mut self, cx: &mut Context, held: Box<Forwarded>, outcome: Outcome) {
-        if held.role.is_ordered() {
+    fn forward_to_next(&mut self, cx: &mut Context, forwarded: Box<Forwarded>, outcome: Outcome) {
+        if forwarded.role.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
-                    self.reply(held.incoming.requester, outcome, false);
+                    self.reply(forwarded.incoming.requester, outcome, false);
                 }
                 // A proxy leaves the retry to the node that knows the order.
-                _ if held.role.sequence().is_some() && held.incoming.call.session.is_none() => {
-                    self.reply(held.incoming.requester, outcome, false);
+                _ if forwarded.role.sequence().is_some()
+                    && forwarded.incoming.call.session.is_none() =>
+                {
+                    self.reply(forwarded.incoming.requester, outcome, false);
                 }
-                _ if held.role.sequence().is_some() => {
-                    self.pipelines.retry(held.shard, held.incoming);
+                _ if forwarded.role.sequence().is_some() => {
+                    self.pipelines.retry(forwarded.shard, forwarded.incoming);
                 }
-                _ => self.park(cx, held.shard, held.incoming),
+                _ => self.park(cx, forwarded.shard, forwarded.incoming),
             }
             return;
         }
-        let next = self.forwards.next_owner(cx, held.shard, &held.incoming.call, &held.tried);
-        match next.filter(|_| cx.now < held.incoming.deadline) {
+        let next = self.forwards.next_owner(
+            cx,
+            forwarded.shard,
+            &forwarded.incoming.call,
+            &forwarded.tried,
+        );
+        match next.filter(|_| cx.now < forwarded.incoming.deadline) {
             Some(to) => {
-                self.forward_to(cx, to, held.shard, (held.incoming, held.role), held.tried);
+                self.forward_to(
+                    cx,
+                    to,
+                    forwarded.shard,
+                    forwarded.incoming,
+                    forwarded.role,
+                    forwarded.tried,
+                );
             }
-            None => self.reply(held.incoming.requester, outcome, false),
+            None => self.reply(forwarded.incoming.requester, outcome, false),
         }
     }
 
@@ -138,22 +158,22 @@ impl Coordinator {
             return;
         };
         let request = self.forwards.answered_forward(cx, request);
-        let Some(mut held) = self.forwards.remove(request) else { return };
+        let Some(mut forwarded) = self.forwards.remove(request) else { return };
         if had_no_effect(&outcome) {
-            held.attempts.retain(|(to, _)| *to != from);
-            if held.attempts.is_empty() {
-                self.forward_to_next(cx, held, outcome);
+            forwarded.attempts.retain(|(to, _)| *to != from);
+            if forwarded.attempts.is_empty() {
+                self.forward_to_next(cx, forwarded, outcome);
             } else {
-                self.forwards.insert(request, held);
+                self.forwards.insert(request, forwarded);
             }
             return;
         }
-        self.forwards.note_latencies(cx, from, &held);
-        let IncomingCall { requester, call, .. } = &held.incoming;
+        self.forwards.note_latencies(cx, from, &forwarded);
+        let IncomingCall { requester, call, .. } = &forwarded.incoming;
         if let Some(session) = call.session {
-            seen.inspect(|seen| self.sessions.saw(session, held.shard, seen));
+            seen.inspect(|seen| self.sessions.saw(session, forwarded.shard, seen));
             if call.operation.is_write() {
-                self.sessions.wrote(call.session, held.shard);
+                self.sessions.wrote(call.session, forwarded.shard);
             }
             for (shard, clock) in &written {
                 self.sessions.saw(session, *shard, clock);
@@ -162,7 +182,7 @@ impl Coordinator {
         } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(requester) {
             (peer_call.seen, peer_call.written) = (seen, written);
         }
-        self.reply(held.incoming.requester, outcome, is_sloppy);
+        self.reply(forwarded.incoming.requester, outcome, is_sloppy);
     }
 
     /// Fails the calls whose owner has not responded in time. A write may have been done.
@@ -170,43 +190,44 @@ impl Coordinator {
         while let Some((deadline, request)) = self.forwards.deadlines.first()
             && deadline <= cx.now
         {
-            let held = self.forwards.remove(request).expect("its deadline is noted");
-            self.fail(held.incoming.requester, CallError::Unanswered);
+            let forwarded = self.forwards.remove(request).expect("its deadline is noted");
+            self.fail(forwarded.incoming.requester, CallError::Unanswered);
         }
     }
 
     /// Handles a lost link to an owner. Reads are retried; writes fail, since they may have run.
     pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
-        let lost = self.forwards.held_by(owner).collect();
+        let lost = self.forwards.sent_to(owner).collect();
         self.lose(cx, owner, lost);
     }
 
     /// Handles calls that were forwarded to a replaced primary, which may never answer.
     pub(crate) fn lose_forwards_of(&mut self, cx: &mut Context, owner: NodeId, shard: u16) {
         let is_of_shard = |request: &wire::RequestId| {
-            let held = self.forwards.out.get(*request);
-            held.is_some_and(|held| held.shard == shard && held.role.is_ordered())
+            let forwarded = self.forwards.out.get(*request);
+            forwarded
+                .is_some_and(|forwarded| forwarded.shard == shard && forwarded.role.is_ordered())
         };
-        let lost = self.forwards.held_by(owner).filter(is_of_shard).collect();
+        let lost = self.forwards.sent_to(owner).filter(is_of_shard).collect();
         self.lose(cx, owner, lost);
     }
 
     fn lose(&mut self, cx: &mut Context, owner: NodeId, lost: Vec<wire::RequestId>) {
         for request in lost {
-            let Some(mut held) = self.forwards.remove(request) else { continue };
-            held.attempts.retain(|(to, _)| *to != owner);
-            if !held.attempts.is_empty() {
-                self.forwards.insert(request, held);
+            let Some(mut forwarded) = self.forwards.remove(request) else { continue };
+            forwarded.attempts.retain(|(to, _)| *to != owner);
+            if !forwarded.attempts.is_empty() {
+                self.forwards.insert(request, forwarded);
                 continue;
             }
             let outcome = Outcome::Failed(CallError::Unanswered);
-            let is_write = held.incoming.call.operation.is_write();
+            let is_write = forwarded.incoming.call.operation.is_write();
             if is_write && !cx.is_mutated(Mutation::LostWriteRetried)
-                || self.pipelines.is_before_write(held.incoming.requester)
+                || self.pipelines.is_before_write(forwarded.incoming.requester)
             {
-                self.reply(held.incoming.requester, outcome, false);
+                self.reply(forwarded.incoming.requester, outcome, false);
             } else {
-                self.forward_to_next(cx, held, outcome);
+                self.forward_to_next(cx, forwarded, outcome);
             }
         }
     }

@@ -120,7 +120,8 @@ impl Forwards {
     pub(super) fn pin_sequence(
         &mut self,
         cx: &Context,
-        (from, role): (NodeId, Role),
+        from: NodeId,
+        role: Role,
         last_call: Requester,
         primary: Option<NodeId>,
     ) {
@@ -134,7 +135,7 @@ impl Forwards {
     }
 
     /// Whether a peer's call could overtake an earlier one of its sequence on this route.
-    pub(super) fn could_overtake(&self, (from, role): (NodeId, Role), route: Route) -> bool {
+    pub(super) fn could_overtake(&self, from: NodeId, role: Role, route: Route) -> bool {
         let sequence = role.sequence().and_then(|id| self.sequences.get(&(from, id)));
         sequence.is_some_and(|sequence| sequence.primary.map(Route::Primary) != Some(route))
     }
@@ -151,10 +152,9 @@ impl Forwards {
 
     /// Whether an owner has left a call unanswered for longer than calls take.
     pub(super) fn is_silent(&self, owner: NodeId, now: Micros) -> bool {
-        let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
-        let oldest =
-            self.by_owner.range(all).next().and_then(|(_, request)| self.out.get(*request));
-        let attempt = oldest.and_then(|held| held.attempts.iter().find(|(to, _)| *to == owner));
+        let oldest = self.sent_to(owner).next().and_then(|request| self.out.get(request));
+        let attempt =
+            oldest.and_then(|forwarded| forwarded.attempts.iter().find(|(to, _)| *to == owner));
         attempt.is_some_and(|(_, sent)| now.since(*sent) > SILENT_AFTER_MS * 1_000)
     }
 
@@ -185,14 +185,9 @@ impl Forwards {
     }
 
     /// The calls in flight to an owner.
-    pub(super) fn held_by(&self, owner: NodeId) -> impl Iterator<Item = wire::RequestId> {
+    pub(super) fn sent_to(&self, owner: NodeId) -> impl Iterator<Item = wire::RequestId> {
         let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
         self.by_owner.range(all).map(|(_, request)| *request)
-    }
-
-    /// The call that was forwarded longest ago.
-    pub(crate) fn oldest(&self) -> Option<wire::RequestId> {
-        self.out.iter().next().map(|(request, _)| request)
     }
 
     /// How many calls are out, and their bytes.
@@ -229,12 +224,15 @@ impl Forwards {
     }
 
     /// Notes how fast an owner has answered a read; others that have it take longer than that.
-    pub(super) fn note_latencies(&mut self, cx: &Context, from: NodeId, held: &Forwarded) {
+    pub(super) fn note_latencies(&mut self, cx: &Context, from: NodeId, forwarded: &Forwarded) {
         let now = cx.steady_time();
-        if !held.incoming.call.operation.is_write() {
-            held.attempts.iter().for_each(|(to, sent)| self.latencies.answered(*to, *sent, now));
+        if !forwarded.incoming.call.operation.is_write() {
+            forwarded
+                .attempts
+                .iter()
+                .for_each(|(to, sent)| self.latencies.answered(*to, *sent, now));
         }
-        let is_second = held.attempts.get(1).is_some_and(|(to, _)| *to == from);
+        let is_second = forwarded.attempts.get(1).is_some_and(|(to, _)| *to == from);
         self.counts.won += u64::from(is_second);
     }
 
@@ -245,12 +243,12 @@ impl Forwards {
 
     /// Restarts a forwarded call's timeout, here and at the node that it came from.
     pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
-        let Some(mut held) = self.remove(request) else { return };
-        held.incoming.deadline = cx.deadline();
+        let Some(mut forwarded) = self.remove(request) else { return };
+        forwarded.incoming.deadline = cx.deadline();
         self.peer_calls
-            .get(&held.incoming.requester)
+            .get(&forwarded.incoming.requester)
             .inspect(|peer_call| keep_waiting(cx, peer_call));
-        self.insert(request, held);
+        self.insert(request, forwarded);
     }
 
     /// The forwarded call that an answer belongs to.
@@ -260,7 +258,7 @@ impl Forwards {
         request: wire::RequestId,
     ) -> wire::RequestId {
         let is_any = cx.is_mutated(Mutation::AnswerToAnyCall);
-        if is_any { self.oldest().unwrap_or(request) } else { request }
+        if is_any { self.out.iter().next().map_or(request, |(oldest, _)| oldest) } else { request }
     }
 }
 

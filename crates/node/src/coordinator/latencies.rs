@@ -33,17 +33,17 @@ struct Latency {
     now: Histogram,
     before: Histogram,
     /// The bit length of the larger median of both windows, as last computed.
-    usual_bits: u32,
-    slowest_ms: Option<u64>,
+    median_bits: u32,
+    p99_ms: Option<u64>,
 }
 
 impl Latency {
-    fn sum_up(&mut self) {
+    fn update_percentiles(&mut self) {
         let quantile = |part| self.now.quantile(part).max(self.before.quantile(part));
-        let (usual, slowest) = (quantile(0.5), quantile(0.99));
+        let (median, p99) = (quantile(0.5), quantile(0.99));
         let is_known = self.now.count() + self.before.count() >= SAMPLES_MIN;
-        self.usual_bits = u64::BITS - usual.leading_zeros();
-        self.slowest_ms = is_known.then(|| slowest / 1_000 + 1);
+        self.median_bits = u64::BITS - median.leading_zeros();
+        self.p99_ms = is_known.then(|| p99 / 1_000 + 1);
     }
 }
 
@@ -55,31 +55,31 @@ impl Latencies {
         let count = latency.now.count();
         let every = if count < SAMPLES_MANY { SAMPLES_MIN } else { SAMPLES_MANY };
         if count.is_multiple_of(every) {
-            latency.sum_up();
+            latency.update_percentiles();
         }
     }
 
     /// Starts a new window when it is due.
-    pub(crate) fn turn(&mut self, now: Instant) {
+    pub(crate) fn rotate(&mut self, now: Instant) {
         if now < self.next_window {
             return;
         }
         self.next_window = now.plus(WINDOW_MS);
         for latency in self.by_peer.values_mut() {
             latency.before = std::mem::take(&mut latency.now);
-            latency.sum_up();
+            latency.update_percentiles();
         }
     }
 
     /// The bit length of a peer's median latency in microseconds; 0 if unknown, so that the peer is
     /// tried and measured.
-    pub(crate) fn usual(&self, peer: NodeId) -> u32 {
-        self.by_peer.get(&peer).map_or(0, |latency| latency.usual_bits)
+    pub(crate) fn median_bits(&self, peer: NodeId) -> u32 {
+        self.by_peer.get(&peer).map_or(0, |latency| latency.median_bits)
     }
 
     /// A peer's 99th percentile latency, if there are enough samples.
-    pub(crate) fn slowest_ms(&self, peer: NodeId) -> Option<u64> {
-        self.by_peer.get(&peer)?.slowest_ms
+    pub(crate) fn p99_ms(&self, peer: NodeId) -> Option<u64> {
+        self.by_peer.get(&peer)?.p99_ms
     }
 }
 
@@ -110,20 +110,20 @@ mod tests {
     #[test]
     fn latency_estimates_need_enough_samples_and_expire() {
         let (mut latencies, peer) = (Latencies::default(), NodeId(1));
-        latencies.turn(Instant(0));
-        assert_eq!((latencies.usual(peer), latencies.slowest_ms(peer)), (0, None));
+        latencies.rotate(Instant(0));
+        assert_eq!((latencies.median_bits(peer), latencies.p99_ms(peer)), (0, None));
         for number in 0..100 {
             let micros = if number % 40 == 7 { 9_000 } else { 700 };
-            assert_eq!(latencies.slowest_ms(peer).is_some(), number >= SAMPLES_MIN);
+            assert_eq!(latencies.p99_ms(peer).is_some(), number >= SAMPLES_MIN);
             latencies.answered(peer, Micros(5), Micros(5 + micros));
         }
-        assert_eq!(latencies.usual(peer), 10);
-        let slowest = latencies.slowest_ms(peer).unwrap();
+        assert_eq!(latencies.median_bits(peer), 10);
+        let slowest = latencies.p99_ms(peer).unwrap();
         assert!((9..=11).contains(&slowest), "{slowest}");
-        latencies.turn(Instant(WINDOW_MS));
-        assert_eq!(latencies.usual(peer), 10, "the previous window still counts");
-        latencies.turn(Instant(2 * WINDOW_MS));
-        assert_eq!((latencies.usual(peer), latencies.slowest_ms(peer)), (0, None));
+        latencies.rotate(Instant(WINDOW_MS));
+        assert_eq!(latencies.median_bits(peer), 10, "the previous window still counts");
+        latencies.rotate(Instant(2 * WINDOW_MS));
+        assert_eq!((latencies.median_bits(peer), latencies.p99_ms(peer)), (0, None));
     }
 
     #[test]

@@ -39,21 +39,21 @@ impl Forwards {
         let is_local = matches!(level_of(call), Level::LocalOne | Level::LocalQuorum)
             && owners.iter().any(|owner| owner.is_local)
             && !cx.is_mutated(Mutation::LocalMetElsewhere);
-        let able = (0u64..).zip(owners.iter()).filter(|(_, owner)| {
+        let candidates = (0u64..).zip(owners.iter()).filter(|(_, owner)| {
             owner.node != cx.config.me
                 && cx.is_reachable(owner.node)
                 && !tried.contains(&owner.node)
                 && (owner.is_local || !is_local)
         });
-        let able: Vec<(u64, &Owner)> = able.collect();
-        let latency = |owner: &Owner| self.latencies.usual(owner.node);
+        let candidates: Vec<(u64, &Owner)> = candidates.collect();
+        let latency = |owner: &Owner| self.latencies.median_bits(owner.node);
         let fastest = |is_local: bool| {
-            let peers = able.iter().filter(|(_, owner)| owner.is_local == is_local);
+            let peers = candidates.iter().filter(|(_, owner)| owner.is_local == is_local);
             peers.map(|(_, owner)| latency(owner)).filter(|bits| *bits > 0).min().unwrap_or(0)
         };
         let (fastest_near, fastest_far) = (fastest(true), fastest(false));
         let count = owners.len() as u64;
-        let preferred = able.iter().min_by_key(|(at, owner)| Preference {
+        let preferred = candidates.iter().min_by_key(|(at, owner)| Preference {
             liveness: cx.liveness(owner.node),
             distance: u8::from(!owner.is_local),
             is_silent: self.is_silent(owner.node, cx.steady_time()),

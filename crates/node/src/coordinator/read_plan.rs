@@ -47,7 +47,7 @@ const LAST_RESORT_PART: u64 = 4;
 impl Calls {
     /// Asks an owner for what a call needs, if the call still waits.
     pub(super) fn request_read(&self, cx: &mut Context, fetch: Fetch) {
-        let Some(read) = self.catching_up(fetch.request) else { return };
+        let Some(read) = self.reading(fetch.request) else { return };
         let Some(replica) = cx.replicas.get(fetch.shard) else { return };
         let Some(keys) = keys_of(read.call).filter(|_| read.scope == Scope::Keys) else {
             return fetch_shard(cx, fetch);
@@ -69,17 +69,17 @@ impl Calls {
         let asked_at = cx.steady_time();
         let owners = cx.topology.owners(shard);
         let reachable = |owner: &&Owner| owner.node != cx.config.me && cx.is_reachable(owner.node);
-        let mut rest: SmallVec<[Owner; 6]> = owners.iter().filter(reachable).copied().collect();
-        let turn = usize::try_from(cx.next_request % (rest.len().max(1) as u64));
-        rest.rotate_left(turn.expect("less than a length"));
+        let mut reserve: SmallVec<[Owner; 6]> = owners.iter().filter(reachable).copied().collect();
+        let turn = usize::try_from(cx.next_request % (reserve.len().max(1) as u64));
+        reserve.rotate_left(turn.expect("less than a length"));
         if scope == Scope::Shard {
-            let asked = rest.into_iter().map(|owner| owner.node).collect();
+            let asked = reserve.into_iter().map(|owner| owner.node).collect();
             return ReadPlan { asked, asked_at, ..ReadPlan::default() };
         }
         let latencies = &self.latencies;
-        let ranked = rest.into_iter().map(|owner| {
-            let is_well = cx.liveness(owner.node) == Liveness::Up;
-            ((!is_well, !owner.is_local, latencies.usual(owner.node) / 2), owner.node)
+        let ranked = reserve.into_iter().map(|owner| {
+            let is_up = cx.liveness(owner.node) == Liveness::Up;
+            ((!is_up, !owner.is_local, latencies.median_bits(owner.node) / 2), owner.node)
         });
         let mut ranked: SmallVec<[_; 6]> = ranked.collect();
         ranked.sort_by_key(|(rank, _)| *rank);
@@ -100,20 +100,19 @@ impl Calls {
                 asked = without;
             }
         }
-        let rest = ranked.into_iter().map(|(_, node)| node);
-        let rest: Nodes = rest.filter(|node| !asked.contains(node)).collect();
-        let slowest =
-            asked.iter().map(|node| latencies.slowest_ms(*node).unwrap_or(UNKNOWN_MS)).max();
+        let reserve = ranked.into_iter().map(|(_, node)| node);
+        let reserve: Nodes = reserve.filter(|node| !asked.contains(node)).collect();
+        let slowest = asked.iter().map(|node| latencies.p99_ms(*node).unwrap_or(UNKNOWN_MS)).max();
         let timeout_ms = slowest.unwrap_or(0).min(last_resort_ms(cx));
-        let rest_at = (!rest.is_empty()).then(|| cx.now.plus(timeout_ms));
+        let hedge_at = (!reserve.is_empty()).then(|| cx.now.plus(timeout_ms));
         let first_count = asked.len();
-        ReadPlan { asked, first_count, asked_at, rest, rest_at, ..ReadPlan::default() }
+        ReadPlan { asked, first_count, asked_at, reserve, hedge_at, ..ReadPlan::default() }
     }
 
     /// Asks the owners that a call has not asked yet.
-    pub(super) fn request_from_rest(&mut self, cx: &mut Context, request: RequestId) {
-        let Some((shard, rest)) = self.take_rest(request) else { return };
-        for node in rest {
+    pub(super) fn request_from_reserve(&mut self, cx: &mut Context, request: RequestId) {
+        let Some((shard, reserve)) = self.take_reserve(request) else { return };
+        for node in reserve {
             self.request_read(cx, Fetch::new(node, shard, request));
         }
     }
@@ -121,11 +120,11 @@ impl Calls {
     /// Hedges the reads whose first owners are slower than usual.
     pub(crate) fn hedge_reads(&mut self, cx: &mut Context) {
         let (is_mutated, wait_ms) = (cx.is_mutated(Mutation::ReadNeverHedged), last_resort_ms(cx));
-        while let Some((due, request)) = self.next_rest().filter(|(due, _)| *due <= cx.now) {
+        while let Some((due, request)) = self.next_hedge().filter(|(due, _)| *due <= cx.now) {
             if is_mutated {
-                self.take_rest(request);
-            } else if self.budget.take() || !self.postpone_rest(request, due, wait_ms) {
-                self.request_from_rest(cx, request);
+                self.take_reserve(request);
+            } else if self.budget.take() || !self.postpone_hedge(request, due, wait_ms) {
+                self.request_from_reserve(cx, request);
             }
         }
     }
@@ -133,7 +132,7 @@ impl Calls {
     /// Asks further owners for the reads that wait for an unreachable one.
     pub(crate) fn retry_reads_without(&mut self, cx: &mut Context, gone: NodeId) {
         for request in self.asking(gone) {
-            self.request_from_rest(cx, request);
+            self.request_from_reserve(cx, request);
         }
     }
 }
@@ -146,8 +145,8 @@ pub(super) fn scope_of(cx: &Context, call: &Call, is_session_ahead: bool) -> Sco
 
 /// The local hash around the keys of a call.
 pub(super) fn leaf_hash(cx: &Context, shard: u16, call: &Call) -> u128 {
-    let held = cx.replicas.get(shard).zip(keys_of(call));
-    held.map_or(0, |(replica, keys)| replica.leaf_hash(keys))
+    let found = cx.replicas.get(shard).zip(keys_of(call));
+    found.map_or(0, |(replica, keys)| replica.leaf_hash(keys))
 }
 
 /// After how long a call asks all owners, regardless of the hedge budget.

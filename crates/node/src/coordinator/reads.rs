@@ -10,7 +10,7 @@ use wire::shard::OpsResponse;
 
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
-use super::calls::CatchingUp;
+use super::calls::Reading;
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::sessions::Needs;
 use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
@@ -57,15 +57,15 @@ impl Coordinator {
             let level = asked_level(cx, level);
             let requirement = Requirement::new(level, &cx.topology.owners(shard));
             let (fallback_nodes, size) = (Vec::new(), call.key.len());
-            let phase = Phase::CatchingUp { call, until, scope, plan: Box::default() };
+            let phase = Phase::Reading { call, until, scope, plan: Box::default() };
             let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
-            self.catch_up(cx, Box::new(waiting));
+            self.begin_read(cx, Box::new(waiting));
             false
         }
     }
 
     /// Starts the read phase: asks enough other owners for the operations that this replica lacks.
-    pub(super) fn catch_up(&mut self, cx: &mut Context, mut waiting: Box<PendingCall>) {
+    pub(super) fn begin_read(&mut self, cx: &mut Context, mut waiting: Box<PendingCall>) {
         let (shard, requirement) = (waiting.shard, &mut waiting.requirement);
         requirement.answered(cx.config.me);
         if !requirement.can_be_met(|node| cx.is_reachable(node)) {
@@ -74,9 +74,9 @@ impl Coordinator {
             return;
         }
         let request = cx.new_request();
-        if let Phase::CatchingUp { call, scope, plan, .. } = &mut waiting.phase {
+        if let Phase::Reading { call, scope, plan, .. } = &mut waiting.phase {
             **plan = self.calls.plan_read(cx, shard, *scope, &waiting.requirement);
-            plan.held = leaf_hash(cx, shard, call);
+            plan.local_hash = leaf_hash(cx, shard, call);
         }
         self.calls.budget.asked();
         self.wait(cx, request, waiting);
@@ -93,20 +93,21 @@ impl Coordinator {
         mut waiting: Box<PendingCall>,
     ) -> Option<Box<PendingCall>> {
         let shard = waiting.shard;
-        let Phase::CatchingUp { call, scope: Scope::Keys, plan, .. } = &mut waiting.phase else {
+        let Phase::Reading { call, scope: Scope::Keys, plan, .. } = &mut waiting.phase else {
             return Some(waiting);
         };
         let equal = std::mem::take(&mut plan.equal);
-        let is_same = equal.is_empty() || plan.held == leaf_hash(cx, shard, call);
+        let is_same = equal.is_empty() || plan.local_hash == leaf_hash(cx, shard, call);
         if is_same || cx.is_mutated(Mutation::ChangedKeyNotReread) {
             return Some(waiting);
         }
         let others = cx.topology.other_readers(shard).into_iter();
         let is_left = |node: &NodeId| !waiting.requirement.is_answered_by(*node);
-        let rest: Nodes = others.filter(is_left).collect();
-        let rest_at = (!rest.is_empty()).then(|| cx.now.plus(last_resort_ms(cx)));
+        let reserve: Nodes = others.filter(is_left).collect();
+        let hedge_at = (!reserve.is_empty()).then(|| cx.now.plus(last_resort_ms(cx)));
         let (asked, asked_at) = (equal.clone(), cx.steady_time());
-        **plan = ReadPlan { asked, asked_at, rest, rest_at, is_exact: true, ..ReadPlan::default() };
+        **plan =
+            ReadPlan { asked, asked_at, reserve, hedge_at, is_exact: true, ..ReadPlan::default() };
         equal.iter().for_each(|node| waiting.requirement.unanswered(*node));
         let request = cx.new_request();
         self.calls.insert(request, waiting);
@@ -128,7 +129,7 @@ impl Coordinator {
                 self.calls.note_latency(peer, request, cx.steady_time());
                 self.owner_answered(cx, peer, request);
             }
-            Fetched::Failed => self.calls.request_from_rest(cx, request),
+            Fetched::Failed => self.calls.request_from_reserve(cx, request),
             Fetched::SnapshotNeeded => self.read_elsewhere(cx, request),
         }
     }
@@ -140,7 +141,7 @@ impl Coordinator {
         request: wire::RequestId,
         response: &OpsResponse,
     ) {
-        if let Some(CatchingUp { call, is_exact: false, .. }) = self.calls.catching_up(request)
+        if let Some(Reading { call, is_exact: false, .. }) = self.calls.reading(request)
             && let OpsResponse::Groups { groups, .. } = response
         {
             cx.ledger.reads.compared(cx.time(), &call.key, groups);
@@ -160,9 +161,12 @@ fn read_phase_level(cx: &Context, shard: u16, call: &Call, ack_policy: AckPolicy
         return Level::One;
     }
     let level = read_level(cx, shard, call);
-    let is_had = |level| is_met_by_primary(cx, shard, level);
+    let primary_meets = |level| is_met_by_primary(cx, shard, level);
     let is_write = call.operation.is_write();
-    if ack_policy == AckPolicy::WithPrimary && is_had(level) && (!is_write || is_had(call.write)) {
+    if ack_policy == AckPolicy::WithPrimary
+        && primary_meets(level)
+        && (!is_write || primary_meets(call.write))
+    {
         return Level::One;
     }
     if !call.operation.is_write() || cx.is_mutated(Mutation::RemovalReadsLocalOnly) {
@@ -187,8 +191,8 @@ fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
     if !cx.is_sloppy() || !call.operation.is_write() || call.operation.is_blind() {
         return false;
     }
-    let looks = Requirement::new(call.write, &cx.topology.owners(shard));
-    !looks.can_be_met(|node| cx.is_reachable(node))
+    let requirement = Requirement::new(call.write, &cx.topology.owners(shard));
+    !requirement.can_be_met(|node| cx.is_reachable(node))
 }
 
 /// Whether a primary has what a level asks for, so that it need not look at other owners.
@@ -197,8 +201,8 @@ pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool 
         return true;
     }
     let owners = cx.topology.owners(shard);
-    let had = Requirement::new(Level::LocalQuorum, &owners);
-    had.implies(&Requirement::new(level, &owners))
+    let local_quorum = Requirement::new(Level::LocalQuorum, &owners);
+    local_quorum.implies(&Requirement::new(level, &owners))
 }
 
 /// Returns how many owners must be asked before a read: all of them when the answer from here

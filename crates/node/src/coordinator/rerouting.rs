@@ -4,7 +4,7 @@ use api::CallError;
 use wire::RequestId;
 
 use super::Coordinator;
-use super::call::{IncomingCall, Phase};
+use super::call::Phase;
 use super::sessions::Needs;
 use crate::cluster::levels::{AckPolicy, Requirement};
 use crate::context::Context;
@@ -41,19 +41,18 @@ impl Coordinator {
 
     /// Forwards a call that is in its read phase, or parks it if it ran here as primary.
     pub(super) fn read_elsewhere(&mut self, cx: &mut Context, request: RequestId) {
-        if self.calls.catching_up(request).is_some()
+        if self.calls.reading(request).is_some()
             && let Some(waiting) = self.calls.remove(request)
         {
             let (shard, ack_policy) = (waiting.shard, waiting.reply_to.ack_policy);
-            if let Ok(IncomingCall { requester, call, needs, deadline }) = waiting.into_incoming() {
-                if ack_policy == AckPolicy::WithPrimary {
-                    let incoming = IncomingCall { requester, call, needs, deadline };
-                    self.park(cx, shard, incoming);
-                    return;
-                }
-                let needs = if needs == Needs::Nothing { Needs::Forgotten } else { needs };
-                self.forward(cx, shard, IncomingCall { requester, call, needs, deadline });
+            let Ok(mut incoming) = waiting.into_incoming() else { return };
+            if ack_policy == AckPolicy::WithPrimary {
+                return self.park(cx, shard, incoming);
             }
+            if incoming.needs == Needs::Nothing {
+                incoming.needs = Needs::Forgotten;
+            }
+            self.forward(cx, shard, incoming);
         }
     }
 
@@ -66,7 +65,7 @@ impl Coordinator {
         } else if let Some(mut waiting) = self.calls.remove(request) {
             let level = waiting.requirement.level();
             waiting.requirement = Requirement::new(level, &cx.topology.owners(shard));
-            self.catch_up(cx, waiting);
+            self.begin_read(cx, waiting);
         }
     }
 

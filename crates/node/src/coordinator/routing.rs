@@ -43,7 +43,7 @@ impl Coordinator {
         let position = self.pipelines.next_position(session);
         let access = access(cx, shard, &incoming.call, route);
         if !self.pipelines.must_hold(position, access) {
-            self.start(cx, shard, incoming, route, (position, access));
+            self.start(cx, shard, incoming, route, position, access);
         } else if self.is_full(cx) {
             self.fail(requester, CallError::Busy);
         } else {
@@ -73,7 +73,7 @@ impl Coordinator {
             } else if incoming.deadline <= cx.now {
                 self.fail(incoming.requester, CallError::Busy);
             } else {
-                self.start(cx, shard, held.incoming, route, (position, access));
+                self.start(cx, shard, held.incoming, route, position, access);
             }
         }
     }
@@ -86,7 +86,8 @@ impl Coordinator {
         shard: u16,
         incoming: IncomingCall,
         route: Route,
-        (position, access): (Position, Access),
+        position: Position,
+        access: Access,
     ) {
         let (requester, is_write) = (incoming.requester, incoming.call.operation.is_write());
         // The driver runs a transaction later, perhaps over several turns.
@@ -132,15 +133,10 @@ impl Coordinator {
                 return self.coordinate(cx, shard, incoming, ack_policy);
             }
             Route::Near => self.forward(cx, shard, incoming),
-            Route::Primary(node) => {
+            Route::Primary(node) | Route::ViaProxy(node) => {
                 self.primaries.counts.forwarded += 1;
-                let role = Role::Primary(sequence);
-                self.forward_to(cx, node, shard, (incoming, role), Vec::new());
-            }
-            Route::ViaProxy(node) => {
-                self.primaries.counts.forwarded += 1;
-                let role = Role::Proxy(sequence);
-                self.forward_to(cx, node, shard, (incoming, role), Vec::new());
+                let role = if route == Route::Primary(node) { Role::Primary } else { Role::Proxy };
+                self.forward_to(cx, node, shard, incoming, role(sequence), Vec::new());
             }
             Route::Later => self.park(cx, shard, incoming),
         }
@@ -197,7 +193,7 @@ impl Coordinator {
         match shard {
             None => self.fail(requester, CallError::EmptyKey),
             Some(shard) if role.is_ordered() => {
-                self.on_forward_as_primary(cx, shard, incoming, (from, role));
+                self.on_forward_as_primary(cx, shard, incoming, from, role);
             }
             Some(shard) if cx.serves(shard) => {
                 let ack_policy = local_ack_policy(cx, &incoming.call);
@@ -218,12 +214,13 @@ impl Coordinator {
         cx: &mut Context,
         shard: u16,
         incoming: IncomingCall,
-        sender @ (from, role): (NodeId, Role),
+        from: NodeId,
+        role: Role,
     ) {
         let (requester, route) = (incoming.requester, self.route(cx, shard, &incoming.call));
         let mut passed_to = None;
         match route {
-            _ if self.forwards.could_overtake(sender, route)
+            _ if self.forwards.could_overtake(from, role, route)
                 && !cx.is_mutated(Mutation::SequenceContinued) =>
             {
                 self.fail(requester, CallError::NoPrimary);
@@ -237,7 +234,7 @@ impl Coordinator {
                 // Should two sequences get the same id, calls are only refused and retried.
                 let role = Role::Primary(sequence.map(|id| id ^ u64::from(from.0) << 32));
                 passed_to = Some(node);
-                self.forward_to(cx, node, shard, (incoming, role), Vec::new());
+                self.forward_to(cx, node, shard, incoming, role, Vec::new());
             }
             Route::Later => self.park(cx, shard, incoming),
 
@@ -246,7 +243,7 @@ impl Coordinator {
                 self.fail(incoming.requester, CallError::NoPrimary);
             }
         }
-        self.forwards.pin_sequence(cx, sender, requester, passed_to);
+        self.forwards.pin_sequence(cx, from, role, requester, passed_to);
     }
 
     /// Runs elections and claims when they are due, and routes the calls that wait for a primary.

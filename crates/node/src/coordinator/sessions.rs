@@ -208,11 +208,11 @@ impl Sessions {
             return needs;
         }
         // The session has used the local replica, and the owner that runs the call may have less.
-        let Some(held) = cx.replicas.get(shard).map(Replica::whole_clock) else { return needs };
+        let Some(local) = cx.replicas.get(shard).map(Replica::whole_clock) else { return needs };
         match needs {
-            Needs::Nothing => Needs::Clock(held),
+            Needs::Nothing => Needs::Clock(local),
             Needs::Clock(mut clock) => {
-                clock.union(&held);
+                clock.union(&local);
                 Needs::Clock(clock)
             }
             Needs::Forgotten => Needs::Forgotten,

@@ -37,13 +37,13 @@ impl Coordinator {
             self.fail(requester, CallError::SessionAhead);
             return;
         }
-        let fallback = self.fallback(cx, shard, call);
+        let executed = self.execute_on_fallback(cx, shard, call);
         if let (Ok(_), Some(session), Some(fallback)) =
-            (&fallback, call.session, cx.fallbacks.replica(shard))
+            (&executed, call.session, cx.fallbacks.replica(shard))
         {
             self.sessions.saw(session, shard, &fallback.whole_clock());
         }
-        match fallback {
+        match executed {
             Err(error) => self.fail(requester, error),
             Ok((outcome, ops)) if ops.is_empty() => self.reply(requester, outcome, true),
             Ok((outcome, ops)) => {
@@ -53,7 +53,7 @@ impl Coordinator {
         }
     }
 
-    fn fallback(
+    fn execute_on_fallback(
         &self,
         cx: &mut Context,
         shard: u16,

@@ -11,9 +11,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use api::{SessionId, Token, TokenError};
-use causality::format::{put_clock, read_clock};
 use causality::{Clock, ContextKey};
-use codec::{DecodeError, Reader, put_varint};
+use codec::{Coded, DecodeError, Reader, coded_struct};
 
 use super::Sessions;
 use crate::context::Context;
@@ -31,26 +30,23 @@ struct Contents {
     shards: Vec<(u16, Clock)>,
     has_forgotten: bool,
 }
+coded_struct!(Contents { has_forgotten, shards = read_shards });
 
 impl Contents {
     fn seal(&self, key: &ContextKey, cluster: u64) -> Vec<u8> {
-        let mut out = vec![FORMAT, u8::from(self.has_forgotten)];
-        put_varint(&mut out, self.shards.len() as u64);
-        for (shard, clock) in &self.shards {
-            put_varint(&mut out, u64::from(*shard));
-            put_clock(&mut out, clock);
-        }
+        let mut out = vec![FORMAT];
+        self.put(&mut out);
         let mac = mac(key, cluster, &out);
         out.extend_from_slice(&mac.to_le_bytes());
         out
     }
 
     fn open(bytes: &[u8], key: &ContextKey, cluster: u64) -> Result<Self, TokenError> {
-        let Some((body, held)) = bytes.split_last_chunk::<MAC_SIZE>() else {
+        let Some((body, given_mac)) = bytes.split_last_chunk::<MAC_SIZE>() else {
             return Err(TokenError::Malformed);
         };
         let token = Self::decode(body).map_err(|_| TokenError::Malformed)?;
-        if mac(key, cluster, body) == u64::from_le_bytes(*held) {
+        if mac(key, cluster, body) == u64::from_le_bytes(*given_mac) {
             Ok(token)
         } else {
             Err(TokenError::Foreign)
@@ -58,25 +54,8 @@ impl Contents {
     }
 
     fn decode(body: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(body);
-        if reader.byte()? != FORMAT {
-            return Err(DecodeError::Unknown("token format"));
-        }
-        let has_forgotten = match reader.byte()? {
-            0 => false,
-            1 => true,
-            _ => return Err(DecodeError::Unknown("flag")),
-        };
-        let mut shards: Vec<(u16, Clock)> = Vec::new();
-        for _ in 0..reader.count("shards", SHARDS_MAX)? {
-            let shard = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
-            if shards.last().is_some_and(|(last, _)| *last >= shard) {
-                return Err(DecodeError::Inconsistent("order of shards"));
-            }
-            shards.push((shard, read_clock(&mut reader)?));
-        }
-        reader.finish()?;
-        Ok(Self { shards, has_forgotten })
+        let body = body.strip_prefix(&[FORMAT]).ok_or(DecodeError::Unknown("token format"))?;
+        Self::from_bytes(body)
     }
 }
 
@@ -101,7 +80,7 @@ impl Sessions {
             shards.sort_by_key(|(_, (last_use, _))| Reverse(*last_use));
             let (count, mut bytes) = (shards.len(), Vec::new());
             let fits = |(_, clock): &(u16, Clock)| {
-                put_clock(&mut bytes, clock);
+                clock.put(&mut bytes);
                 bytes.len() <= size_max
             };
             let clocks = shards.into_iter().map(|(shard, (_, clock))| (shard, clock));
@@ -127,6 +106,14 @@ impl Sessions {
         }
         Ok(())
     }
+}
+
+fn read_shards(reader: &mut Reader<'_>) -> Result<Vec<(u16, Clock)>, DecodeError> {
+    let count = reader.count("shards", SHARDS_MAX)?;
+    let shards: Vec<(u16, Clock)> =
+        (0..count).map(|_| Coded::read(reader)).collect::<Result<_, _>>()?;
+    let is_ascending = shards.is_sorted_by(|one, next| one.0 < next.0);
+    if is_ascending { Ok(shards) } else { Err(DecodeError::Inconsistent("order of shards")) }
 }
 
 fn mac(key: &ContextKey, cluster: u64, body: &[u8]) -> u64 {
