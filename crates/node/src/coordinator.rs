@@ -62,7 +62,6 @@ pub(crate) struct Coordinator {
 /// A call that waits for a primary.
 #[derive(Debug)]
 pub(crate) struct Parked {
-    shard: u16,
     incoming: IncomingCall,
     since: Instant,
 }
@@ -90,13 +89,13 @@ impl Coordinator {
     }
 
     /// Lets a call wait for a primary.
-    fn park(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
+    fn park(&mut self, cx: &mut Context, incoming: IncomingCall) {
         if self.is_full(cx) {
             self.fail(incoming.requester, CallError::Busy);
             return;
         }
         self.primaries.note_waiting(cx.now);
-        self.parked.push(Parked { shard, incoming, since: cx.now });
+        self.parked.push(Parked { incoming, since: cx.now });
     }
 
     /// Whether the pending calls have reached their limit, in number or in bytes.

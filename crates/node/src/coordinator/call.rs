@@ -10,9 +10,10 @@ use crate::event::{ReplyTo, Requester};
 use crate::ledger::histogram::Micros;
 
 /// A call as it comes in.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct IncomingCall {
     pub(crate) requester: Requester,
+    pub(crate) shard: u16,
     pub(crate) call: Call,
     /// What its session has seen of the shard.
     pub(crate) needs: Needs,
@@ -105,7 +106,7 @@ impl PendingCall {
         match self.phase {
             Phase::Reading { call, until, .. } => {
                 let needs = until.map_or(Needs::Nothing, Needs::Clock);
-                Ok(IncomingCall { requester, call, needs, deadline })
+                Ok(IncomingCall { requester, shard: self.shard, call, needs, deadline })
             }
             Phase::Replicating(_) => Err(requester),
         }

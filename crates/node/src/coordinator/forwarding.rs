@@ -22,10 +22,10 @@ use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Forwards a call to the nearest owner, or to a fallback node if there is none.
-    pub(super) fn forward(&mut self, cx: &mut Context, shard: u16, incoming: IncomingCall) {
-        let role = role_without_primary(cx, &incoming.call);
-        if let Some(to) = self.forwards.next_owner(cx, shard, &incoming.call, &[]) {
-            self.forward_to(cx, to, shard, incoming, role, Vec::new());
+    pub(super) fn forward(&mut self, cx: &mut Context, incoming: IncomingCall) {
+        let (shard, role) = (incoming.shard, role_without_primary(cx, &incoming.call));
+        if let Some(to) = self.forwards.next_owner(cx, &incoming, &[]) {
+            self.forward_to(cx, to, incoming, role, Vec::new());
             return;
         }
         let owners = cx.topology.owners(shard);
@@ -43,8 +43,8 @@ impl Coordinator {
             return;
         }
         match first_fallback_node(cx, shard) {
-            me if me == cx.config.me => self.run_on_fallback(cx, shard, &incoming),
-            to => self.forward_to(cx, to, shard, incoming, role, Vec::new()),
+            me if me == cx.config.me => self.run_on_fallback(cx, &incoming),
+            to => self.forward_to(cx, to, incoming, role, Vec::new()),
         }
     }
 
@@ -52,7 +52,6 @@ impl Coordinator {
         &mut self,
         cx: &mut Context,
         to: NodeId,
-        shard: u16,
         incoming: IncomingCall,
         role: Role,
         mut tried: Vec<NodeId>,
@@ -71,7 +70,7 @@ impl Coordinator {
         let p99_ms = self.forwards.latencies.p99_ms(to).filter(|_| is_hedged);
         let hedge_at = p99_ms.map(|p99_ms| cx.now.plus(p99_ms));
         self.forwards.budget.asked();
-        let forwarded = Forwarded { incoming, role, shard, attempts, hedge_at, tried, size };
+        let forwarded = Forwarded { incoming, role, attempts, hedge_at, tried, size };
         self.forwards.insert(request, Box::new(forwarded));
         cx.send(to, Message::Forward { request, bytes });
     }
@@ -83,12 +82,7 @@ impl Coordinator {
         {
             let mut forwarded = self.forwards.remove(request).expect("its hedge is noted");
             forwarded.hedge_at = None;
-            let next = self.forwards.next_owner(
-                cx,
-                forwarded.shard,
-                &forwarded.incoming.call,
-                &forwarded.tried,
-            );
+            let next = self.forwards.next_owner(cx, &forwarded.incoming, &forwarded.tried);
             if let Some(to) = next.filter(|_| cx.now < forwarded.incoming.deadline)
                 && self.forwards.budget.take()
             {
@@ -117,28 +111,16 @@ impl Coordinator {
                     self.reply(forwarded.incoming.requester, outcome, false);
                 }
                 _ if forwarded.role.sequence().is_some() => {
-                    self.pipelines.retry(forwarded.shard, forwarded.incoming);
+                    self.pipelines.retry(forwarded.incoming);
                 }
-                _ => self.park(cx, forwarded.shard, forwarded.incoming),
+                _ => self.park(cx, forwarded.incoming),
             }
             return;
         }
-        let next = self.forwards.next_owner(
-            cx,
-            forwarded.shard,
-            &forwarded.incoming.call,
-            &forwarded.tried,
-        );
+        let next = self.forwards.next_owner(cx, &forwarded.incoming, &forwarded.tried);
         match next.filter(|_| cx.now < forwarded.incoming.deadline) {
             Some(to) => {
-                self.forward_to(
-                    cx,
-                    to,
-                    forwarded.shard,
-                    forwarded.incoming,
-                    forwarded.role,
-                    forwarded.tried,
-                );
+                self.forward_to(cx, to, forwarded.incoming, forwarded.role, forwarded.tried);
             }
             None => self.reply(forwarded.incoming.requester, outcome, false),
         }
@@ -171,9 +153,9 @@ impl Coordinator {
         self.forwards.note_latencies(cx, from, &forwarded);
         let IncomingCall { requester, call, .. } = &forwarded.incoming;
         if let Some(session) = call.session {
-            seen.inspect(|seen| self.sessions.saw(session, forwarded.shard, seen));
+            seen.inspect(|seen| self.sessions.saw(session, forwarded.incoming.shard, seen));
             if call.operation.is_write() {
-                self.sessions.wrote(call.session, forwarded.shard);
+                self.sessions.wrote(call.session, forwarded.incoming.shard);
             }
             for (shard, clock) in &written {
                 self.sessions.saw(session, *shard, clock);
@@ -205,8 +187,9 @@ impl Coordinator {
     pub(crate) fn lose_forwards_of(&mut self, cx: &mut Context, owner: NodeId, shard: u16) {
         let is_of_shard = |request: &wire::RequestId| {
             let forwarded = self.forwards.out.get(*request);
-            forwarded
-                .is_some_and(|forwarded| forwarded.shard == shard && forwarded.role.is_ordered())
+            forwarded.is_some_and(|forwarded| {
+                forwarded.incoming.shard == shard && forwarded.role.is_ordered()
+            })
         };
         let lost = self.forwards.sent_to(owner).filter(is_of_shard).collect();
         self.lose(cx, owner, lost);

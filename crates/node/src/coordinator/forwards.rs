@@ -63,7 +63,6 @@ pub struct HedgeCounts {
 pub(super) struct Forwarded {
     pub(super) incoming: IncomingCall,
     pub(super) role: Role,
-    pub(super) shard: u16,
     /// The nodes that it was sent to, and when.
     pub(super) attempts: Vec<(NodeId, Micros)>,
     pub(super) hedge_at: Option<Instant>,

@@ -8,6 +8,7 @@
 use api::{Call, Level};
 use causality::NodeId;
 
+use super::call::IncomingCall;
 use super::forwards::Forwards;
 use crate::cluster::levels::Owner;
 use crate::cluster::liveness::Liveness;
@@ -31,12 +32,11 @@ impl Forwards {
     pub(super) fn next_owner(
         &self,
         cx: &Context,
-        shard: u16,
-        call: &Call,
+        incoming: &IncomingCall,
         tried: &[NodeId],
     ) -> Option<NodeId> {
-        let owners = cx.topology.owners(shard);
-        let is_local = matches!(level_of(call), Level::LocalOne | Level::LocalQuorum)
+        let owners = cx.topology.owners(incoming.shard);
+        let is_local = matches!(level_of(&incoming.call), Level::LocalOne | Level::LocalQuorum)
             && owners.iter().any(|owner| owner.is_local)
             && !cx.is_mutated(Mutation::LocalMetElsewhere);
         let candidates = (0u64..).zip(owners.iter()).filter(|(_, owner)| {

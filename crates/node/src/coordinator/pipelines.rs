@@ -48,7 +48,6 @@ struct Pipeline {
 #[derive(Debug)]
 pub(super) struct Held {
     pub(super) position: Position,
-    pub(super) shard: u16,
     pub(super) incoming: IncomingCall,
     size: usize,
 }
@@ -120,9 +119,9 @@ impl Pipelines {
         })
     }
 
-    pub(super) fn hold(&mut self, position: Position, shard: u16, incoming: IncomingCall) {
+    pub(super) fn hold(&mut self, position: Position, incoming: IncomingCall) {
         let size = incoming.call.to_bytes().len();
-        self.insert(Held { position, shard, incoming, size });
+        self.insert(Held { position, incoming, size });
     }
 
     fn insert(&mut self, held: Held) {
@@ -188,7 +187,7 @@ impl Pipelines {
     }
 
     /// Holds a call of a sequence again that had no effect, and closes the sequence.
-    pub(super) fn retry(&mut self, shard: u16, incoming: IncomingCall) {
+    pub(super) fn retry(&mut self, incoming: IncomingCall) {
         let requester = incoming.requester;
         let (position, scope) = self.in_flight[&requester];
         let pipeline = self.open.get_mut(&position.session).expect("it has a call in flight");
@@ -196,7 +195,7 @@ impl Pipelines {
         for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
             group.access.mode = Mode::Exclusive;
         }
-        self.hold(position, shard, incoming);
+        self.hold(position, incoming);
         self.end(requester, Instant(0));
     }
 

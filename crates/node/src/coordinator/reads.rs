@@ -26,8 +26,7 @@ impl Coordinator {
     pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,
-        shard: u16,
-        IncomingCall { requester, call, needs, deadline }: IncomingCall,
+        IncomingCall { requester, shard, call, needs, deadline }: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
         if self.is_full(cx) {

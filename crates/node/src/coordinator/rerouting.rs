@@ -44,15 +44,15 @@ impl Coordinator {
         if self.calls.reading(request).is_some()
             && let Some(waiting) = self.calls.remove(request)
         {
-            let (shard, ack_policy) = (waiting.shard, waiting.reply_to.ack_policy);
+            let ack_policy = waiting.reply_to.ack_policy;
             let Ok(mut incoming) = waiting.into_incoming() else { return };
             if ack_policy == AckPolicy::WithPrimary {
-                return self.park(cx, shard, incoming);
+                return self.park(cx, incoming);
             }
             if incoming.needs == Needs::Nothing {
                 incoming.needs = Needs::Forgotten;
             }
-            self.forward(cx, shard, incoming);
+            self.forward(cx, incoming);
         }
     }
 
@@ -85,7 +85,7 @@ impl Coordinator {
         for request in led {
             let Some(waiting) = self.calls.remove(request) else { continue };
             match waiting.into_incoming() {
-                Ok(incoming) => self.park(cx, shard, incoming),
+                Ok(incoming) => self.park(cx, incoming),
                 Err(requester) => {
                     self.fail(requester, CallError::Unanswered);
                 }

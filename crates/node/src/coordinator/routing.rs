@@ -33,21 +33,21 @@ impl Coordinator {
             return;
         };
         let incoming =
-            IncomingCall { requester, call, needs: Needs::Nothing, deadline: cx.deadline() };
-        let route = self.route(cx, shard, &incoming.call);
+            IncomingCall { requester, shard, call, needs: Needs::Nothing, deadline: cx.deadline() };
+        let route = self.route(cx, &incoming);
         let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
-            self.dispatch(cx, shard, incoming, route, None);
+            self.dispatch(cx, incoming, route, None);
             return;
         };
         let position = self.pipelines.next_position(session);
-        let access = access(cx, shard, &incoming.call, route);
+        let access = access(cx, &incoming, route);
         if !self.pipelines.must_hold(position, access) {
-            self.start(cx, shard, incoming, route, position, access);
+            self.start(cx, incoming, route, position, access);
         } else if self.is_full(cx) {
             self.fail(requester, CallError::Busy);
         } else {
-            self.pipelines.hold(position, shard, incoming);
+            self.pipelines.hold(position, incoming);
         }
     }
 
@@ -57,14 +57,13 @@ impl Coordinator {
         while cx.counts.elements < work_end {
             work_end -= 1;
             let Some((held, needs_backoff)) = self.pipelines.release() else { return };
-            let Held { position, shard, ref incoming, .. } = held;
-            let route =
-                if needs_backoff { Route::Later } else { self.route(cx, shard, &incoming.call) };
-            let mut access = access(cx, shard, &incoming.call, route);
+            let Held { position, ref incoming, .. } = held;
+            let route = if needs_backoff { Route::Later } else { self.route(cx, incoming) };
+            let mut access = access(cx, incoming, route);
             // Only for held calls: a proxy retries a single call itself.
             if let Route::ViaProxy(node) = route
                 && cx.topology.is_near(node)
-                && needs_no_read_phase(cx, shard, &incoming.call)
+                && needs_no_read_phase(cx, incoming.shard, &incoming.call)
             {
                 access.mode = Mode::ProxiedSequence(node);
             }
@@ -73,7 +72,7 @@ impl Coordinator {
             } else if incoming.deadline <= cx.now {
                 self.fail(incoming.requester, CallError::Busy);
             } else {
-                self.start(cx, shard, held.incoming, route, position, access);
+                self.start(cx, held.incoming, route, position, access);
             }
         }
     }
@@ -83,7 +82,6 @@ impl Coordinator {
     fn start(
         &mut self,
         cx: &mut Context,
-        shard: u16,
         incoming: IncomingCall,
         route: Route,
         position: Position,
@@ -94,15 +92,15 @@ impl Coordinator {
         let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
         if let Mode::Sequence(_) | Mode::ProxiedSequence(_) = access.mode {
             let sequence = self.pipelines.begin(requester, position, access, is_write);
-            self.dispatch(cx, shard, incoming, route, Some(sequence));
-        } else if !self.dispatch(cx, shard, incoming, route, None) || is_atomic {
+            self.dispatch(cx, incoming, route, Some(sequence));
+        } else if !self.dispatch(cx, incoming, route, None) || is_atomic {
             self.pipelines.begin(requester, position, access, is_write);
         }
     }
 
     /// Returns where a call on a shard runs.
-    fn route(&self, cx: &Context, shard: u16, call: &Call) -> Route {
-        match self.primaries.route_to_primary(cx, shard, call) {
+    fn route(&self, cx: &Context, incoming: &IncomingCall) -> Route {
+        match self.primaries.route_to_primary(cx, incoming.shard, &incoming.call) {
             Route::Here if self.is_in_transaction() => Route::Later,
             route => route,
         }
@@ -112,11 +110,11 @@ impl Coordinator {
     fn dispatch(
         &mut self,
         cx: &mut Context,
-        shard: u16,
         mut incoming: IncomingCall,
         route: Route,
         sequence: Option<u64>,
     ) -> bool {
+        let shard = incoming.shard;
         let is_here = match route {
             Route::Here => true,
             Route::Near => cx.serves(shard),
@@ -127,40 +125,40 @@ impl Coordinator {
             incoming.needs = self.sessions.needs_of(cx, incoming.call.session, shard, is_here);
         }
         match route {
-            Route::Here => return self.coordinate(cx, shard, incoming, AckPolicy::WithPrimary),
+            Route::Here => return self.coordinate(cx, incoming, AckPolicy::WithPrimary),
             Route::Near if is_here => {
                 let ack_policy = local_ack_policy(cx, &incoming.call);
-                return self.coordinate(cx, shard, incoming, ack_policy);
+                return self.coordinate(cx, incoming, ack_policy);
             }
-            Route::Near => self.forward(cx, shard, incoming),
+            Route::Near => self.forward(cx, incoming),
             Route::Primary(node) | Route::ViaProxy(node) => {
                 self.primaries.counts.forwarded += 1;
                 let role = if route == Route::Primary(node) { Role::Primary } else { Role::Proxy };
-                self.forward_to(cx, node, shard, incoming, role(sequence), Vec::new());
+                self.forward_to(cx, node, incoming, role(sequence), Vec::new());
             }
-            Route::Later => self.park(cx, shard, incoming),
+            Route::Later => self.park(cx, incoming),
         }
         false
     }
 
     /// Resumes the calls that have waited for a primary.
     fn retry_parked(&mut self, cx: &mut Context) {
-        for Parked { shard, mut incoming, mut since } in std::mem::take(&mut self.parked) {
+        for Parked { mut incoming, mut since } in std::mem::take(&mut self.parked) {
             if self.is_in_transaction() {
                 // Time spent waiting for a script does not count.
                 (incoming.deadline, since) = (cx.deadline(), cx.now);
             }
-            let route = self.route(cx, shard, &incoming.call);
+            let route = self.route(cx, &incoming);
             if self.transactions.run_time == RunTime::TooLong {
                 self.fail(incoming.requester, CallError::HeldUp);
             } else if incoming.deadline <= cx.now {
                 self.fail(incoming.requester, CallError::NoPrimary);
             } else if route != Route::Later {
-                self.dispatch(cx, shard, incoming, route, None);
-            } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(shard) {
-                self.coordinate(cx, shard, incoming, AckPolicy::NoPrimary);
+                self.dispatch(cx, incoming, route, None);
+            } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(incoming.shard) {
+                self.coordinate(cx, incoming, AckPolicy::NoPrimary);
             } else {
-                self.parked.push(Parked { shard, incoming, since });
+                self.parked.push(Parked { incoming, since });
             }
         }
     }
@@ -180,31 +178,24 @@ impl Coordinator {
         let seen_of = shard.filter(|_| wants_seen);
         let peer_call = PeerCall { from, request, seen_of, seen: None, written: Vec::new() };
         let requester = self.forwards.accept(peer_call);
+        let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
-        let incoming = IncomingCall { requester, call, needs, deadline };
-        if cx.is_mutated(Mutation::ForwardedTwice)
-            && let Some(shard) = shard.filter(|shard| cx.serves(*shard))
-        {
-            let (call, needs) = (incoming.call.clone(), incoming.needs.clone());
-            let again =
-                IncomingCall { requester: Requester::Peer(u64::MAX), call, needs, deadline };
-            self.coordinate(cx, shard, again, AckPolicy::All);
+        let incoming = IncomingCall { requester, shard, call, needs, deadline };
+        if cx.is_mutated(Mutation::ForwardedTwice) && cx.serves(shard) {
+            let again = IncomingCall { requester: Requester::Peer(u64::MAX), ..incoming.clone() };
+            self.coordinate(cx, again, AckPolicy::All);
         }
-        match shard {
-            None => self.fail(requester, CallError::EmptyKey),
-            Some(shard) if role.is_ordered() => {
-                self.on_forward_as_primary(cx, shard, incoming, from, role);
-            }
-            Some(shard) if cx.serves(shard) => {
-                let ack_policy = local_ack_policy(cx, &incoming.call);
-                self.coordinate(cx, shard, incoming, ack_policy);
-            }
+        if role.is_ordered() {
+            self.on_forward_as_primary(cx, incoming, from, role);
+        } else if cx.serves(shard) {
+            let ack_policy = local_ack_policy(cx, &incoming.call);
+            self.coordinate(cx, incoming, ack_policy);
+        } else if cx.topology.is_owner(shard, cx.config.me) {
             // An owner that cannot serve yet is not its own fallback; other owners may serve.
-            Some(shard) if cx.topology.is_owner(shard, cx.config.me) => {
-                self.fail(requester, CallError::NoOwner);
-            }
+            self.fail(requester, CallError::NoOwner);
+        } else {
             // Never forwarded twice: two nodes that disagree would bounce it back and forth.
-            Some(shard) => self.run_on_fallback(cx, shard, &incoming),
+            self.run_on_fallback(cx, &incoming);
         }
     }
 
@@ -212,12 +203,11 @@ impl Coordinator {
     fn on_forward_as_primary(
         &mut self,
         cx: &mut Context,
-        shard: u16,
         incoming: IncomingCall,
         from: NodeId,
         role: Role,
     ) {
-        let (requester, route) = (incoming.requester, self.route(cx, shard, &incoming.call));
+        let (requester, route) = (incoming.requester, self.route(cx, &incoming));
         let mut passed_to = None;
         match route {
             _ if self.forwards.could_overtake(from, role, route)
@@ -226,7 +216,7 @@ impl Coordinator {
                 self.fail(requester, CallError::NoPrimary);
             }
             Route::Here => {
-                if self.coordinate(cx, shard, incoming, AckPolicy::WithPrimary) {
+                if self.coordinate(cx, incoming, AckPolicy::WithPrimary) {
                     return;
                 }
             }
@@ -234,9 +224,9 @@ impl Coordinator {
                 // Should two sequences get the same id, calls are only refused and retried.
                 let role = Role::Primary(sequence.map(|id| id ^ u64::from(from.0) << 32));
                 passed_to = Some(node);
-                self.forward_to(cx, node, shard, incoming, role, Vec::new());
+                self.forward_to(cx, node, incoming, role, Vec::new());
             }
-            Route::Later => self.park(cx, shard, incoming),
+            Route::Later => self.park(cx, incoming),
 
             // The sender has newer information on the primary, or will soon.
             Route::Primary(_) | Route::ViaProxy(_) | Route::Near => {
@@ -272,7 +262,8 @@ pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
 
 /// Decides with which calls of its session a call may be in flight.
 #[inline]
-fn access(cx: &Context, shard: u16, call: &Call, route: Route) -> Access {
+fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
+    let (shard, call) = (incoming.shard, &incoming.call);
     let is_local = |level| is_met_by_primary(cx, shard, level);
     let is_ordered = cx.has_primaries() && call.order == CallOrder::Primary;
     // Beyond the datacenter, one order for all keys would cost a round trip for each call.

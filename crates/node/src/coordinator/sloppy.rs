@@ -21,13 +21,8 @@ use crate::mutation::Mutation;
 
 impl Coordinator {
     /// Runs a call on a fallback replica, if its level or the quorum mode allows that.
-    pub(super) fn run_on_fallback(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        incoming: &IncomingCall,
-    ) {
-        let (requester, call) = (incoming.requester, &incoming.call);
+    pub(super) fn run_on_fallback(&mut self, cx: &mut Context, incoming: &IncomingCall) {
+        let IncomingCall { requester, shard, ref call, .. } = *incoming;
         if self.is_full(cx) {
             self.fail(requester, CallError::Busy);
             return;
@@ -48,7 +43,7 @@ impl Coordinator {
             Ok((outcome, ops)) if ops.is_empty() => self.reply(requester, outcome, true),
             Ok((outcome, ops)) => {
                 self.sessions.wrote(call.session, shard);
-                self.replicate_from_fallback(cx, shard, incoming, outcome, ops.into());
+                self.replicate_from_fallback(cx, incoming, outcome, ops.into());
             }
         }
     }
@@ -92,8 +87,7 @@ impl Coordinator {
     fn replicate_from_fallback(
         &mut self,
         cx: &mut Context,
-        shard: u16,
-        IncomingCall { requester, call, deadline, .. }: &IncomingCall,
+        &IncomingCall { requester, shard, ref call, deadline, .. }: &IncomingCall,
         outcome: Outcome,
         ops: Ops,
     ) {
@@ -113,7 +107,7 @@ impl Coordinator {
                 fallback_nodes.iter().filter(|fallback_node| fallback_node.node == cx.config.me);
             mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
         }
-        let (requester, deadline, ack_policy) = (*requester, *deadline, local_ack_policy(cx, call));
+        let ack_policy = local_ack_policy(cx, call);
         let reply_to = ReplyTo { requester, deadline, is_sloppy: true, ack_policy };
         let (phase, size) = (Phase::Replicating(outcome), 0);
         let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
