@@ -114,7 +114,7 @@ impl Clients {
         }
         Self {
             inbox,
-            log: Log::new(config.log),
+            log: config.log,
             clients_count_max,
             request_size_max: config.request_size_max,
             shared,

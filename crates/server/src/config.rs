@@ -27,7 +27,7 @@ pub use explain::explain;
 pub use member::{Address, Member};
 pub use settings::Settings;
 
-use crate::log::Logging;
+use crate::log::Log;
 use crate::tls::{ClientsTls, TlsConfig};
 
 /// The defaults, commented: what `starling config default` prints.
@@ -91,7 +91,7 @@ pub struct Config {
     /// A file with the ids of nodes whose links are cut, to simulate partitions.
     pub simulated_cuts: Option<PathBuf>,
     /// The log level and format.
-    pub log: Logging,
+    pub log: Log,
 }
 
 /// Where a node listens.

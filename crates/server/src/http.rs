@@ -78,7 +78,7 @@ impl Http {
         let address = config.http_address();
         let is_exposed = address.is_some_and(|address| !address.ip().is_loopback());
         Self {
-            log: Log::new(config.log),
+            log: config.log,
             shared: peer_queries.shared(),
             peer_queries,
             history: Rc::default(),

@@ -25,6 +25,6 @@ pub mod tls;
 mod turns;
 
 pub use disk::identity::DirectoryError;
-pub use log::{Format, Level, Logging};
+pub use log::{Format, Level, Log};
 pub use serve::joining::{Join, JoinError, join_request};
 pub use serve::{ServeError, serve};

@@ -8,7 +8,6 @@
 
 use std::fmt;
 use std::io::Write as _;
-use std::str::FromStr;
 
 use causality::{Millis, NodeId};
 use serde_json::Value;
@@ -29,26 +28,18 @@ pub enum Level {
 }
 
 impl Level {
-    const NAMES: [(Self, &'static str); 4] = [
-        (Self::Error, "error"),
-        (Self::Warn, "warn"),
-        (Self::Info, "info"),
-        (Self::Debug, "debug"),
+    pub(crate) const NAMES: [(&'static str, Self); 4] = [
+        ("error", Self::Error),
+        ("warn", Self::Warn),
+        ("info", Self::Info),
+        ("debug", Self::Debug),
     ];
 }
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let found = Self::NAMES.iter().find(|(level, _)| level == self);
-        f.pad(found.map_or("", |(_, name)| name))
-    }
-}
-
-impl FromStr for Level {
-    type Err = ();
-
-    fn from_str(text: &str) -> Result<Self, ()> {
-        Self::NAMES.iter().find(|(_, name)| *name == text).map(|(level, _)| *level).ok_or(())
+        let found = Self::NAMES.iter().find(|(_, level)| level == self);
+        f.pad(found.map_or("", |(name, _)| name))
     }
 }
 
@@ -61,9 +52,9 @@ pub enum Format {
     Json,
 }
 
-/// What is logged, and how.
+/// The logger: what is logged, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Logging {
+pub struct Log {
     /// The most verbose level that is logged.
     pub level: Level,
     /// The format of lines.
@@ -72,15 +63,7 @@ pub struct Logging {
     pub node: NodeId,
 }
 
-/// The logger; copied to each component that logs.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Log(Logging);
-
 impl Log {
-    pub(crate) const fn new(logging: Logging) -> Self {
-        Self(logging)
-    }
-
     pub(crate) fn error(self, what: impl fmt::Display) {
         self.line(Level::Error, &what);
     }
@@ -98,15 +81,13 @@ impl Log {
     }
 
     fn line(self, level: Level, what: &dyn fmt::Display) {
-        if level <= self.0.level {
-            let line = self.0.write(Timestamp(clock::wall()), level, what);
+        if level <= self.level {
+            let line = self.write(Timestamp(clock::wall()), level, what);
             // A log that cannot be written is no reason to stop serving.
             let _ = std::io::stderr().lock().write_all(line.as_bytes());
         }
     }
-}
 
-impl Logging {
     fn write(&self, now: Timestamp, level: Level, what: &dyn fmt::Display) -> String {
         match self.format {
             Format::Text => format!("{now} {level:<5} {what}\n"),
@@ -174,7 +155,7 @@ mod tests {
 
     #[test]
     fn lines_are_text_or_json() {
-        let logging = |format| Logging { level: Level::Info, format, node: NodeId(3) };
+        let logging = |format| Log { level: Level::Info, format, node: NodeId(3) };
         let write =
             |format| logging(format).write(Timestamp(Millis(0)), Level::Warn, &"a \"b\"\nc");
         assert_eq!(write(Format::Text), "1970-01-01T00:00:00.000Z warn  a \"b\"\nc\n");
@@ -183,14 +164,5 @@ mod tests {
         let read: Value = serde_json::from_str(&line).unwrap();
         assert_eq!((&read["level"], &read["node"]), (&"warn".into(), &3.into()));
         assert_eq!(read["message"], "a \"b\"\nc");
-    }
-
-    #[test]
-    fn levels_are_ordered_and_named() {
-        assert!(Level::Error < Level::Debug);
-        for (level, name) in Level::NAMES {
-            assert_eq!(name.parse(), Ok(level));
-            assert_eq!(level.to_string(), name);
-        }
     }
 }

@@ -159,7 +159,7 @@ impl Record {
         let text = fs::read_to_string(&path).unwrap_or_default();
         let pairs = text.lines().filter_map(|line| line.split_once(' '));
         let known = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let log = Log::new(config.log);
+        let log = config.log;
         Self { name, caller, path, log, known: RefCell::new(known), changed }
     }
 

@@ -111,7 +111,7 @@ impl Peers {
             handshaker: Handshaker::new(config, incarnation),
             me: config.me,
             inbox,
-            log: Log::new(config.log),
+            log: config.log,
             far_delay: Duration::from_millis(config.simulated_latency_ms),
             datacenter: own.datacenter.clone(),
             queue_size_max: config.peer_queue_size_max,

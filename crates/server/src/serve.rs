@@ -30,7 +30,6 @@ use crate::disk::space;
 use crate::disk::space::FreeSpace;
 use crate::disk::store::{self, Store};
 use crate::http::Http;
-use crate::log::Log;
 use crate::metadata::Metadata;
 use crate::net::open_files::Connections;
 use crate::peers::Peers;
@@ -127,7 +126,7 @@ pub fn serve(
     parent: Option<u32>,
     ready: impl FnOnce(&str),
 ) -> Result<(), ServeError> {
-    let log = Log::new(config.log);
+    let log = config.log;
     let identity = Rc::new(RefCell::new(Identity::open(config, clock::wall())?));
     // Bind before joining: an admitted node must be able to serve.
     let ports = Ports::bind(config)?;
@@ -148,7 +147,7 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
         Ok(roster) => Ok(Origin::Admitted(roster)),
         Err(error) if identity.is_new() => Err(error),
         Err(error) => {
-            Log::new(config.log).info(format_args!("rejoining failed: {error}"));
+            config.log.info(format_args!("rejoining failed: {error}"));
             Ok(Origin::Member)
         }
     }
@@ -168,7 +167,7 @@ async fn run_until_stopped(
     let tls = tls.transpose()?.map(Rc::new);
     let turns = open(config, identity, origin, tls.clone())?;
     if let Some(tls) = tls {
-        spawn_local(renewal::run(tls, Log::new(config.log)));
+        spawn_local(renewal::run(tls, config.log));
     }
     turns.peers.start(config, peers);
     spawn_local(Rc::clone(&turns.peer_queries).run());
@@ -180,7 +179,7 @@ async fn run_until_stopped(
         () = turns.peers.displaced() => return Err(ServeError::InUse(config.me.0)),
         stopped = stop_requested(parent) => stopped?,
     }
-    Log::new(config.log).info("stopping");
+    config.log.info("stopping");
     turns.node.borrow_mut().resign();
     tokio::select! {
         error = turns.run() => return Err(error),

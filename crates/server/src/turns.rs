@@ -113,7 +113,7 @@ impl Turns {
         let shared = peer_queries.shared();
         let (node, peers) = (Rc::clone(&shared.node), Rc::clone(&shared.peers));
         let (config, profile) = (shared.config.clone(), Rc::clone(&shared.profile));
-        let log = Log::new(config.log);
+        let log = config.log;
         Self {
             node,
             inbox,

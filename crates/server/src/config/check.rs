@@ -9,7 +9,7 @@ use redis::{ClientHub, Secret};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Address, Config, ConfigError, Flush, Listen, Member, Settings};
-use crate::log::{Format, Logging};
+use crate::log::{Format, Log};
 use crate::tls::{ClientsTls, TlsConfig};
 
 const NODES_COUNT_MAX: usize = 1024;
@@ -254,16 +254,17 @@ fn per_mille(count: u32) -> Result<u32, ConfigError> {
     if count <= 1_000 { Ok(count) } else { Err(invalid(PER_MILLE, count, "from 0 to 1000")) }
 }
 
-fn logging(settings: &Settings, me: NodeId) -> Result<Logging, ConfigError> {
+fn logging(settings: &Settings, me: NodeId) -> Result<Log, ConfigError> {
     let level = required(settings.log_level.as_deref(), "log_level")?;
     let expected = "\"error\", \"warn\", \"info\" or \"debug\"";
-    let level = level.parse().map_err(|()| invalid("log_level", level, expected))?;
+    let found = crate::log::Level::NAMES.into_iter().find(|(name, _)| *name == level);
+    let (_, level) = found.ok_or_else(|| invalid("log_level", level, expected))?;
     let format = match required(settings.log_format.as_deref(), "log_format")? {
         "text" => Format::Text,
         "json" => Format::Json,
         other => return Err(invalid("log_format", other, "\"text\" or \"json\"")),
     };
-    Ok(Logging { level, format, node: me })
+    Ok(Log { level, format, node: me })
 }
 
 fn address(key: &'static str, text: &str) -> Result<SocketAddr, ConfigError> {

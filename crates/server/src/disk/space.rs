@@ -9,7 +9,6 @@ use causality::Instant;
 use tokio::time::sleep;
 
 use crate::clock;
-use crate::log::Log;
 use crate::shared::Shared;
 
 /// How often free space is checked, and after how many checks a sample is kept.
@@ -51,7 +50,7 @@ impl FreeSpace {
 
 /// Samples free space for ever, and warns when it is low or soon will be.
 pub(crate) async fn watch(shared: Rc<Shared>) {
-    let (space, log) = (&shared.space, Log::new(shared.config.log));
+    let (space, log) = (&shared.space, shared.config.log);
     let (mut was_low, mut was_soon) = (false, false);
     for check in 0_usize.. {
         let (usage, least) = (shared.usage(), shared.config.disk_free_min);

@@ -65,7 +65,7 @@ fn options(config: &Config) -> Options {
 
 /// Logs damage, and fails if no checkpoint covers it.
 fn refuse_damage(config: &Config, report: &Report) -> Result<(), ServeError> {
-    let log = Log::new(config.log);
+    let log = config.log;
     for name in &report.healed {
         log.warn(format_args!("one of two copies of {name} was damaged; using the other one"));
     }

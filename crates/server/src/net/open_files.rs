@@ -3,7 +3,6 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
-use crate::log::Log;
 
 /// The most HTTP connections, if the limit allows.
 const HTTP_COUNT: u64 = 1024;
@@ -30,7 +29,7 @@ impl Connections {
         }
         let shared = Self::share(wanted, current.unwrap_or(u64::MAX));
         if shared.clients < wanted {
-            Log::new(config.log).warn(format_args!(
+            config.log.warn(format_args!(
                 "{} clients may connect, not {wanted}: the system allows {} open files (`ulimit \
                  -n`, or `LimitNOFILE=` of a service)",
                 shared.clients,

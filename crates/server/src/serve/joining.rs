@@ -15,7 +15,6 @@ use wire::Roster;
 
 use crate::admin::members::{TRY_AGAIN, cluster_name, proof};
 use crate::config::Config;
-use crate::log::Log;
 use crate::tls::{ClientTls, ClientsTls, TlsError};
 
 /// How long connecting and the answer may take, each.
@@ -103,7 +102,7 @@ pub(crate) fn ask(
     for _ in 0..ATTEMPTS {
         let Some(reason) = reason_to_wait(&reply) else { break };
         if last_reason.as_ref() != Some(&reason) {
-            Log::new(config.log).info(format_args!("waiting to join: {reason}"));
+            config.log.info(format_args!("waiting to join: {reason}"));
             last_reason = Some(reason);
         }
         #[expect(clippy::disallowed_methods, reason = "nothing else runs before a node starts")]
