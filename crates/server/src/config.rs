@@ -124,22 +124,10 @@ impl Config {
         own.expect("checked when the configuration was parsed")
     }
 
-    /// Returns where this node listens for clients.
-    #[must_use]
-    pub const fn redis_address(&self) -> SocketAddr {
-        self.listen.redis
-    }
-
     /// Returns the key that contexts and session tokens are hashed with, derived from the secret.
     #[must_use]
     pub fn context_key(&self) -> ContextKey {
         ContextKey::new(xxh3_128(self.secret.as_bytes()).to_le_bytes())
-    }
-
-    /// Returns where this node listens for HTTP, if it does.
-    #[must_use]
-    pub const fn http_address(&self) -> Option<SocketAddr> {
-        self.listen.http
     }
 
     /// Whether only this machine reaches the node.
@@ -153,12 +141,6 @@ impl Config {
     #[must_use]
     pub fn clients_tls(&self) -> ClientsTls {
         self.tls.as_ref().map_or(ClientsTls::Off, |tls| tls.clients)
-    }
-
-    /// Returns where this node listens for peers.
-    #[must_use]
-    pub const fn peer_address(&self) -> SocketAddr {
-        self.listen.peers
     }
 }
 

@@ -75,7 +75,7 @@ impl Http {
         metadata: Rc<Metadata>,
         (connections_count_max, tls): (usize, Option<Rc<Tls>>),
     ) -> Self {
-        let address = config.http_address();
+        let address = config.listen.http;
         let is_exposed = address.is_some_and(|address| !address.ip().is_loopback());
         Self {
             log: config.log,

@@ -228,8 +228,8 @@ fn close(node: Rc<RefCell<Node<Store>>>) -> Result<(), ServeError> {
 
 fn ready_line(config: &Config, members: &[MemberStatus]) -> String {
     let count = members.iter().filter(|one| !one.state.is_out()).count();
-    let http = config.http_address().map_or_else(|| "off".into(), |address| address.to_string());
-    let (me, redis, peers) = (config.me.0, config.redis_address(), config.peer_address());
+    let http = config.listen.http.map_or_else(|| "off".into(), |address| address.to_string());
+    let (me, redis, peers) = (config.me.0, config.listen.redis, config.listen.peers);
     format!("ready: node {me} of {count}, redis {redis}, http {http}, peers {peers}")
 }
 
@@ -326,9 +326,9 @@ struct Port {
 impl Ports {
     fn bind(config: &Config) -> Result<Self, ServeError> {
         Ok(Self {
-            redis: Port::bind(config.redis_address())?,
-            peers: Port::bind(config.peer_address())?,
-            http: config.http_address().map(Port::bind).transpose()?,
+            redis: Port::bind(config.listen.redis)?,
+            peers: Port::bind(config.listen.peers)?,
+            http: config.listen.http.map(Port::bind).transpose()?,
         })
     }
 }

@@ -1,6 +1,8 @@
 //! Parses and validates settings into a configuration.
 
+use std::fmt::Display;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use causality::NodeId;
@@ -9,7 +11,7 @@ use redis::{ClientHub, Secret};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Address, Config, ConfigError, Flush, Listen, Member, Settings};
-use crate::log::{Format, Log};
+use crate::log::{Format, Level, Log};
 use crate::tls::{ClientsTls, TlsConfig};
 
 const NODES_COUNT_MAX: usize = 1024;
@@ -32,11 +34,9 @@ impl Settings {
         let coordination = coordination(&settings)?;
         let (tls, secret) = (tls(&settings)?, secret(&settings)?);
         let verification = verification(&settings)?;
-        let is_guarded = match required(settings.auth.as_deref(), "auth")? {
-            "on" => true,
-            "off" => false,
-            other => return Err(invalid("auth", other, "\"on\" or \"off\"")),
-        };
+        let is_guarded = choice(&settings.auth, "auth", &[("on", true), ("off", false)])?;
+        let flushes =
+            [("always", Flush::Always), ("periodic", Flush::Periodic), ("never", Flush::Never)];
         let password = settings.password_file.as_deref();
         let password = password.map(|path| secret_in("password_file", path)).transpose()?;
         let config = Config {
@@ -50,7 +50,7 @@ impl Settings {
             data: required(settings.data_directory, "data_directory")?,
             shard_count: required(settings.shard_count, "shard_count")?,
             replication: required(settings.replication, "replication")?,
-            flush: flush(&required(settings.flush, "flush")?)?,
+            flush: choice(&settings.flush, "flush", &flushes)?,
             exchange_interval_ms: required(settings.exchange_interval_ms, "exchange_interval_ms")?,
             gossip_interval_ms: required(settings.gossip_interval_ms, "gossip_interval_ms")?,
             gossip_fanout: required(settings.gossip_fanout, "gossip_fanout")?,
@@ -74,14 +74,16 @@ impl Settings {
         if config.secret.is_empty() && config.members.len() > 1 && !is_open {
             return Err(ConfigError::NoSecret);
         }
-        if settings.insecure != Some(true) {
-            check_exposure(&config)?;
+        if settings.insecure != Some(true)
+            && let Some((key, address)) = unencrypted_port(&config)
+        {
+            return Err(ConfigError::Exposed { key, address });
         }
-        if is_guarded && config.password.is_none() {
-            check_unguarded("redis_address", config.redis_address())?;
-            if let Some(address) = config.http_address() {
-                check_unguarded("http_address", address)?;
-            }
+        if is_guarded
+            && config.password.is_none()
+            && let Some((key, address)) = public_client_port(&config)
+        {
+            return Err(ConfigError::Unguarded { key, address });
         }
         Ok(config)
     }
@@ -89,6 +91,43 @@ impl Settings {
 
 fn required<T>(value: Option<T>, key: &'static str) -> Result<T, ConfigError> {
     value.ok_or(ConfigError::Missing(key))
+}
+
+/// Parses a setting that is one of a few words.
+fn choice<T: Copy>(
+    word: &Option<String>,
+    key: &'static str,
+    choices: &[(&str, T)],
+) -> Result<T, ConfigError> {
+    let word = required(word.as_deref(), key)?;
+    if let Some((_, value)) = choices.iter().find(|(name, _)| *name == word) {
+        return Ok(*value);
+    }
+    let names: Vec<String> = choices.iter().map(|(name, _)| format!("\"{name}\"")).collect();
+    let (last, others) = names.split_last().expect("a setting has choices");
+    Err(invalid(key, word, format!("{} or {last}", others.join(", "))))
+}
+
+fn within<T: Display + PartialOrd>(
+    number: T,
+    key: &'static str,
+    range: RangeInclusive<T>,
+) -> Result<T, ConfigError> {
+    match range.contains(&number) {
+        true => Ok(number),
+        false => Err(invalid(key, number, format!("from {} to {}", range.start(), range.end()))),
+    }
+}
+
+fn at_least(size: usize, key: &'static str, least: usize) -> Result<(), ConfigError> {
+    if size < least { Err(invalid(key, size, format!("at least {least}"))) } else { Ok(()) }
+}
+
+fn rate(setting: Option<u64>, key: &'static str) -> Result<u64, ConfigError> {
+    match required(setting, key)? {
+        0 => Err(invalid(key, 0, "more than 0")),
+        rate => Ok(rate),
+    }
 }
 
 /// Splits parameters from their values, and checks them as Redis does.
@@ -136,19 +175,13 @@ fn secret_in(key: &'static str, path: &Path) -> Result<String, ConfigError> {
 }
 
 fn tls(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
-    let clients = match required(settings.tls_clients.as_deref(), "tls_clients")? {
-        "off" => ClientsTls::Off,
-        "on" => ClientsTls::On,
-        "certificate" => ClientsTls::Certificate,
-        "user" => ClientsTls::User,
-        other => {
-            return Err(invalid(
-                "tls_clients",
-                other,
-                "\"off\", \"on\", \"certificate\" or \"user\"",
-            ));
-        }
-    };
+    let modes = [
+        ("off", ClientsTls::Off),
+        ("on", ClientsTls::On),
+        ("certificate", ClientsTls::Certificate),
+        ("user", ClientsTls::User),
+    ];
+    let clients = choice(&settings.tls_clients, "tls_clients", &modes)?;
     let files = [
         ("tls_certificate", &settings.tls_certificate),
         ("tls_key", &settings.tls_key),
@@ -166,17 +199,6 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
     }
 }
 
-fn flush(text: &str) -> Result<Flush, ConfigError> {
-    match text {
-        "always" => Ok(Flush::Always),
-        "periodic" => Ok(Flush::Periodic),
-        "never" => Ok(Flush::Never),
-        _ => Err(invalid("flush", text, "\"always\", \"periodic\" or \"never\"")),
-    }
-}
-
-const PER_MILLE: &str = "read_repair_per_mille";
-
 /// Which owner executes the calls on a shard in its datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Primaries {
@@ -189,33 +211,28 @@ enum Primaries {
 }
 
 fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> {
-    let quorum = match required(settings.quorum.as_deref(), "quorum")? {
-        "strict" => QuorumMode::Strict,
-        "sloppy" => QuorumMode::Sloppy,
-        other => return Err(invalid("quorum", other, "\"strict\" or \"sloppy\"")),
-    };
-    let rate = required(settings.hint_bytes_per_second, "hint_bytes_per_second")?;
-    if rate == 0 {
-        return Err(invalid("hint_bytes_per_second", rate, "more than 0"));
-    }
-    let primaries = match required(settings.primaries.as_deref(), "primaries")? {
-        "one" => Primaries::One,
-        "spread" => Primaries::Spread,
-        "off" => Primaries::Off,
-        other => return Err(invalid("primaries", other, "\"one\", \"spread\" or \"off\"")),
-    };
+    let quorums = [("strict", QuorumMode::Strict), ("sloppy", QuorumMode::Sloppy)];
+    let repairs = [
+        ("blocking", ReadRepair::Blocking),
+        ("background", ReadRepair::Background),
+        ("off", ReadRepair::Off),
+    ];
+    let primaries =
+        [("one", Primaries::One), ("spread", Primaries::Spread), ("off", Primaries::Off)];
+    let primaries = choice(&settings.primaries, "primaries", &primaries)?;
+    let per_mille = required(settings.read_repair_per_mille, "read_repair_per_mille")?;
     Ok(CoordinationConfig {
-        quorum,
+        quorum: choice(&settings.quorum, "quorum", &quorums)?,
         hint_ttl_ms: required(settings.hint_ttl_ms, "hint_ttl_ms")?,
         hint_bytes_max: required(settings.hint_bytes_max, "hint_bytes_max")?,
-        hint_bytes_per_second: rate,
+        hint_bytes_per_second: rate(settings.hint_bytes_per_second, "hint_bytes_per_second")?,
         calls_max: required(settings.calls_max, "calls_max")?,
         call_bytes_max: required(settings.call_bytes_max, "call_bytes_max")?,
         command_reads_max: element_limit(settings.command_reads_max, "command_reads_max")?,
         command_writes_max: element_limit(settings.command_writes_max, "command_writes_max")?,
         relays: required(settings.relays, "relays")?,
-        read_repair: read_repair(required(settings.read_repair.as_deref(), "read_repair")?)?,
-        read_repair_per_mille: per_mille(required(settings.read_repair_per_mille, PER_MILLE)?)?,
+        read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
+        read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,
         has_primaries: primaries != Primaries::Off,
         spreads_primaries: primaries == Primaries::Spread,
         ..CoordinationConfig::default()
@@ -230,53 +247,31 @@ fn element_limit(setting: Option<usize>, name: &'static str) -> Result<usize, Co
 }
 
 fn verification(settings: &Settings) -> Result<VerificationConfig, ConfigError> {
-    let rate = required(settings.verification_bytes_per_second, "verification_bytes_per_second")?;
-    if rate == 0 {
-        return Err(invalid("verification_bytes_per_second", rate, "more than 0"));
-    }
     Ok(VerificationConfig {
         period_ms: required(settings.verification_period_ms, "verification_period_ms")?,
-        bytes_per_second: rate,
+        bytes_per_second: rate(
+            settings.verification_bytes_per_second,
+            "verification_bytes_per_second",
+        )?,
         ..VerificationConfig::default()
     })
 }
 
-fn read_repair(text: &str) -> Result<ReadRepair, ConfigError> {
-    match text {
-        "blocking" => Ok(ReadRepair::Blocking),
-        "background" => Ok(ReadRepair::Background),
-        "off" => Ok(ReadRepair::Off),
-        _ => Err(invalid("read_repair", text, "\"blocking\", \"background\" or \"off\"")),
-    }
-}
-
-fn per_mille(count: u32) -> Result<u32, ConfigError> {
-    if count <= 1_000 { Ok(count) } else { Err(invalid(PER_MILLE, count, "from 0 to 1000")) }
-}
-
 fn logging(settings: &Settings, me: NodeId) -> Result<Log, ConfigError> {
-    let level = required(settings.log_level.as_deref(), "log_level")?;
-    let expected = "\"error\", \"warn\", \"info\" or \"debug\"";
-    let found = crate::log::Level::NAMES.into_iter().find(|(name, _)| *name == level);
-    let (_, level) = found.ok_or_else(|| invalid("log_level", level, expected))?;
-    let format = match required(settings.log_format.as_deref(), "log_format")? {
-        "text" => Format::Text,
-        "json" => Format::Json,
-        other => return Err(invalid("log_format", other, "\"text\" or \"json\"")),
-    };
-    Ok(Log { level, format, node: me })
+    let formats = [("text", Format::Text), ("json", Format::Json)];
+    Ok(Log {
+        level: choice(&settings.log_level, "log_level", &Level::NAMES)?,
+        format: choice(&settings.log_format, "log_format", &formats)?,
+        node: me,
+    })
 }
 
 fn address(key: &'static str, text: &str) -> Result<SocketAddr, ConfigError> {
     text.parse().map_err(|_| invalid(key, text, "an IP address and a port like 127.0.0.1:7001"))
 }
 
-fn invalid(
-    key: &'static str,
-    value: impl std::fmt::Display,
-    expected: &'static str,
-) -> ConfigError {
-    ConfigError::Invalid { key, value: value.to_string(), expected }
+fn invalid(key: &'static str, value: impl Display, expected: impl Into<String>) -> ConfigError {
+    ConfigError::Invalid { key, value: value.to_string(), expected: expected.into() }
 }
 
 /// The members by rising id; a node without a list is alone.
@@ -355,60 +350,27 @@ fn check_numbers(config: &Config) -> Result<(), ConfigError> {
         let expected = "a power of two from 1 to 16384";
         return Err(invalid("shard_count", shard_count, expected));
     }
-    if !(1..=15).contains(&replication) {
-        return Err(invalid("replication", replication, "from 1 to 15"));
-    }
-    if !(10..=3_600_000).contains(&config.exchange_interval_ms) {
-        let expected = "from 10 to 3600000";
-        return Err(invalid("exchange_interval_ms", config.exchange_interval_ms, expected));
-    }
-    if !(10..=60_000).contains(&config.gossip_interval_ms) {
-        let expected = "from 10 to 60000";
-        return Err(invalid("gossip_interval_ms", config.gossip_interval_ms, expected));
-    }
-    if !(1..=16).contains(&config.gossip_fanout) {
-        return Err(invalid("gossip_fanout", config.gossip_fanout, "from 1 to 16"));
-    }
-    if !(10..=600_000).contains(&config.request_timeout_ms) {
-        let expected = "from 10 to 600000";
-        return Err(invalid("request_timeout_ms", config.request_timeout_ms, expected));
-    }
-    if config.request_size_max < 1024 {
-        return Err(invalid("request_size_max", config.request_size_max, "at least 1024"));
-    }
-    if config.store_memory_max < STORE_MEMORY_MIN {
-        return Err(invalid("store_memory_max", config.store_memory_max, "at least 16777216"));
-    }
-    if config.peer_queue_size_max < 65_536 {
-        return Err(invalid("peer_queue_size_max", config.peer_queue_size_max, "at least 65536"));
-    }
-    Ok(())
+    within(replication, "replication", 1..=15)?;
+    within(config.exchange_interval_ms, "exchange_interval_ms", 10..=3_600_000)?;
+    within(config.gossip_interval_ms, "gossip_interval_ms", 10..=60_000)?;
+    within(config.gossip_fanout, "gossip_fanout", 1..=16)?;
+    within(config.request_timeout_ms, "request_timeout_ms", 10..=600_000)?;
+    at_least(config.request_size_max, "request_size_max", 1024)?;
+    at_least(config.store_memory_max, "store_memory_max", STORE_MEMORY_MIN)?;
+    at_least(config.peer_queue_size_max, "peer_queue_size_max", 65_536)
 }
 
-/// Refuses unencrypted listeners beyond loopback.
-fn check_exposure(config: &Config) -> Result<(), ConfigError> {
-    if config.tls.is_none() {
-        check_loopback("peer_address", config.peer_address())?;
+/// The first port that listens beyond loopback without TLS, with its key.
+fn unencrypted_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
+    if config.tls.is_none() && !config.listen.peers.ip().is_loopback() {
+        return Some(("peer_address", config.listen.peers));
     }
-    if config.clients_tls() == ClientsTls::Off {
-        check_loopback("redis_address", config.redis_address())?;
-        if let Some(address) = config.http_address() {
-            check_loopback("http_address", address)?;
-        }
-    }
-    Ok(())
+    public_client_port(config).filter(|_| config.clients_tls() == ClientsTls::Off)
 }
 
-fn check_unguarded(key: &'static str, address: SocketAddr) -> Result<(), ConfigError> {
-    match address.ip().is_loopback() {
-        true => Ok(()),
-        false => Err(ConfigError::Unguarded { key, address }),
-    }
-}
-
-fn check_loopback(key: &'static str, address: SocketAddr) -> Result<(), ConfigError> {
-    match address.ip().is_loopback() {
-        true => Ok(()),
-        false => Err(ConfigError::Exposed { key, address }),
-    }
+/// The first port for clients that listens beyond loopback, with its key.
+fn public_client_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
+    let http = config.listen.http.map(|address| ("http_address", address));
+    let mut ports = [("redis_address", config.listen.redis)].into_iter().chain(http);
+    ports.find(|(_, address)| !address.ip().is_loopback())
 }

@@ -48,7 +48,7 @@ pub enum ConfigError {
         /// As written.
         value: String,
         /// The allowed values.
-        expected: &'static str,
+        expected: String,
     },
     /// No listen address is configured.
     #[error(

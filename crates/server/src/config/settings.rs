@@ -12,19 +12,25 @@ use super::error::ConfigError;
 use super::member::Member;
 use super::spelling;
 
-/// Declares the keys: the struct, the list of their names, and the layering.
+/// Declares the keys: the struct, the list of their names, and the layering. A row is a key, its
+/// type, the placeholder in `--help`, and its environment variable.
 macro_rules! settings {
-    ($($(#[$attribute:meta])* $key:ident: $kind:ty, $variable:literal;)*) => {
+    ($($(#[$attribute:meta])* $key:ident: $kind:ty, $placeholder:literal, $variable:literal;)*) => {
         /// One layer of settings; see `default.toml` for what each key means.
         #[derive(Args, Clone, Debug, Default, Deserialize, PartialEq, Eq)]
         #[serde(default, deny_unknown_fields)]
         pub struct Settings {
-            $($(#[$attribute])* #[arg(long, env = $variable)] pub $key: Option<$kind>,)*
+            $(
+                $(#[$attribute])*
+                #[arg(long, value_name = $placeholder, env = $variable)]
+                pub $key: Option<$kind>,
+            )*
         }
 
         impl Settings {
             /// Every key, in the order of the file.
-            pub const KEYS: &[&str] = &[$(stringify!($key)),*];
+            #[cfg(test)]
+            pub(super) const KEYS: &[&str] = &[$(stringify!($key)),*];
 
             /// Fills unset keys from `below`.
             #[must_use]
@@ -43,159 +49,113 @@ macro_rules! settings {
 
 settings! {
     /// Which member this node is
-    #[arg(value_name = "N")]
-    node_id: u32, "STARLING_NODE_ID";
+    node_id: u32, "N", "STARLING_NODE_ID";
     /// The cluster's name
-    #[arg(value_name = "TEXT")]
-    cluster_id: String, "STARLING_CLUSTER_ID";
+    cluster_id: String, "TEXT", "STARLING_CLUSTER_ID";
     /// The shared secret that authenticates nodes
-    #[arg(value_name = "TEXT", hide_env_values = true)]
-    cluster_secret: String, "STARLING_CLUSTER_SECRET";
+    #[arg(hide_env_values = true)]
+    cluster_secret: String, "TEXT", "STARLING_CLUSTER_SECRET";
     /// A file that holds the cluster secret
-    #[arg(value_name = "FILE")]
-    cluster_secret_file: PathBuf, "STARLING_CLUSTER_SECRET_FILE";
+    cluster_secret_file: PathBuf, "FILE", "STARLING_CLUSTER_SECRET_FILE";
     /// The node's datacenter
-    #[arg(value_name = "NAME")]
-    datacenter: String, "STARLING_DATACENTER";
+    datacenter: String, "NAME", "STARLING_DATACENTER";
     /// The node's rack
-    #[arg(value_name = "NAME")]
-    rack: String, "STARLING_RACK";
+    rack: String, "NAME", "STARLING_RACK";
     /// The data directory
-    #[arg(value_name = "DIR")]
-    data_directory: PathBuf, "STARLING_DATA_DIRECTORY";
+    data_directory: PathBuf, "DIR", "STARLING_DATA_DIRECTORY";
     /// Where clients connect
-    #[arg(value_name = "ADDRESS")]
-    redis_address: String, "STARLING_REDIS_ADDRESS";
+    redis_address: String, "ADDRESS", "STARLING_REDIS_ADDRESS";
     /// The address of the HTTP API, the metrics and the dashboard; or off
-    #[arg(value_name = "ADDRESS")]
-    http_address: String, "STARLING_HTTP_ADDRESS";
+    http_address: String, "ADDRESS", "STARLING_HTTP_ADDRESS";
     /// Origins of web pages that may send requests, besides the node's own
-    #[arg(value_name = "ORIGIN")]
-    http_origins: Vec<String>, "STARLING_HTTP_ORIGINS";
+    http_origins: Vec<String>, "ORIGIN", "STARLING_HTTP_ORIGINS";
     /// Where peers connect
-    #[arg(value_name = "ADDRESS")]
-    peer_address: String, "STARLING_PEER_ADDRESS";
+    peer_address: String, "ADDRESS", "STARLING_PEER_ADDRESS";
     /// A file that holds the password of the user `default`
-    #[arg(value_name = "FILE")]
-    password_file: PathBuf, "STARLING_SERVE_PASSWORD_FILE";
+    password_file: PathBuf, "FILE", "STARLING_SERVE_PASSWORD_FILE";
     /// Whether clients beyond loopback must authenticate: on, off
-    #[arg(value_name = "MODE")]
-    auth: String, "STARLING_AUTH";
+    auth: String, "MODE", "STARLING_AUTH";
     /// The CA that signs node and client certificates
-    #[arg(value_name = "FILE")]
-    tls_ca: PathBuf, "STARLING_TLS_CA";
+    tls_ca: PathBuf, "FILE", "STARLING_TLS_CA";
     /// This node's certificate
-    #[arg(value_name = "FILE")]
-    tls_certificate: PathBuf, "STARLING_TLS_CERTIFICATE";
+    tls_certificate: PathBuf, "FILE", "STARLING_TLS_CERTIFICATE";
     /// The key of this node's certificate
-    #[arg(value_name = "FILE")]
-    tls_key: PathBuf, "STARLING_TLS_KEY";
+    tls_key: PathBuf, "FILE", "STARLING_TLS_KEY";
     /// Whether clients use TLS: off, on, certificate, user
-    #[arg(value_name = "MODE")]
-    tls_clients: String, "STARLING_TLS_CLIENTS";
+    tls_clients: String, "MODE", "STARLING_TLS_CLIENTS";
     /// Allow unencrypted traffic beyond loopback
-    #[arg(value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    insecure: bool, "STARLING_INSECURE";
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    insecure: bool, "BOOL", "STARLING_INSECURE";
     /// How many shards the keys are spread over
-    #[arg(value_name = "COUNT")]
-    shard_count: u16, "STARLING_SHARD_COUNT";
+    shard_count: u16, "COUNT", "STARLING_SHARD_COUNT";
     /// Copies of every key in each datacenter
-    #[arg(value_name = "COUNT")]
-    replication: u8, "STARLING_REPLICATION";
+    replication: u8, "COUNT", "STARLING_REPLICATION";
     /// When bytes are made durable: always, periodic, never
-    #[arg(value_name = "WHEN")]
-    flush: String, "STARLING_FLUSH";
+    flush: String, "WHEN", "STARLING_FLUSH";
     /// The interval of anti-entropy exchanges
-    #[arg(value_name = "MS")]
-    exchange_interval_ms: u64, "STARLING_EXCHANGE_INTERVAL_MS";
+    exchange_interval_ms: u64, "MS", "STARLING_EXCHANGE_INTERVAL_MS";
     /// The interval of gossip and liveness probes
-    #[arg(value_name = "MS")]
-    gossip_interval_ms: u64, "STARLING_GOSSIP_INTERVAL_MS";
+    gossip_interval_ms: u64, "MS", "STARLING_GOSSIP_INTERVAL_MS";
     /// With how many random peers a round gossips
-    #[arg(value_name = "COUNT")]
-    gossip_fanout: usize, "STARLING_GOSSIP_FANOUT";
+    gossip_fanout: usize, "COUNT", "STARLING_GOSSIP_FANOUT";
     /// How long a request may wait for owners
-    #[arg(value_name = "MS")]
-    request_timeout_ms: u64, "STARLING_REQUEST_TIMEOUT_MS";
+    request_timeout_ms: u64, "MS", "STARLING_REQUEST_TIMEOUT_MS";
     /// Whether fallback nodes count in writes while owners are down: strict, sloppy
-    #[arg(value_name = "MODE")]
-    quorum: String, "STARLING_QUORUM";
+    quorum: String, "MODE", "STARLING_QUORUM";
     /// Which owner runs the calls on a shard in its datacenter: one, spread, off
-    #[arg(value_name = "MODE")]
-    primaries: String, "STARLING_PRIMARIES";
+    primaries: String, "MODE", "STARLING_PRIMARIES";
     /// Send a write once to each remote datacenter, where an owner passes it on
-    #[arg(value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    relays: bool, "STARLING_RELAYS";
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
+    relays: bool, "BOOL", "STARLING_RELAYS";
     /// How a read repairs a stale owner: blocking, background, off
-    #[arg(value_name = "MODE")]
-    read_repair: String, "STARLING_READ_REPAIR";
+    read_repair: String, "MODE", "STARLING_READ_REPAIR";
     /// How many of a thousand reads at one owner compare with the others
-    #[arg(value_name = "COUNT")]
-    read_repair_per_mille: u32, "STARLING_READ_REPAIR_PER_MILLE";
+    read_repair_per_mille: u32, "COUNT", "STARLING_READ_REPAIR_PER_MILLE";
     /// How many calls may wait for other nodes at once
-    #[arg(value_name = "COUNT")]
-    calls_max: usize, "STARLING_CALLS_MAX";
+    calls_max: usize, "COUNT", "STARLING_CALLS_MAX";
     /// The total size of the calls that wait for other nodes
-    #[arg(value_name = "BYTES")]
-    call_bytes_max: usize, "STARLING_CALL_BYTES_MAX";
+    call_bytes_max: usize, "BYTES", "STARLING_CALL_BYTES_MAX";
     /// How many elements one command may scan
-    #[arg(value_name = "COUNT")]
-    command_reads_max: usize, "STARLING_COMMAND_READS_MAX";
+    command_reads_max: usize, "COUNT", "STARLING_COMMAND_READS_MAX";
     /// How many elements of a key one command may write or remove one by one
-    #[arg(value_name = "COUNT")]
-    command_writes_max: usize, "STARLING_COMMAND_WRITES_MAX";
+    command_writes_max: usize, "COUNT", "STARLING_COMMAND_WRITES_MAX";
     /// How long hints are kept for an absent owner
-    #[arg(value_name = "MS")]
-    hint_ttl_ms: u64, "STARLING_HINT_TTL_MS";
+    hint_ttl_ms: u64, "MS", "STARLING_HINT_TTL_MS";
     /// The most hints for one absent owner, in bytes
-    #[arg(value_name = "BYTES")]
-    hint_bytes_max: u64, "STARLING_HINT_BYTES_MAX";
+    hint_bytes_max: u64, "BYTES", "STARLING_HINT_BYTES_MAX";
     /// The rate of hint replay, in bytes a second
-    #[arg(value_name = "BYTES")]
-    hint_bytes_per_second: u64, "STARLING_HINT_BYTES_PER_SECOND";
+    hint_bytes_per_second: u64, "BYTES", "STARLING_HINT_BYTES_PER_SECOND";
     /// How often every shard is compared with each other owner, row sums included; 0: never
-    #[arg(value_name = "MS")]
-    verification_period_ms: u64, "STARLING_VERIFICATION_PERIOD_MS";
+    verification_period_ms: u64, "MS", "STARLING_VERIFICATION_PERIOD_MS";
     /// The rate limit of verification, in bytes a second
-    #[arg(value_name = "BYTES")]
-    verification_bytes_per_second: u64, "STARLING_VERIFICATION_BYTES_PER_SECOND";
+    verification_bytes_per_second: u64, "BYTES", "STARLING_VERIFICATION_BYTES_PER_SECOND";
     /// The store's memory budget, in bytes
-    #[arg(value_name = "BYTES")]
-    store_memory_max: usize, "STARLING_STORE_MEMORY_MAX";
+    store_memory_max: usize, "BYTES", "STARLING_STORE_MEMORY_MAX";
     /// Refuse writes below this much free disk space, in bytes
-    #[arg(value_name = "BYTES")]
-    disk_free_min: u64, "STARLING_DISK_FREE_MIN";
+    disk_free_min: u64, "BYTES", "STARLING_DISK_FREE_MIN";
     /// A parameter of Redis with its value, as CONFIG SET takes it; several, or joined by ';'
-    #[arg(value_name = "NAME VALUE", value_delimiter = ';')]
-    redis_parameters: Vec<String>, "STARLING_REDIS_PARAMETERS";
+    #[arg(value_delimiter = ';')]
+    redis_parameters: Vec<String>, "NAME VALUE", "STARLING_REDIS_PARAMETERS";
     /// How many clients may be connected
-    #[arg(value_name = "COUNT")]
-    clients_count_max: usize, "STARLING_CLIENTS_COUNT_MAX";
+    clients_count_max: usize, "COUNT", "STARLING_CLIENTS_COUNT_MAX";
     /// The largest request of a client, in bytes
-    #[arg(value_name = "BYTES")]
-    request_size_max: usize, "STARLING_REQUEST_SIZE_MAX";
+    request_size_max: usize, "BYTES", "STARLING_REQUEST_SIZE_MAX";
     /// The size limit of the send queue to one peer, in bytes
-    #[arg(value_name = "BYTES")]
-    peer_queue_size_max: usize, "STARLING_PEER_QUEUE_SIZE_MAX";
+    peer_queue_size_max: usize, "BYTES", "STARLING_PEER_QUEUE_SIZE_MAX";
     /// Delay messages to other datacenters
-    #[arg(value_name = "MS")]
-    simulated_latency_ms: u64, "STARLING_SIMULATED_LATENCY_MS";
+    simulated_latency_ms: u64, "MS", "STARLING_SIMULATED_LATENCY_MS";
     /// A file with the ids of nodes whose links are cut; read while running
-    #[arg(value_name = "FILE")]
-    simulated_cuts: PathBuf, "STARLING_SIMULATED_CUTS";
+    simulated_cuts: PathBuf, "FILE", "STARLING_SIMULATED_CUTS";
     /// How far a node may lag behind others of its datacenter and still be ready
-    #[arg(value_name = "MS")]
-    ready_lag_max_ms: u64, "STARLING_READY_LAG_MAX_MS";
+    ready_lag_max_ms: u64, "MS", "STARLING_READY_LAG_MAX_MS";
     /// The log level: error, warn, info, debug
-    #[arg(value_name = "LEVEL")]
-    log_level: String, "STARLING_LOG_LEVEL";
+    log_level: String, "LEVEL", "STARLING_LOG_LEVEL";
     /// The log format: text, json
-    #[arg(value_name = "FORMAT")]
-    log_format: String, "STARLING_LOG_FORMAT";
+    log_format: String, "FORMAT", "STARLING_LOG_FORMAT";
     /// A member as id,datacenter,rack,redis address,peer address and, if it speaks HTTP, that
     /// address; once for each, or joined by ';'
-    #[arg(value_name = "MEMBER", value_delimiter = ';')]
-    members: Vec<Member>, "STARLING_MEMBERS";
+    #[arg(value_delimiter = ';')]
+    members: Vec<Member>, "MEMBER", "STARLING_MEMBERS";
 }
 
 fn has_secret(key: &str, value: &serde_json::Value) -> bool {
@@ -247,7 +207,7 @@ impl Settings {
     /// # Errors
     /// The text is not TOML, a key is unknown, or a value has the wrong type.
     pub fn from_toml(text: &str) -> Result<Self, ConfigError> {
-        toml::from_str(text).map_err(|error| spelling::explain(text, &error, Self::KEYS))
+        toml::from_str(text).map_err(|error| spelling::explain(text, &error))
     }
 
     /// Reads one layer from a file.

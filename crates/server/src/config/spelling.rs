@@ -3,15 +3,13 @@
 use super::error::ConfigError;
 
 /// Converts a TOML error, with a suggestion if a key is unknown.
-pub(super) fn explain(text: &str, error: &toml::de::Error, keys: &[&str]) -> ConfigError {
+pub(super) fn explain(text: &str, error: &toml::de::Error) -> ConfigError {
     let start = error.span().map_or(0, |span| span.start);
     let before = text.get(..start).unwrap_or_default();
     let line = before.matches('\n').count() + 1;
     match error.message().strip_prefix("unknown field `").and_then(|rest| rest.split_once('`')) {
         Some((key, expected)) => {
-            let inner = quoted(expected);
-            let known = if inner.is_empty() { keys } else { &inner };
-            let suggestion = nearest(key, known).map(str::to_owned);
+            let suggestion = nearest(key, &quoted(expected)).map(str::to_owned);
             ConfigError::UnknownKey { line, key: key.into(), suggestion }
         }
         None => ConfigError::Malformed { line, what: error.message().into() },

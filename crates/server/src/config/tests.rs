@@ -26,7 +26,7 @@ fn a_node_id_is_all_that_is_needed() {
     let config = config("node_id = 7").unwrap();
     assert_eq!(config.me, NodeId(7));
     assert_eq!(config.members.len(), 1);
-    assert_eq!(config.redis_address().to_string(), "127.0.0.1:7001");
+    assert_eq!(config.listen.redis.to_string(), "127.0.0.1:7001");
     assert_eq!(config.flush, Flush::Always);
 }
 
@@ -65,7 +65,7 @@ fn members_are_sorted_and_locate_this_node() {
     let config = config(THREE).unwrap();
     assert_eq!(config.members.iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(config.own().rack, "r2");
-    assert_eq!(config.peer_address().to_string(), "127.0.0.1:9002");
+    assert_eq!(config.listen.peers.to_string(), "127.0.0.1:9002");
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn plaintext_is_loopback_only_by_default() {
     check_error(exposed, "not a loopback address");
     check_error(exposed, "insecure = true");
     let config = config(&format!("{exposed}insecure = true")).unwrap();
-    assert_eq!(config.peer_address().to_string(), "0.0.0.0:9001");
+    assert_eq!(config.listen.peers.to_string(), "0.0.0.0:9001");
     check_error(
         "node_id = 1\nredis_address = \"192.168.1.1:1\"",
         "`redis_address` is 192.168.1.1:1",
@@ -193,11 +193,11 @@ fn the_secret_can_come_from_a_file() {
 
 #[test]
 fn the_http_address_comes_from_the_member_list_or_its_key() {
-    assert_eq!(config("node_id = 1").unwrap().http_address().unwrap().port(), 8001);
-    assert_eq!(config("node_id = 1\nhttp_address = \"off\"").unwrap().http_address(), None);
-    assert_eq!(config(THREE).unwrap().http_address(), None);
+    assert_eq!(config("node_id = 1").unwrap().listen.http.unwrap().port(), 8001);
+    assert_eq!(config("node_id = 1\nhttp_address = \"off\"").unwrap().listen.http, None);
+    assert_eq!(config(THREE).unwrap().listen.http, None);
     let key = format!("http_address = \"127.0.0.1:9\"{THREE}");
-    assert_eq!(config(&key).unwrap().http_address().unwrap().port(), 9);
+    assert_eq!(config(&key).unwrap().listen.http.unwrap().port(), 9);
     check_error("node_id = 1\nhttp_address = \"0.0.0.0:1\"", "`http_address` is 0.0.0.0:1");
 }
 
@@ -210,7 +210,7 @@ fn member_host_names_require_a_listen_address() {
     );
     let listening = "redis_address = \"127.0.0.1:1\"\npeer_address = \"127.0.0.1:2\"\n";
     let config = config(&format!("{listening}{named}")).unwrap();
-    assert_eq!(config.redis_address().port(), 1);
+    assert_eq!(config.listen.redis.port(), 1);
     assert_eq!(config.own().redis.to_string(), "db2.example:7002", "peers still use that address");
 }
 

@@ -240,9 +240,9 @@ mod tests {
             .and_then(Settings::into_config)
             .unwrap();
         assert_eq!(config.members.len(), 5);
-        assert_eq!(config.redis_address().to_string(), "127.0.0.1:7004");
-        assert_eq!(config.peer_address().to_string(), "127.0.0.1:9004");
-        assert_eq!(config.http_address().unwrap().to_string(), "127.0.0.1:8004");
+        assert_eq!(config.listen.redis.to_string(), "127.0.0.1:7004");
+        assert_eq!(config.listen.peers.to_string(), "127.0.0.1:9004");
+        assert_eq!(config.listen.http.unwrap().to_string(), "127.0.0.1:8004");
         assert_eq!(config.own().datacenter, "dc2");
         assert_eq!(config.simulated_latency_ms, 80);
         assert!(config.data.starts_with(root.path().join("n4")));
