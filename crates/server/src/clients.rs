@@ -21,6 +21,7 @@ pub(crate) mod view;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +41,7 @@ use crate::clock;
 use crate::config::Config;
 use crate::log::Log;
 use crate::metadata::Metadata;
+use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::shared::Shared;
@@ -56,8 +58,6 @@ use transactions::TransactionQueue;
 pub(crate) use held_replies::Served;
 pub(crate) use peer_messages::{PEER_MESSAGE_TAG, PeerMessage};
 
-/// The pause after `accept` has failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -154,13 +154,8 @@ impl Clients {
     /// Accepts clients for ever.
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
         loop {
-            match listener.accept().await {
-                Ok((socket, _)) => self.admit(socket),
-                Err(error) => {
-                    self.log.warn(format_args!("cannot accept a client: {error}"));
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let (socket, address) = net::accept(&listener, self.log, "a client").await;
+            self.admit(socket, address);
         }
     }
 
@@ -397,7 +392,7 @@ impl Clients {
         self.connected.borrow().len()
     }
 
-    fn admit(self: &Rc<Self>, socket: TcpStream) {
+    fn admit(self: &Rc<Self>, socket: TcpStream, address: IpAddr) {
         let is_full = self.count() + self.handshakes.count() >= self.clients_count_max;
         if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
             // A rejected client gets one error, if it can be sent without blocking.
@@ -408,12 +403,9 @@ impl Clients {
             // The client has already disconnected.
             return;
         }
-        let clients = Rc::clone(self);
         match self.tls.as_ref().and_then(|tls| tls.clients()) {
-            None => clients.begin(socket.into()),
-            Some(config) => {
-                drop(spawn_local(async move { clients.handshake(socket, config).await }));
-            }
+            None => self.begin(socket.into()),
+            Some(config) => drop(spawn_local(Rc::clone(self).handshake(socket, address, config))),
         }
     }
 
@@ -425,9 +417,13 @@ impl Clients {
     }
 
     /// Runs the TLS handshake, then serves the client.
-    async fn handshake(self: Rc<Self>, socket: TcpStream, config: Arc<ServerConfig>) {
-        let Ok(address) = socket.peer_addr() else { return };
-        let registration = self.handshakes.enter(address.ip());
+    async fn handshake(
+        self: Rc<Self>,
+        socket: TcpStream,
+        address: IpAddr,
+        config: Arc<ServerConfig>,
+    ) {
+        let registration = self.handshakes.enter(address);
         let established = tokio::select! {
             result = timeout(HANDSHAKE_TIMEOUT, Socket::accept(socket, Some(config))) => result,
             () = registration.evicted() => return,

@@ -16,6 +16,7 @@ mod repairs;
 
 use std::cell::Cell;
 use std::fmt;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::log::Log;
 use crate::metadata::Metadata;
+use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::shared::Shared;
 use crate::tls::Tls;
@@ -36,8 +38,6 @@ use history::History;
 
 /// The bytes of requests that are being read, of all connections together.
 const INPUT_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// The pause after `accept` has failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The HTTP server of one node.
 pub(crate) struct Http {
@@ -104,13 +104,8 @@ impl Http {
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
         spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.shared)));
         loop {
-            match listener.accept().await {
-                Ok((socket, _)) => self.accept(socket),
-                Err(error) => {
-                    self.log.warn(format_args!("cannot accept an HTTP connection: {error}"));
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let (socket, address) = net::accept(&listener, self.log, "an HTTP connection").await;
+            self.accept(socket, address);
         }
     }
 
@@ -129,7 +124,7 @@ impl Http {
         }
     }
 
-    fn accept(self: &Rc<Self>, socket: TcpStream) {
+    fn accept(self: &Rc<Self>, socket: TcpStream, address: IpAddr) {
         let is_full = self.connections_count.get() >= self.connections_count_max;
         if is_full && !self.evictable.evict_one() {
             connection::reject(&socket);
@@ -138,7 +133,7 @@ impl Http {
         self.connections_count.set(self.connections_count.get() + 1);
         let http = Rc::clone(self);
         spawn_local(async move {
-            if let Err(error) = connection::serve(&http, socket).await {
+            if let Err(error) = connection::serve(&http, socket, address).await {
                 http.log.debug(format_args!("an HTTP connection ended: {error}"));
             }
             http.connections_count.set(http.connections_count.get() - 1);

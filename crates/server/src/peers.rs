@@ -30,6 +30,7 @@ use wire::{Message, Reason};
 
 use crate::config::{Address, Config};
 use crate::log::Log;
+use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::tls::Tls;
@@ -50,8 +51,6 @@ const DIAL_BACK_DELAY: Duration = Duration::from_millis(400);
 const PROBE_DELAYS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(5), Duration::from_millis(20)];
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
-/// The pause after `accept` has failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The links of one node.
 #[derive(Debug)]
@@ -142,8 +141,7 @@ impl Peers {
         if let Some(path) = config.simulated_cuts.clone() {
             spawn_local(cuts::watch(path, Rc::clone(self)));
         }
-        let peers = Rc::clone(self);
-        spawn_local(async move { peers.listen(listener).await });
+        spawn_local(Rc::clone(self).listen(listener));
     }
 
     /// Updates the peers from the node's member list.
@@ -298,23 +296,15 @@ impl Peers {
     /// Accepts peers, for ever.
     async fn listen(self: Rc<Self>, listener: TcpListener) {
         loop {
-            match listener.accept().await {
-                Ok((socket, address)) => {
-                    if self.evictable.count() >= HANDSHAKES_COUNT_MAX {
-                        self.evictable.evict_one();
-                    }
-                    let peers = Rc::clone(&self);
-                    spawn_local(async move { peers.admit(socket, address.ip()).await });
-                }
-                Err(error) => {
-                    self.log.warn(format_args!("cannot accept a peer: {error}"));
-                    sleep(ACCEPT_PAUSE).await;
-                }
+            let (socket, address) = net::accept(&listener, self.log, "a peer").await;
+            if self.evictable.count() >= HANDSHAKES_COUNT_MAX {
+                self.evictable.evict_one();
             }
+            spawn_local(Rc::clone(&self).admit(socket, address));
         }
     }
 
-    async fn admit(&self, socket: TcpStream, address: IpAddr) {
+    async fn admit(self: Rc<Self>, socket: TcpStream, address: IpAddr) {
         let registration = self.evictable.enter(address);
         let established = tokio::select! {
             established = timeout(HANDSHAKE_TIMEOUT, self.accept(socket)) => established,

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use http::{
@@ -58,10 +59,9 @@ struct Input<'a> {
 }
 
 /// Serves a connection to its end.
-pub(super) async fn serve(http: &Http, socket: TcpStream) -> io::Result<()> {
+pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let config = http.tls.as_ref().and_then(|tls| tls.clients());
-    let address = socket.peer_addr()?.ip();
     let handshake = timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config));
     let registration = http.evictable.enter(address);
     let socket = tokio::select! {
