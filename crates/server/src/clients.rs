@@ -18,11 +18,10 @@ mod state;
 mod transactions;
 pub(crate) mod view;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::IpAddr;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,18 +35,12 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::clock;
-use crate::config::Config;
-use crate::log::Log;
-use crate::metadata::Metadata;
 use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::shared::Shared;
-use crate::tls::Tls;
 use crate::turns::caller::Answered;
-use crate::turns::inbox::Inbox;
 use connection::Client;
 use held_replies::HeldReplies;
 use open_calls::{OpenCall, OpenCalls, Span};
@@ -63,11 +56,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The clients of one node.
 pub(crate) struct Clients {
-    inbox: Rc<Inbox>,
-    log: Log,
+    pub(crate) shared: Rc<Shared>,
     clients_count_max: usize,
-    request_size_max: usize,
-    shared: Rc<Shared>,
     view: RefCell<Rc<ClusterView>>,
     /// What all connections share.
     hub: Rc<ClientHub>,
@@ -85,39 +75,19 @@ pub(crate) struct Clients {
     /// A pool of input buffers.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
-    metadata: Rc<Metadata>,
-    tls: Option<Rc<Tls>>,
     /// Connections that are in their TLS handshake.
     handshakes: EvictableConnections,
-    /// Set after construction, because it depends on the `Shared`.
-    peer_queries: OnceCell<Weak<PeerQueries>>,
-}
-
-impl fmt::Debug for Clients {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Clients").field("count", &self.connected.borrow().len()).finish()
-    }
 }
 
 impl Clients {
-    pub(crate) fn new(
-        config: &Config,
-        inbox: Rc<Inbox>,
-        view: ClusterView,
-        shared: Rc<Shared>,
-        metadata: Rc<Metadata>,
-        (clients_count_max, tls): (usize, Option<Rc<Tls>>),
-    ) -> Self {
-        let hub = ClientHub::new(metadata.default_consistency());
-        for (name, value) in &config.redis_parameters {
+    pub(crate) fn new(shared: Rc<Shared>, view: ClusterView, clients_count_max: usize) -> Self {
+        let hub = ClientHub::new(shared.metadata.default_consistency());
+        for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
         Self {
-            inbox,
-            log: config.log,
-            clients_count_max,
-            request_size_max: config.request_size_max,
             shared,
+            clients_count_max,
             view: RefCell::new(Rc::new(view)),
             hub: Rc::new(hub),
             connected: RefCell::default(),
@@ -131,30 +101,15 @@ impl Clients {
             subscriptions: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::default(),
-            metadata,
-            tls,
             handshakes: EvictableConnections::default(),
-            peer_queries: OnceCell::new(),
         }
-    }
-
-    fn peer_queries(&self) -> Option<Rc<PeerQueries>> {
-        self.peer_queries.get().and_then(Weak::upgrade)
-    }
-
-    pub(crate) fn hub(&self) -> Rc<ClientHub> {
-        Rc::clone(&self.hub)
-    }
-
-    /// Completes construction.
-    pub(crate) fn set_peer_queries(&self, peer_queries: &Rc<PeerQueries>) {
-        self.peer_queries.get_or_init(|| Rc::downgrade(peer_queries));
     }
 
     /// Accepts clients for ever.
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
         loop {
-            let (socket, address) = net::accept(&listener, self.log, "a client").await;
+            let (socket, address) =
+                net::accept(&listener, self.shared.config.log, "a client").await;
             self.admit(socket, address);
         }
     }
@@ -222,7 +177,10 @@ impl Clients {
         };
         if timeout(limit, gone).await.is_err() {
             let count = self.connected.borrow().len();
-            self.log.warn(format_args!("{count} client(s) did not read their replies in time"));
+            self.shared
+                .config
+                .log
+                .warn(format_args!("{count} client(s) did not read their replies in time"));
         }
     }
 
@@ -384,10 +342,6 @@ impl Clients {
         Rc::clone(&self.view.borrow())
     }
 
-    pub(crate) fn shared(&self) -> Rc<Shared> {
-        Rc::clone(&self.shared)
-    }
-
     pub(crate) fn count(&self) -> usize {
         self.connected.borrow().len()
     }
@@ -403,7 +357,7 @@ impl Clients {
             // The client has already disconnected.
             return;
         }
-        match self.tls.as_ref().and_then(|tls| tls.clients()) {
+        match self.shared.tls.as_ref().and_then(|tls| tls.clients()) {
             None => self.begin(socket.into()),
             Some(config) => drop(spawn_local(Rc::clone(self).handshake(socket, address, config))),
         }
@@ -432,9 +386,9 @@ impl Clients {
         match established {
             Ok(Ok(socket)) => self.begin(socket),
             Ok(Err(error)) => {
-                self.log.debug(format_args!("a client was rejected: {error}"));
+                self.shared.config.log.debug(format_args!("a client was rejected: {error}"));
             }
-            Err(_) => self.log.debug("a client was rejected: it sent no request"),
+            Err(_) => self.shared.config.log.debug("a client was rejected: it sent no request"),
         }
     }
 
@@ -442,21 +396,22 @@ impl Clients {
         let id = ClientId(self.last_id.get() + 1);
         self.last_id.set(id.0);
         // `Client::new` fails if the client has already disconnected.
-        let (hub, guard) = (Rc::clone(&self.hub), self.metadata.accounts.guard());
-        let certified = self.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-        let client = Client::new(id, socket, hub, (guard, certified), self.request_size_max);
+        let (hub, guard) = (Rc::clone(&self.hub), self.shared.metadata.accounts.guard());
+        let certified = self.shared.tls.as_ref().and_then(|tls| tls.user_of(&socket));
+        let client =
+            Client::new(id, socket, hub, (guard, certified), self.shared.config.request_size_max);
         let Ok(client) = client.map(Rc::new) else { return };
         self.connected.borrow_mut().insert(id, Rc::clone(&client));
         let clients = Rc::clone(self);
         spawn_local(async move {
             if let Err(error) = client.run(&clients).await {
-                clients.log.debug(format_args!("client {} left: {error}", id.0));
+                clients.shared.config.log.debug(format_args!("client {} left: {error}", id.0));
             }
             // Commands that were received before the disconnect still run.
             clients.take_queued(&client);
             clients.connected.borrow_mut().remove(&id);
             clients.hub.leave(id);
-            clients.shared.end_session(client.session());
+            clients.shared.node.borrow_mut().end_session(client.session());
             clients.left.notify_one();
         });
     }
@@ -473,7 +428,7 @@ impl Clients {
             let work = Span::default();
             let request =
                 open_calls.put(OpenCall { client, ticket, call: index, fed, events, work });
-            self.inbox.push_at(arrived, Event::Called { request, call });
+            self.shared.inbox.push_at(arrived, Event::Called { request, call });
         }
     }
 }

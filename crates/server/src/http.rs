@@ -15,7 +15,6 @@ mod metrics;
 mod repairs;
 
 use std::cell::Cell;
-use std::fmt;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,15 +24,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
 
-use crate::admin::peer_queries::PeerQueries;
-use crate::config::Config;
-use crate::log::Log;
-use crate::metadata::Metadata;
 use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::shared::Shared;
-use crate::tls::Tls;
-use crate::turns::caller::Caller;
 use history::History;
 
 /// The bytes of requests that are being read, of all connections together.
@@ -41,9 +34,7 @@ const INPUT_SIZE_MAX: usize = 256 * 1024 * 1024;
 
 /// The HTTP server of one node.
 pub(crate) struct Http {
-    log: Log,
     shared: Rc<Shared>,
-    peer_queries: Rc<PeerQueries>,
     history: Rc<History>,
     guard: OriginPolicy,
     request_size_max: usize,
@@ -52,38 +43,20 @@ pub(crate) struct Http {
     input_size: Cell<usize>,
     /// Connections that have no request under way.
     evictable: EvictableConnections,
-    metadata: Rc<Metadata>,
-    caller: Rc<Caller>,
     is_closing: Cell<bool>,
     /// Wakes every connection when the node is about to stop.
     closing: Notify,
     left: Notify,
-    tls: Option<Rc<Tls>>,
-}
-
-impl fmt::Debug for Http {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Http").field("count", &self.connections_count.get()).finish()
-    }
 }
 
 impl Http {
-    pub(crate) fn new(
-        config: &Config,
-        caller: Rc<Caller>,
-        peer_queries: Rc<PeerQueries>,
-        metadata: Rc<Metadata>,
-        (connections_count_max, tls): (usize, Option<Rc<Tls>>),
-    ) -> Self {
-        let address = config.listen.http;
-        let is_exposed = address.is_some_and(|address| !address.ip().is_loopback());
+    pub(crate) fn new(shared: &Rc<Shared>, connections_count_max: usize) -> Self {
+        let config = &shared.config;
         Self {
-            log: config.log,
-            shared: peer_queries.shared(),
-            peer_queries,
+            shared: Rc::clone(shared),
             history: Rc::default(),
             guard: OriginPolicy {
-                is_on_loopback: !is_exposed,
+                is_on_loopback: config.listen.http.is_none_or(|address| address.ip().is_loopback()),
                 origins: config.http_origins.clone(),
             },
             request_size_max: config.request_size_max.min(INPUT_SIZE_MAX / 8),
@@ -91,12 +64,9 @@ impl Http {
             connections_count: Cell::new(0),
             input_size: Cell::new(0),
             evictable: EvictableConnections::default(),
-            metadata,
-            caller,
             is_closing: Cell::new(false),
             closing: Notify::new(),
             left: Notify::new(),
-            tls,
         }
     }
 
@@ -104,7 +74,8 @@ impl Http {
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
         spawn_local(Rc::clone(&self.history).run(Rc::clone(&self.shared)));
         loop {
-            let (socket, address) = net::accept(&listener, self.log, "an HTTP connection").await;
+            let (socket, address) =
+                net::accept(&listener, self.shared.config.log, "an HTTP connection").await;
             self.accept(socket, address);
         }
     }
@@ -120,7 +91,10 @@ impl Http {
         };
         if tokio::time::timeout(timeout, gone).await.is_err() {
             let count = self.connections_count.get();
-            self.log.warn(format_args!("{count} HTTP connection(s) did not end in time"));
+            self.shared
+                .config
+                .log
+                .warn(format_args!("{count} HTTP connection(s) did not end in time"));
         }
     }
 
@@ -134,7 +108,7 @@ impl Http {
         let http = Rc::clone(self);
         spawn_local(async move {
             if let Err(error) = connection::serve(&http, socket, address).await {
-                http.log.debug(format_args!("an HTTP connection ended: {error}"));
+                http.shared.config.log.debug(format_args!("an HTTP connection ended: {error}"));
             }
             http.connections_count.set(http.connections_count.get() - 1);
             http.left.notify_one();

@@ -15,7 +15,6 @@ mod keyspaces;
 mod passwords;
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -29,9 +28,9 @@ use redis::Query;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::log::Log;
+use crate::shared::Shared;
 use crate::turns::caller::Caller;
 pub(crate) use accounts::Accounts;
 use keyspaces::Keyspaces;
@@ -65,18 +64,11 @@ pub(crate) struct Metadata {
     changed_here: Rc<Notify>,
 }
 
-impl fmt::Debug for Metadata {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Records").finish_non_exhaustive()
-    }
-}
-
 impl Metadata {
     /// Loads the local copies; [`Self::keep_reloading`] reloads them from the cluster.
     pub(crate) fn new(config: &Config, caller: &Rc<Caller>) -> Self {
         let changed_here = Rc::new(Notify::new());
-        let record =
-            |name| Record::new(name, config, (Rc::clone(caller), Rc::clone(&changed_here)));
+        let record = |name| Record::new(name, config, Rc::clone(caller), Rc::clone(&changed_here));
         Self {
             accounts: Accounts::new(config, record("users")),
             keyspaces: Keyspaces::new(record("keyspaces")),
@@ -107,7 +99,7 @@ impl Metadata {
     }
 
     /// Reloads the records periodically and when notified, for ever.
-    pub(crate) async fn keep_reloading(self: Rc<Self>) {
+    pub(crate) async fn keep_reloading(&self) {
         let mut interval = INTERVAL_FIRST;
         loop {
             // A failed reload is retried in the next round.
@@ -125,10 +117,10 @@ impl Metadata {
     }
 
     /// Notifies the peers after each local change, for ever.
-    pub(crate) async fn notify_peers(self: Rc<Self>, peer_queries: Rc<PeerQueries>) {
+    pub(crate) async fn notify_peers(&self, shared: &Shared) {
         loop {
             self.changed_here.notified().await;
-            peer_queries.ask(&serde_json::json!({ "what": "records" }), NOTIFY_TIMEOUT).await;
+            shared.ask_peers(&serde_json::json!({ "what": "records" }), NOTIFY_TIMEOUT).await;
             // Coalesces a burst of changes.
             sleep(Duration::from_millis(10)).await;
         }
@@ -150,17 +142,12 @@ struct Record {
 
 impl Record {
     /// Loads the copy in the data directory.
-    fn new(
-        name: &'static str,
-        config: &Config,
-        (caller, changed): (Rc<Caller>, Rc<Notify>),
-    ) -> Self {
+    fn new(name: &'static str, config: &Config, caller: Rc<Caller>, changed: Rc<Notify>) -> Self {
         let path = config.data.join(name);
         let text = fs::read_to_string(&path).unwrap_or_default();
         let pairs = text.lines().filter_map(|line| line.split_once(' '));
         let known = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let log = config.log;
-        Self { name, caller, path, log, known: RefCell::new(known), changed }
+        Self { name, caller, path, log: config.log, known: RefCell::new(known), changed }
     }
 
     fn known(&self) -> Pairs {

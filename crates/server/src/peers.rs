@@ -53,7 +53,6 @@ const PROBE_DELAYS: [Duration; 3] =
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The links of one node.
-#[derive(Debug)]
 pub(crate) struct Peers {
     handshaker: Handshaker,
     me: NodeId,
@@ -103,7 +102,8 @@ impl Peers {
         config: &Config,
         incarnation: Incarnation,
         inbox: Rc<Inbox>,
-        (users, tls): (Rc<redis::Guard>, Option<Rc<Tls>>),
+        users: Rc<redis::Guard>,
+        tls: Option<Rc<Tls>>,
     ) -> Self {
         let own = config.own();
         let peers = Self {

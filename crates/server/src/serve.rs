@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use node::{Clocks, MemberStatus, Node, OpenError, Origin};
+use node::{Clocks, Node, OpenError, Origin};
 use replica::ReplicaError;
 use storage::StoreError;
 use thiserror::Error;
@@ -19,16 +19,13 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use crate::admin::peer_queries::PeerQueries;
-use crate::clients::Clients;
-use crate::clients::eviction;
-use crate::clients::view;
+use crate::clients::{Clients, eviction, view};
 use crate::clock;
 use crate::config::Config;
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::saved_time;
-use crate::disk::space;
-use crate::disk::space::FreeSpace;
-use crate::disk::store::{self, Store};
+use crate::disk::space::{self, FreeSpace};
+use crate::disk::store;
 use crate::http::Http;
 use crate::metadata::Metadata;
 use crate::net::open_files::Connections;
@@ -37,9 +34,9 @@ use crate::serve::joining::{Join, JoinError};
 use crate::shared::Shared;
 use crate::tls::renewal;
 use crate::tls::{Tls, TlsError};
-use crate::turns::Turns;
 use crate::turns::caller::Caller;
 use crate::turns::inbox::Inbox;
+use crate::turns::{Profile, Turns};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
@@ -126,17 +123,16 @@ pub fn serve(
     parent: Option<u32>,
     ready: impl FnOnce(&str),
 ) -> Result<(), ServeError> {
-    let log = config.log;
-    let identity = Rc::new(RefCell::new(Identity::open(config, clock::wall())?));
+    let mut identity = Identity::open(config, clock::wall())?;
     // Bind before joining: an admitted node must be able to serve.
     let ports = Ports::bind(config)?;
-    let origin = origin(config, &identity.borrow(), join)?;
-    identity.borrow().begin()?;
+    let origin = origin(config, &identity, join)?;
+    identity.begin()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let running = run_until_stopped(config, &identity, (origin, ports), parent, ready);
-    let node = LocalSet::new().block_on(&runtime, running)?;
-    close(node)?;
-    log.info("stopped");
+    let running = run_until_stopped(config, &mut identity, origin, ports, parent, ready);
+    let shared = LocalSet::new().block_on(&runtime, running)?;
+    close(shared)?;
+    config.log.info("stopped");
     Ok(())
 }
 
@@ -156,50 +152,63 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
 /// Serves until a stop signal, then hands over as primary and drains the connections.
 async fn run_until_stopped(
     config: &Config,
-    identity: &Rc<RefCell<Identity>>,
-    (origin, ports): (Origin, Ports),
+    identity: &mut Identity,
+    origin: Origin,
+    ports: Ports,
     parent: Option<u32>,
     ready: impl FnOnce(&str),
-) -> Result<Rc<RefCell<Node<Store>>>, ServeError> {
+) -> Result<Rc<Shared>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
-    let http = ports.http.map(Port::listen).transpose()?;
-    let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
-    let tls = tls.transpose()?.map(Rc::new);
-    let turns = open(config, identity, origin, tls.clone())?;
-    if let Some(tls) = tls {
-        spawn_local(renewal::run(tls, config.log));
-    }
-    turns.peers.start(config, peers);
-    spawn_local(Rc::clone(&turns.peer_queries).run());
-    let mut accepting = vec![spawn_local(Rc::clone(&turns.clients).listen(redis))];
-    accepting.extend(http.map(|http| spawn_local(Rc::clone(&turns.http).listen(http))));
-    ready(&ready_line(config, &turns.node.borrow().members()));
+    let http_port = ports.http.map(Port::listen).transpose()?;
+    let connections = Connections::claim(config);
+    let clients = open(config, identity, origin, connections.clients)?;
+    let shared = Rc::clone(&clients.shared);
+    let http = Rc::new(Http::new(&shared, connections.http));
+    spawn_background_tasks(&clients);
+    shared.peers.start(config, peers);
+    let mut accepting = vec![spawn_local(Rc::clone(&clients).listen(redis))];
+    accepting.extend(http_port.map(|port| spawn_local(Rc::clone(&http).listen(port))));
+    ready(&ready_line(config, shared.active_members().len()));
+    let mut turns = Turns::new(&shared, &clients, identity);
     tokio::select! {
         error = turns.run() => return Err(error),
-        () = turns.peers.displaced() => return Err(ServeError::InUse(config.me.0)),
+        () = shared.peers.displaced() => return Err(ServeError::InUse(config.me.0)),
         stopped = stop_requested(parent) => stopped?,
     }
     config.log.info("stopping");
-    turns.node.borrow_mut().resign();
+    shared.node.borrow_mut().resign();
     tokio::select! {
         error = turns.run() => return Err(error),
-        () = hand_over(&turns) => {}
+        () = hand_over(&shared) => {}
     }
     accepting.iter().for_each(JoinHandle::abort);
+    let drained = async { tokio::join!(clients.drain(DRAIN_TIMEOUT), http.drain(DRAIN_TIMEOUT)) };
     tokio::select! {
-        error = turns.run() => return Err(error),
-        () = drain(&turns) => {}
+        error = turns.run() => Err(error),
+        _ = drained => Ok(Rc::clone(&shared)),
     }
-    Ok(Rc::clone(&turns.node))
+}
+
+fn spawn_background_tasks(clients: &Rc<Clients>) {
+    let shared = Rc::clone(&clients.shared);
+    if let Some(tls) = &shared.tls {
+        spawn_local(renewal::run(Rc::clone(tls), shared.config.log));
+    }
+    spawn_local(space::watch(Rc::clone(&shared)));
+    spawn_local(eviction::run(Rc::clone(clients)));
+    spawn_local(Rc::clone(&shared).gather_while_watched());
+    spawn_local(async move {
+        tokio::join!(shared.metadata.keep_reloading(), shared.metadata.notify_peers(&shared));
+    });
 }
 
 /// Waits, with a timeout, until other nodes have replaced this one as primary.
-async fn hand_over(turns: &Turns) {
-    if !turns.node.borrow().is_awaited_as_primary() {
+async fn hand_over(shared: &Shared) {
+    if !shared.node.borrow().is_awaited_as_primary() {
         return;
     }
     let handed_over = async {
-        while turns.node.borrow().is_awaited_as_primary() {
+        while shared.node.borrow().is_awaited_as_primary() {
             sleep(HAND_OVER_POLL).await;
         }
         sleep(HAND_OVER_GRACE).await;
@@ -208,15 +217,10 @@ async fn hand_over(turns: &Turns) {
     let _ = timeout(HAND_OVER_TIMEOUT, handed_over).await;
 }
 
-/// Waits, with a timeout, until all open requests are answered.
-async fn drain(turns: &Turns) {
-    tokio::join!(turns.clients.drain(DRAIN_TIMEOUT), turns.http.drain(DRAIN_TIMEOUT));
-}
-
 /// Shuts the node down cleanly, so that the next start finds its store intact.
-fn close(node: Rc<RefCell<Node<Store>>>) -> Result<(), ServeError> {
-    let node = Rc::into_inner(node).expect("the tasks that shared the node ended with their set");
-    let mut node = node.into_inner();
+fn close(shared: Rc<Shared>) -> Result<(), ServeError> {
+    let shared = Rc::into_inner(shared);
+    let mut node = shared.expect("the tasks that shared it ended with their set").node.into_inner();
     node.save_states()?;
     let mut store = node.into_store();
     if store.is_checkpoint_due() {
@@ -226,57 +230,47 @@ fn close(node: Rc<RefCell<Node<Store>>>) -> Result<(), ServeError> {
     Ok(store.close()?)
 }
 
-fn ready_line(config: &Config, members: &[MemberStatus]) -> String {
-    let count = members.iter().filter(|one| !one.state.is_out()).count();
+fn ready_line(config: &Config, count: usize) -> String {
     let http = config.listen.http.map_or_else(|| "off".into(), |address| address.to_string());
     let (me, redis, peers) = (config.me.0, config.listen.redis, config.listen.peers);
     format!("ready: node {me} of {count}, redis {redis}, http {http}, peers {peers}")
 }
 
-/// Opens the node and connects all components.
+/// Opens the node and connects all components. The clients hold the handles to the others.
 fn open(
     config: &Config,
-    identity: &Rc<RefCell<Identity>>,
+    identity: &Identity,
     origin: Origin,
-    tls: Option<Rc<Tls>>,
-) -> Result<Turns, ServeError> {
+    clients_count_max: usize,
+) -> Result<Rc<Clients>, ServeError> {
+    let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
+    let tls = tls.transpose()?.map(Rc::new);
     let store = store::open(config)?;
     let now = clock::now();
     let clocks = Clocks { now, wall: clock::wall(), kept: saved_time::read(&config.data) };
-    let node_config = node_config(config, &identity.borrow(), origin);
-    let node = Node::open(node_config, store, clocks)?;
-    let node = Rc::new(RefCell::new(node));
+    let node = Node::open(node_config(config, identity, origin), store, clocks)?;
+    let view = view::of(config, now, &node);
     let inbox = Rc::new(Inbox::default());
-    let incarnation = identity.borrow().incarnation();
     let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
-    let metadata = Rc::new(Metadata::new(config, &caller));
-    let security = (metadata.accounts.guard(), tls.clone());
-    let peers = Rc::new(Peers::new(config, incarnation, Rc::clone(&inbox), security));
-    let view = view::of(config, now, &node.borrow());
-    let connections = Connections::claim(config);
-    let clients = Rc::new_cyclic(|clients| {
-        let shared = Rc::new(Shared {
-            metadata: Rc::clone(&metadata),
+    let metadata = Metadata::new(config, &caller);
+    let users = metadata.accounts.guard();
+    let peers = Peers::new(config, identity.incarnation(), Rc::clone(&inbox), users, tls.clone());
+    Ok(Rc::new_cyclic(|clients| {
+        let shared = Shared {
             config: config.clone(),
-            node: Rc::clone(&node),
-            peers: Rc::clone(&peers),
+            node: RefCell::new(node),
+            inbox,
+            caller,
+            peers: Rc::new(peers),
+            peer_queries: PeerQueries::default(),
             clients: Weak::clone(clients),
-            inbox: Rc::clone(&inbox),
-            profile: Rc::default(),
+            metadata,
+            tls,
+            profile: Profile::default(),
             space: FreeSpace::default(),
-        });
-        let listening = (connections.clients, tls.clone());
-        Clients::new(config, Rc::clone(&inbox), view, shared, Rc::clone(&metadata), listening)
-    });
-    let peer_queries = Rc::new(PeerQueries::new(clients.shared()));
-    clients.set_peer_queries(&peer_queries);
-    spawn_local(space::watch(clients.shared()));
-    spawn_local(Rc::clone(&metadata).keep_reloading());
-    spawn_local(Rc::clone(&metadata).notify_peers(Rc::clone(&peer_queries)));
-    let listening = (connections.http, tls);
-    let http = Http::new(config, Rc::clone(&caller), Rc::clone(&peer_queries), metadata, listening);
-    spawn_local(eviction::run(Rc::clone(&clients), Rc::clone(&caller)));
-    Ok(Turns::new(inbox, clients, Rc::new(http), caller, peer_queries, Rc::clone(identity)))
+        };
+        Clients::new(Rc::new(shared), view, clients_count_max)
+    }))
 }
 
 fn node_config(config: &Config, identity: &Identity, origin: Origin) -> node::Config {

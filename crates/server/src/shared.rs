@@ -7,13 +7,13 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use api::SessionId;
 use causality::{Instant, Millis};
 use node::Node;
 use redis::Now;
 use storage::Usage;
 use tokio::time::sleep;
 
+use crate::admin::peer_queries::PeerQueries;
 use crate::clients::Clients;
 use crate::clock;
 use crate::config::Config;
@@ -21,32 +21,34 @@ use crate::disk::space::FreeSpace;
 use crate::disk::store::Store;
 use crate::metadata::Metadata;
 use crate::peers::Peers;
+use crate::tls::Tls;
 use crate::turns::Profile;
+use crate::turns::caller::Caller;
 use crate::turns::inbox::Inbox;
 
 /// How often a waiting request checks whether the node has finished starting.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The handles of one server.
+/// The components of one server.
 pub(crate) struct Shared {
     pub(crate) config: Config,
-    pub(crate) node: Rc<RefCell<Node<Store>>>,
+    pub(crate) node: RefCell<Node<Store>>,
+    pub(crate) inbox: Rc<Inbox>,
+    pub(crate) caller: Rc<Caller>,
     pub(crate) peers: Rc<Peers>,
+    pub(crate) peer_queries: PeerQueries,
     /// Weak, because the clients hold this struct.
     pub(crate) clients: Weak<Clients>,
-    pub(crate) inbox: Rc<Inbox>,
-    pub(crate) metadata: Rc<Metadata>,
+    pub(crate) metadata: Metadata,
+    /// `None` if nothing is encrypted.
+    pub(crate) tls: Option<Rc<Tls>>,
     /// Written only by the turns.
-    pub(crate) profile: Rc<Profile>,
+    pub(crate) profile: Profile,
     /// Written only by [`crate::disk::space::watch`].
     pub(crate) space: FreeSpace,
 }
 
 impl Shared {
-    pub(crate) fn end_session(&self, session: SessionId) {
-        self.node.borrow_mut().end_session(session);
-    }
-
     /// Returns the current time for a command.
     pub(crate) fn now(&self) -> Now {
         now_of(&self.node.borrow(), clock::now())

@@ -15,11 +15,8 @@ mod held;
 pub(crate) mod inbox;
 mod profile;
 
-use std::cell::{Cell, RefCell};
-use std::future::{poll_fn, ready};
-use std::pin::Pin;
-use std::rc::Rc;
-use std::task::Poll;
+use std::future::{pending, ready};
+use std::mem::{replace, take};
 use std::time::Duration;
 
 use causality::{Instant, NodeId};
@@ -29,20 +26,16 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
 use wire::Message;
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::clients::view;
 use crate::clients::{Clients, Served};
 use crate::clock::{self, stall};
-use crate::config::Config;
 use crate::disk::identity::Identity;
 use crate::disk::saved_time;
 use crate::disk::store::{Store, Upkeep};
-use crate::http::Http;
-use crate::log::Log;
-use crate::peers::Peers;
 use crate::serve::ServeError;
-use crate::turns::caller::{Answered, Caller};
-use crate::turns::inbox::{Arrivals, Inbox};
+use crate::shared::Shared;
+use crate::turns::caller::Answered;
+use crate::turns::inbox::Arrivals;
 use held::Held;
 use profile::Phase;
 pub(crate) use profile::Profile;
@@ -56,7 +49,7 @@ const PREFETCH_COUNT: usize = 16;
 /// No more input is taken once this many messages and replies wait for a flush.
 const HELD_COUNT_MAX: usize = 65_536;
 /// Background work starts after this much idle time.
-const REST: Duration = Duration::from_millis(1);
+const IDLE_TIME: Duration = Duration::from_millis(1);
 /// The pause before a write to a full disk is retried.
 const FULL_PAUSE: Duration = Duration::from_millis(200);
 
@@ -68,108 +61,86 @@ struct Flushed {
 }
 
 /// The event loop of a node.
-#[derive(Debug)]
-pub(crate) struct Turns {
-    pub(crate) node: Rc<RefCell<Node<Store>>>,
-    pub(crate) inbox: Rc<Inbox>,
-    pub(crate) clients: Rc<Clients>,
-    pub(crate) http: Rc<Http>,
-    caller: Rc<Caller>,
-    pub(crate) peers: Rc<Peers>,
-    pub(crate) peer_queries: Rc<PeerQueries>,
-    identity: Rc<RefCell<Identity>>,
-    config: Config,
-    profile: Rc<Profile>,
+pub(crate) struct Turns<'a> {
+    shared: &'a Shared,
+    clients: &'a Clients,
+    identity: &'a mut Identity,
     /// The versions of the members and primaries last applied to clients and links.
-    followed_versions: Cell<(u64, u64)>,
+    followed_versions: (u64, u64),
     /// A link or a member's liveness has changed since the clients' view was built.
-    is_view_stale: Cell<bool>,
-    upkeep: RefCell<Upkeep>,
-    held: RefCell<Held<(Outbox, Served)>>,
-    flushing: RefCell<Option<JoinHandle<Flushed>>>,
-    /// The group commit delay.
-    pace: Cell<GroupCommit>,
+    is_view_stale: bool,
+    upkeep: Upkeep,
+    held: Held<(Outbox, Served)>,
+    flushing: Option<JoinHandle<Flushed>>,
+    group_commit: GroupCommit,
     /// The last turn could not be written, because the disk is full.
-    is_disk_full: Cell<bool>,
+    is_disk_full: bool,
     /// Held output depends on a checkpoint that is not written yet.
-    owes_checkpoint: Cell<bool>,
+    owes_checkpoint: bool,
     /// A write stall: the memtable must be written to tables first.
-    is_write_stalled: Cell<bool>,
+    is_write_stalled: bool,
     /// The buffers of a finished turn, for reuse.
-    spare: RefCell<(Arrivals, Outbox)>,
-    log: Log,
+    spare: (Arrivals, Outbox),
 }
 
-impl Turns {
+impl<'a> Turns<'a> {
     /// Connects a node to its clients and peers.
     pub(crate) fn new(
-        inbox: Rc<Inbox>,
-        clients: Rc<Clients>,
-        http: Rc<Http>,
-        caller: Rc<Caller>,
-        peer_queries: Rc<PeerQueries>,
-        identity: Rc<RefCell<Identity>>,
+        shared: &'a Shared,
+        clients: &'a Clients,
+        identity: &'a mut Identity,
     ) -> Self {
-        let shared = peer_queries.shared();
-        let (node, peers) = (Rc::clone(&shared.node), Rc::clone(&shared.peers));
-        let (config, profile) = (shared.config.clone(), Rc::clone(&shared.profile));
-        let log = config.log;
         Self {
-            node,
-            inbox,
+            shared,
             clients,
-            http,
-            caller,
-            peers,
-            peer_queries,
             identity,
-            config,
-            profile,
-            followed_versions: Cell::default(),
-            is_view_stale: Cell::new(false),
-            upkeep: RefCell::new(Upkeep::new(log)),
-            held: RefCell::new(Held::new(HELD_COUNT_MAX)),
-            flushing: RefCell::new(None),
-            pace: Cell::default(),
-            is_disk_full: Cell::new(false),
-            owes_checkpoint: Cell::new(false),
-            is_write_stalled: Cell::new(false),
-            spare: RefCell::default(),
-            log,
+            followed_versions: (0, 0),
+            is_view_stale: false,
+            upkeep: Upkeep::new(shared.config.log),
+            held: Held::new(HELD_COUNT_MAX),
+            flushing: None,
+            group_commit: GroupCommit::default(),
+            is_disk_full: false,
+            owes_checkpoint: false,
+            is_write_stalled: false,
+            spare: Default::default(),
         }
     }
 
     /// Runs turn after turn; ends only when the store fails.
-    pub(crate) async fn run(&self) -> ServeError {
+    pub(crate) async fn run(&mut self) -> ServeError {
+        let Shared { node, inbox, profile, .. } = self.shared;
+        let clients = self.clients;
         loop {
-            let (may_take, is_serving) = (self.may_take(), !self.node.borrow().is_starting());
-            let deadline = self.node.borrow().next_deadline().filter(|_| may_take);
+            let (may_take, is_serving) = (self.may_take(), !node.borrow().is_starting());
+            let deadline = node.borrow().next_deadline().filter(|_| may_take);
+            // Under backpressure the node takes no events, not even timers, so only background
+            // work ends a write stall.
+            let has_upkeep = self.is_write_stalled || self.upkeep.is_more();
+            let idle_time = if self.is_write_stalled { Duration::ZERO } else { IDLE_TIME };
             let (mut flushed, mut is_idle) = (None, false);
             stall::sleep_begins(deadline);
             tokio::select! {
-                () = self.inbox.arrived(), if may_take => {}
-                () = self.clients.input_arrived(), if is_serving => {}
-                () = self.clients.held_replies.used() => {}
-                one = self.flush_ended() => flushed = Some(one),
-                () = ready(()), if self.clients.has_running_transaction() => {}
-                () = sleep(self.rest()), if self.has_work() => is_idle = true,
+                () = inbox.arrived(), if may_take => {}
+                () = clients.input_arrived(), if is_serving => {}
+                () = clients.held_replies.used() => {}
+                one = flush_ended(&mut self.flushing) => flushed = Some(one),
+                () = ready(()), if clients.has_running_transaction() => {}
+                () = sleep(idle_time), if has_upkeep => is_idle = true,
                 () = sleep(clock::until(deadline.unwrap_or_default())), if deadline.is_some() => {}
-                () = sleep(FULL_PAUSE), if self.is_disk_full.get() => {}
+                () = sleep(FULL_PAUSE), if self.is_disk_full => {}
             }
             stall::sleep_ended();
-            self.profile.begin();
+            profile.begin();
             if let Err(error) = self.turn(deadline, flushed) {
                 return error;
             }
-            self.maintain_store(&mut self.node.borrow_mut(), is_idle);
-            self.profile.end_phase(Phase::Upkeep);
-            self.profile.end();
+            self.maintain_store(&mut node.borrow_mut(), is_idle);
+            profile.end_phase(Phase::Upkeep);
+            profile.end();
             // Yield to the socket tasks. Without pending work, the `select!` above yields anyway,
             // which saves a system call.
-            if !self.inbox.is_empty()
-                || self.clients.has_input()
-                || self.clients.has_running_transaction()
-            {
+            if !inbox.is_empty() || clients.has_input() || clients.has_running_transaction() {
                 tokio::task::yield_now().await;
             }
         }
@@ -177,137 +148,124 @@ impl Turns {
 
     /// Whether the node may take more input; false under backpressure.
     fn may_take(&self) -> bool {
-        !self.is_disk_full.get() && !self.held.borrow().is_full() && !self.is_write_stalled.get()
+        !self.is_disk_full && !self.held.is_full() && !self.is_write_stalled
     }
 
-    /// Whether there is work in the background. Under backpressure the node takes no events, not
-    /// even timers, so nothing else would wake it.
-    fn has_work(&self) -> bool {
-        self.is_write_stalled.get() || self.upkeep.borrow().is_more()
-    }
-
-    /// The idle time before background work runs.
-    fn rest(&self) -> Duration {
-        if self.is_write_stalled.get() { Duration::ZERO } else { REST }
-    }
-
-    /// Waits for the end of the flush that is under way; for ever when there is none.
-    async fn flush_ended(&self) -> Flushed {
-        let ended = poll_fn(|context| {
-            let mut flushing = self.flushing.borrow_mut();
-            let Some(handle) = &mut *flushing else { return Poll::Pending };
-            let ended = Pin::new(handle).poll(context);
-            if ended.is_ready() {
-                *flushing = None;
-            }
-            ended
-        });
-        ended.await.expect("a flush does not panic, and nobody aborts it")
-    }
-
-    fn turn(&self, deadline: Option<Instant>, flushed: Option<Flushed>) -> Result<(), ServeError> {
+    fn turn(
+        &mut self,
+        deadline: Option<Instant>,
+        flushed: Option<Flushed>,
+    ) -> Result<(), ServeError> {
         let now = clock::now();
-        self.node.borrow_mut().set_steady_time(clock::steady());
+        self.shared.node.borrow_mut().set_steady_time(clock::steady());
         // Commands need cluster time, which a starting node does not know yet.
-        if !self.node.borrow().is_starting() {
+        if !self.shared.node.borrow().is_starting() {
             self.clients.take_commands(Micros(clock::steady().0 + TURN_MICROS));
         }
-        self.profile.end_phase(Phase::Commands);
-        let mut node = self.node.borrow_mut();
+        self.shared.profile.end_phase(Phase::Commands);
+        let mut node = self.shared.node.borrow_mut();
         if let Some(Flushed { ended, took }) = flushed {
-            let mut pace = self.pace.get();
-            pace.ended(took, self.held.borrow().count());
-            self.pace.set(pace);
+            self.group_commit.ended(took, self.held.count());
             node.store_mut().end_flush(ended)?;
         }
         self.clients.send_invalidations(&mut node, now, None);
         let served = self.clients.held_replies.begin_turn();
-        let ((mut arrivals, mut out), mut described) = (self.spare.take(), Vec::new());
+        let ((mut arrivals, mut out), mut for_driver) = (take(&mut self.spare), Vec::new());
         if self.may_take() {
-            self.inbox.take(EVENTS_COUNT_MAX, &mut arrivals);
+            self.shared.inbox.take(EVENTS_COUNT_MAX, &mut arrivals);
             let mut events = arrivals.drain(..);
             let until = Micros(clock::steady().0 + TURN_MICROS);
             while !events.as_slice().is_empty() {
                 if clock::steady() >= until || node.store_mut().is_write_stalled() {
-                    self.inbox.put_back(events.by_ref());
+                    self.shared.inbox.put_back(events.by_ref());
                     break;
                 }
                 node.prefetch(
                     events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event),
                 );
                 let next = events.by_ref().take(PREFETCH_COUNT);
-                described.extend(self.handle_events(&mut node, (now, until), next, &mut out));
+                for_driver.extend(self.handle_events(&mut node, now, until, next, &mut out));
             }
             drop(events);
-            self.profile.end_phase(Phase::Events);
+            self.shared.profile.end_phase(Phase::Events);
             if deadline.is_some_and(|deadline| deadline <= now) {
-                node.set_wall_clock(now, clock::wall());
-                self.handle_event(&mut node, now, Event::Woken, &mut out);
-                if view::has_stale_liveness(&self.clients.view(), |id| node.liveness(id)) {
-                    self.is_view_stale.set(true);
-                }
-                self.profile.end_phase(Phase::Rounds);
+                self.run_timers(&mut node, now, &mut out);
+                self.shared.profile.end_phase(Phase::Rounds);
             }
         }
         if self.clients.has_running_transaction() {
             self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
         self.clients.send_invalidations(&mut node, now, None);
-        if node.has_ready_calls() && self.inbox.is_empty() {
-            self.inbox.push(Event::Woken);
+        if node.has_ready_calls() && self.shared.inbox.is_empty() {
+            self.shared.inbox.push(Event::Woken);
         }
         arrivals.shrink_to(EVENTS_COUNT_MAX);
-        self.spare.borrow_mut().0 = arrivals;
+        self.spare.0 = arrivals;
         self.persist_notes(&mut out)?;
         let notes_count = out.waits.len() + out.answered.len();
         let outputs_count =
             out.sends.len() + out.replies.len() + notes_count + served.replies_count();
         self.send_ahead(&node, now, &mut out);
         self.write(&mut node, now, outputs_count)?;
-        self.profile.end_phase(Phase::Writing);
+        self.shared.profile.end_phase(Phase::Writing);
         let flushed = self.hold(node.store_mut(), outputs_count, (out, served));
         self.clients.held_replies.end_turn(self.is_flushed(node.store_mut()), self.may_take());
         self.follow_members(&node);
         // The recipients may borrow the node.
         drop(node);
         self.send_outputs(flushed);
-        described.into_iter().for_each(|(from, message)| self.peer_queries.take(from, message));
-        self.profile.end_phase(Phase::Sending);
+        for_driver
+            .into_iter()
+            .for_each(|(from, message)| self.shared.on_status_message(from, message));
+        self.shared.profile.end_phase(Phase::Sending);
         Ok(())
     }
 
+    /// Wakes the node at its deadline.
+    fn run_timers(&mut self, node: &mut Node<Store>, now: Instant, out: &mut Outbox) {
+        node.set_wall_clock(now, clock::wall());
+        self.handle_event(node, now, Event::Woken, out);
+        self.is_view_stale |=
+            view::has_stale_liveness(&self.clients.view(), |id| node.liveness(id));
+    }
+
     /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
-    fn persist_notes(&self, out: &mut Outbox) -> Result<(), ServeError> {
-        std::mem::take(&mut out.notices).into_iter().for_each(|notice| self.log.warn(notice));
+    fn persist_notes(&mut self, out: &mut Outbox) -> Result<(), ServeError> {
+        take(&mut out.notices).into_iter().for_each(|notice| self.shared.config.log.warn(notice));
         if let Some(incarnation) = out.incarnation {
-            self.identity.borrow_mut().set_incarnation(incarnation)?;
-            self.peers.set_incarnation(incarnation);
+            self.identity.set_incarnation(incarnation)?;
+            self.shared.peers.set_incarnation(incarnation);
         }
         if let Some(kept) = out.saved_time
-            && let Err(error) = saved_time::write(&self.config.data, kept)
+            && let Err(error) = saved_time::write(&self.shared.config.data, kept)
         {
-            self.log.debug(format_args!("cluster time was not saved for the next start: {error}"));
+            self.shared
+                .config
+                .log
+                .debug(format_args!("cluster time was not saved for the next start: {error}"));
         }
-        self.owes_checkpoint.set(self.owes_checkpoint.get() || out.is_checkpoint_due);
+        self.owes_checkpoint |= out.is_checkpoint_due;
         Ok(())
     }
 
     /// Passes events to the node until the deadline; returns the messages for the driver.
     fn handle_events(
-        &self,
+        &mut self,
         node: &mut Node<Store>,
-        (now, until): (Instant, Micros),
+        now: Instant,
+        until: Micros,
         mut events: impl Iterator<Item = (Micros, Event)>,
         out: &mut Outbox,
     ) -> Vec<(NodeId, Message)> {
-        let mut described = Vec::new();
+        let mut for_driver = Vec::new();
         let mut at = clock::steady();
         while at < until
             && let Some((arrived, event)) = events.next()
         {
             node.set_waited(at.0.saturating_sub(arrived.0) / 1_000);
             if matches!(event, Event::LinkUp(_) | Event::LinkDown(_)) {
-                self.is_view_stale.set(true);
+                self.is_view_stale = true;
             }
             if let Event::Called { request, .. } = &event {
                 self.clients.note_begun(*request, at);
@@ -321,11 +279,11 @@ impl Turns {
                     from,
                     message:
                         message @ (Message::StatusRequest { .. } | Message::StatusResponse { .. }),
-                } => described.push((from, message)),
+                } => for_driver.push((from, message)),
                 event => at = self.handle_event(node, now, event, out),
             }
         }
-        described
+        for_driver
     }
 
     /// Passes an event to the node; returns the time of completion.
@@ -339,7 +297,7 @@ impl Turns {
         let replies_before = out.replies.len();
         node.handle(now, event, out);
         if !out.commands.is_empty() {
-            let commands = std::mem::take(&mut out.commands);
+            let commands = take(&mut out.commands);
             self.clients.run_transactions(node, now, commands, out);
         }
         let at = clock::steady();
@@ -351,8 +309,9 @@ impl Turns {
     /// Sends what a primary has written before it is logged. A process that is killed then leaves
     /// nothing on its disk that the next primary does not know, and all owners flush at once.
     fn send_ahead(&self, node: &Node<Store>, now: Instant, out: &mut Outbox) {
-        if !out.sends.is_empty() && !self.owes_checkpoint.get() {
-            self.peers
+        if !out.sends.is_empty() && !self.owes_checkpoint {
+            self.shared
+                .peers
                 .send(out.sends.extract_if(.., |(_, one)| node.is_written_as_primary(now, one)));
         }
     }
@@ -360,20 +319,20 @@ impl Turns {
     /// Writes the turn to the log, and starts a flush if one is due. `outputs_count` outputs depend
     /// on it. If the disk is full, input and output stop until a retry succeeds.
     fn write(
-        &self,
+        &mut self,
         node: &mut Node<Store>,
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), ServeError> {
-        let kept = if self.owes_checkpoint.get() { checkpoint(node) } else { Ok(()) };
+        let kept = if self.owes_checkpoint { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {
             Ok(()) => {
-                self.is_disk_full.set(false);
-                self.owes_checkpoint.set(false);
+                self.is_disk_full = false;
+                self.owes_checkpoint = false;
             }
             Err(ServeError::Store(error @ StoreError::Full { .. })) => {
-                if !self.is_disk_full.replace(true) {
-                    self.log.warn(format_args!(
+                if !replace(&mut self.is_disk_full, true) {
+                    self.shared.config.log.warn(format_args!(
                         "incoming data is refused until disk space is freed: {error}"
                     ));
                 }
@@ -382,45 +341,44 @@ impl Turns {
         }
         let store = node.store_mut();
         if let Some(flush) = store.begin_flush(storage::Millis(now.0))? {
-            let waiting_count = self.held.borrow().count_behind(store.flushed()) + outputs_count;
-            let pause = self.pace.get().delay(waiting_count);
-            *self.flushing.borrow_mut() = Some(spawn_blocking(move || run(flush, pause)));
+            let waiting_count = self.held.count_behind(store.flushed()) + outputs_count;
+            let pause = self.group_commit.delay(waiting_count);
+            self.flushing = Some(spawn_blocking(move || run(flush, pause)));
         }
         Ok(())
     }
 
     /// Queues a turn's output, and returns all output that may now be sent.
     fn hold(
-        &self,
+        &mut self,
         store: &Store,
         outputs_count: usize,
         output: (Outbox, Served),
     ) -> Vec<(Outbox, Served)> {
-        let mut held = self.held.borrow_mut();
-        if let Some((out, _)) = held.hold(store.flush_ticket(), outputs_count, output) {
+        if let Some((out, _)) = self.held.hold(store.flush_ticket(), outputs_count, output) {
             self.recycle(out);
         }
-        if self.owes_checkpoint.get() {
+        if self.owes_checkpoint {
             return Vec::new();
         }
-        held.release(store.flushed())
+        self.held.release(store.flushed())
     }
 
     /// Keeps a sent outbox for reuse.
-    fn recycle(&self, mut out: Outbox) {
+    fn recycle(&mut self, mut out: Outbox) {
         out.clear(EVENTS_COUNT_MAX);
-        self.spare.borrow_mut().1 = out;
+        self.spare.1 = out;
     }
 
     /// Whether all writes are as durable as the flush policy requires.
     fn is_flushed(&self, store: &Store) -> bool {
-        !self.is_disk_full.get() && store.flush_ticket() <= store.flushed()
+        !self.is_disk_full && store.flush_ticket() <= store.flushed()
     }
 
     /// Sends the output of turns, with one write for each peer and each client.
-    fn send_outputs(&self, turns: Vec<(Outbox, Served)>) {
+    fn send_outputs(&mut self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
-        self.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
+        self.shared.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
         for out in &turns {
             out.waits.iter().for_each(|progress| self.clients.count_replicas(*progress));
             out.answered.iter().for_each(|(id, is_done)| self.clients.on_answered(*id, *is_done));
@@ -432,13 +390,13 @@ impl Turns {
             };
             replies.drain(..).map(answered)
         });
-        self.clients.answer(served, replies.filter_map(|one| self.caller.take(one)));
+        self.clients.answer(served, replies.filter_map(|one| self.shared.caller.take(one)));
         turns.pop().into_iter().for_each(|out| self.recycle(out));
     }
 
     /// Runs a slice of the store's background work.
-    fn maintain_store(&self, node: &mut Node<Store>, is_idle: bool) {
-        let mut upkeep = self.upkeep.borrow_mut();
+    fn maintain_store(&mut self, node: &mut Node<Store>, is_idle: bool) {
+        let upkeep = &mut self.upkeep;
         if upkeep.is_checkpoint_due(node.store_mut()) {
             match node.save_states() {
                 Ok(()) => upkeep.begin_checkpoint(node.store_mut()),
@@ -446,20 +404,28 @@ impl Turns {
             }
         }
         upkeep.work(node.store_mut(), is_idle);
-        self.is_write_stalled.set(!upkeep.is_paused() && node.store_mut().is_write_stalled());
+        self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
     }
 
     /// Updates the links and the clients' view from the node. Nothing else writes the view.
-    fn follow_members(&self, node: &Node<Store>) {
+    fn follow_members(&mut self, node: &Node<Store>) {
         let version = (node.members_version(), node.primaries_version());
-        let has_changed = self.followed_versions.replace(version) != version;
+        let has_changed = replace(&mut self.followed_versions, version) != version;
         if has_changed {
-            self.peers.follow(&node.members());
+            self.shared.peers.follow(&node.members());
         }
-        if self.is_view_stale.take() || has_changed {
-            self.clients.set_view(view::of(&self.config, self.clients.view().started, node));
+        if take(&mut self.is_view_stale) || has_changed {
+            self.clients.set_view(view::of(&self.shared.config, self.clients.view().started, node));
         }
     }
+}
+
+/// Waits for the end of the flush that is under way; for ever when there is none.
+async fn flush_ended(flushing: &mut Option<JoinHandle<Flushed>>) -> Flushed {
+    let Some(handle) = flushing else { return pending().await };
+    let flushed = handle.await.expect("a flush does not panic, and is never aborted");
+    *flushing = None;
+    flushed
 }
 
 #[expect(clippy::disallowed_methods, reason = "a thread of its own that only serves the disk")]

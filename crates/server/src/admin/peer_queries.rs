@@ -7,7 +7,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -35,8 +34,8 @@ const TRIPS_COUNT: usize = 64;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The queries in flight, and the latest report of each peer.
+#[derive(Default)]
 pub(crate) struct PeerQueries {
-    shared: Rc<Shared>,
     open: RefCell<BTreeMap<RequestId, OpenQuery>>,
     last_request: Cell<u64>,
     last_reports: RefCell<BTreeMap<NodeId, LastReport>>,
@@ -62,62 +61,35 @@ struct LastReport {
 }
 
 /// Counts as a watching client until dropped.
-pub(crate) struct Watcher {
-    peer_queries: Rc<PeerQueries>,
-}
+pub(crate) struct Watcher<'a>(&'a PeerQueries);
 
-impl fmt::Debug for PeerQueries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerQueries").field("reports", &self.last_reports.borrow().len()).finish()
-    }
-}
-
-impl PeerQueries {
-    pub(crate) fn new(shared: Rc<Shared>) -> Self {
-        Self {
-            shared,
-            open: RefCell::default(),
-            last_request: Cell::new(0),
-            last_reports: RefCell::default(),
-            trips: RefCell::default(),
-            watchers_count: Cell::new(0),
-            watched: Notify::new(),
-            gathered: Notify::new(),
-        }
-    }
-
-    pub(crate) fn shared(&self) -> Rc<Shared> {
-        Rc::clone(&self.shared)
-    }
-
+impl Shared {
     /// Handles a peer's request or reply.
-    pub(crate) fn take(&self, from: NodeId, message: Message) {
+    pub(crate) fn on_status_message(&self, from: NodeId, message: Message) {
         match message {
             Message::StatusRequest { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
-                if let Some(clients) = self.shared.clients.upgrade() {
+                if let Some(clients) = self.clients.upgrade() {
                     clients.on_peer_message(from, &bytes);
                 }
             }
             Message::StatusRequest { request, bytes } => {
                 let Ok(query) = serde_json::from_slice(&bytes) else { return };
-                self.shared.peers.send([self.answer(from, request, &query)]);
+                self.peers.send([self.answer_or_forward(from, request, &query)]);
             }
             Message::StatusResponse { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
                 let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
                 let (from, answer) = match (node_of(&answer["for"]), node_of(&answer["of"])) {
-                    (Some(to), Some(of)) if to == self.shared.config.me => {
-                        (of, answer["answer"].clone())
-                    }
+                    (Some(to), Some(of)) if to == self.config.me => (of, answer["answer"].clone()),
                     (Some(to), Some(_)) => {
-                        self.shared.peers.send([(to, Message::StatusResponse { request, bytes })]);
+                        self.peers.send([(to, Message::StatusResponse { request, bytes })]);
                         return;
                     }
                     _ => (from, answer),
                 };
-                if let Some(open) = self.open.borrow_mut().get_mut(&request)
+                if let Some(open) = self.peer_queries.open.borrow_mut().get_mut(&request)
                     && open.missing.remove(&from)
                 {
-                    self.note_trip(from, open.asked.elapsed());
+                    self.peer_queries.note_trip(from, open.asked.elapsed());
                     open.answers.insert(from, answer);
                     open.changed.notify_one();
                 }
@@ -127,12 +99,17 @@ impl PeerQueries {
     }
 
     /// Answers a request, or forwards it to a node that the requester has no link to.
-    fn answer(&self, from: NodeId, request: RequestId, query: &Value) -> (NodeId, Message) {
-        let me = self.shared.config.me;
+    fn answer_or_forward(
+        &self,
+        from: NodeId,
+        request: RequestId,
+        query: &Value,
+    ) -> (NodeId, Message) {
+        let me = self.config.me;
         if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
             return (to, Message::StatusRequest { request, bytes: to_bytes(query) });
         }
-        let mut answer = self.shared.answer_query(query);
+        let mut answer = self.answer_query(query);
         if query["to"].is_number() {
             answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
         }
@@ -142,12 +119,13 @@ impl PeerQueries {
     /// Kills the running script, on whichever node it runs.
     pub(crate) async fn end_script(&self, is_function: bool) -> Answer {
         let query = json!({ "what": "end_script", "function": is_function });
-        let here = self.shared.answer_query(&query);
+        let here = self.answer_query(&query);
         let mut answers = vec![here];
         if answers[0].is_null() {
             let is_ended =
                 |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
-            answers.extend(self.ask_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
+            answers
+                .extend(self.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
         }
         match answers.iter().find(|answer| !answer.is_null()) {
             Some(Value::String(problem)) => Answer::Refused(problem.clone()),
@@ -157,38 +135,42 @@ impl PeerQueries {
     }
 
     /// Queries every reachable peer, and returns the replies that arrive in time.
-    pub(crate) async fn ask(&self, query: &Value, limit: Duration) -> BTreeMap<NodeId, Value> {
-        self.ask_until(query, limit, |_| false).await
+    pub(crate) async fn ask_peers(
+        &self,
+        query: &Value,
+        limit: Duration,
+    ) -> BTreeMap<NodeId, Value> {
+        self.ask_peers_until(query, limit, |_| false).await
     }
 
-    /// Like [`Self::ask`], but returns as soon as `is_enough` holds.
-    pub(crate) async fn ask_until(
+    /// Like [`Self::ask_peers`], but returns as soon as `is_enough` holds.
+    async fn ask_peers_until(
         &self,
         query: &Value,
         limit: Duration,
         is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
     ) -> BTreeMap<NodeId, Value> {
-        let reports = self.shared.reports();
+        let reports = self.reports();
         let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
         let linked: BTreeSet<NodeId> = linked.collect();
         // Live nodes without a direct link are queried through a linked peer.
         let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
-        let others = others.filter(|id| self.shared.seems_alive(*id));
+        let others = others.filter(|id| self.seems_alive(*id));
         let by = others.zip(linked.iter().cycle());
         let by: BTreeMap<NodeId, NodeId> = by.map(|(node, by)| (node, *by)).collect();
         let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
-        if missing.is_empty() || self.open.borrow().len() >= OPEN_COUNT_MAX {
+        if missing.is_empty() || self.peer_queries.open.borrow().len() >= OPEN_COUNT_MAX {
             return BTreeMap::new();
         }
-        let request = RequestId(self.last_request.get() + 1);
-        self.last_request.set(request.0);
-        let plain = to_bytes(query);
+        let request = RequestId(self.peer_queries.last_request.get() + 1);
+        self.peer_queries.last_request.set(request.0);
+        let direct = to_bytes(query);
         let message = |to: &NodeId| {
             let Some(by) = by.get(to) else {
-                return (*to, Message::StatusRequest { request, bytes: plain.clone() });
+                return (*to, Message::StatusRequest { request, bytes: direct.clone() });
             };
             let mut passed = query.clone();
-            (passed["to"], passed["for"]) = (json!(to.0), json!(self.shared.config.me.0));
+            (passed["to"], passed["for"]) = (json!(to.0), json!(self.config.me.0));
             (*by, Message::StatusRequest { request, bytes: to_bytes(&passed) })
         };
         let messages: Vec<_> = missing.iter().map(message).collect();
@@ -196,10 +178,10 @@ impl PeerQueries {
         let asked = Instant::now();
         let open =
             OpenQuery { asked, missing, answers: BTreeMap::new(), changed: Rc::clone(&changed) };
-        self.open.borrow_mut().insert(request, open);
-        self.shared.peers.send(messages);
+        self.peer_queries.open.borrow_mut().insert(request, open);
+        self.peers.send(messages);
         let is_waiting = || {
-            let open = self.open.borrow();
+            let open = self.peer_queries.open.borrow();
             let open = open.get(&request).filter(|open| !open.missing.is_empty());
             open.is_some_and(|open| !is_enough(&open.answers))
         };
@@ -210,32 +192,69 @@ impl PeerQueries {
         };
         // After a timeout, the replies so far are returned.
         let _ = timeout(limit, all).await;
-        let closed = self.open.borrow_mut().remove(&request);
+        let closed = self.peer_queries.open.borrow_mut().remove(&request);
         closed.map(|open| open.answers).unwrap_or_default()
     }
 
     /// Runs for ever, gathering reports while a client watches.
-    pub(crate) async fn run(self: Rc<Self>) {
+    pub(crate) async fn gather_while_watched(self: Rc<Self>) {
         loop {
-            while self.watchers_count.get() == 0 {
-                self.watched.notified().await;
+            while self.peer_queries.watchers_count.get() == 0 {
+                self.peer_queries.watched.notified().await;
             }
             let next = Instant::now() + REPORT_INTERVAL;
-            self.gather().await;
-            self.gathered.notify_waiters();
+            self.gather_reports().await;
+            self.peer_queries.gathered.notify_waiters();
             sleep_until(next).await;
         }
     }
 
     /// Asks every peer for its report.
-    pub(crate) async fn gather(&self) {
-        let answers = self.ask(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
+    pub(crate) async fn gather_reports(&self) {
+        let answers = self.ask_peers(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
         let at = Instant::now();
-        let mut last_reports = self.last_reports.borrow_mut();
+        let mut last_reports = self.peer_queries.last_reports.borrow_mut();
         last_reports
             .extend(answers.into_iter().map(|(id, report)| (id, LastReport { at, report })));
     }
 
+    /// Every member with its latest report and the age of that report.
+    pub(crate) fn describe_cluster(&self) -> Value {
+        let (now, last_reports) = (Instant::now(), self.peer_queries.last_reports.borrow());
+        let me = self.config.me;
+        let node = |member: &MemberStatus| {
+            let (age_ms, report) = if member.id == me {
+                let mut report = self.report();
+                report["trips"] = self.peer_queries.trips();
+                (Some(0), report)
+            } else {
+                let last = last_reports.get(&member.id);
+                let age = last.map(|last| now.saturating_duration_since(last.at).as_millis());
+                (age, last.map_or(Value::Null, |last| last.report.clone()))
+            };
+            json!({
+                "node": member.id.0,
+                "datacenter": member.datacenter,
+                "rack": member.rack,
+                "redis": member.redis,
+                "http": report["http"],
+                "age_ms": age_ms.map(|age| u64::try_from(age).unwrap_or(u64::MAX)),
+                "report": report,
+            })
+        };
+        let nodes: Vec<Value> = self.active_members().iter().map(node).collect();
+        let config = &self.config;
+        json!({
+            "now_ms": clock::wall().0,
+            "node": me.0,
+            "shard_count": config.shard_count,
+            "replication": config.replication,
+            "nodes": nodes,
+        })
+    }
+}
+
+impl PeerQueries {
     fn note_trip(&self, peer: NodeId, trip: Duration) {
         let mut trips = self.trips.borrow_mut();
         let trips = trips.entry(peer).or_default();
@@ -260,45 +279,11 @@ impl PeerQueries {
         self.trips.borrow().iter().map(row).collect()
     }
 
-    pub(crate) fn watch(self: &Rc<Self>) -> Watcher {
+    /// Has reports gathered for as long as the result lives.
+    pub(crate) fn watch(&self) -> Watcher<'_> {
         self.watchers_count.set(self.watchers_count.get() + 1);
         self.watched.notify_one();
-        Watcher { peer_queries: Rc::clone(self) }
-    }
-
-    /// Every member with its latest report and the age of that report.
-    pub(crate) fn snapshot(&self) -> Value {
-        let (now, last_reports) = (Instant::now(), self.last_reports.borrow());
-        let me = self.shared.config.me;
-        let node = |member: &MemberStatus| {
-            let (age_ms, report) = if member.id == me {
-                let mut report = self.shared.report();
-                report["trips"] = self.trips();
-                (Some(0), report)
-            } else {
-                let last = last_reports.get(&member.id);
-                let age = last.map(|last| now.saturating_duration_since(last.at).as_millis());
-                (age, last.map_or(Value::Null, |last| last.report.clone()))
-            };
-            json!({
-                "node": member.id.0,
-                "datacenter": member.datacenter,
-                "rack": member.rack,
-                "redis": member.redis,
-                "http": report["http"],
-                "age_ms": age_ms.map(|age| u64::try_from(age).unwrap_or(u64::MAX)),
-                "report": report,
-            })
-        };
-        let nodes: Vec<Value> = self.shared.active_members().iter().map(node).collect();
-        let config = &self.shared.config;
-        json!({
-            "now_ms": clock::wall().0,
-            "node": me.0,
-            "shard_count": config.shard_count,
-            "replication": config.replication,
-            "nodes": nodes,
-        })
+        Watcher(self)
     }
 }
 
@@ -310,15 +295,15 @@ fn node_of(value: &Value) -> Option<NodeId> {
     u32::try_from(value.as_u64()?).ok().map(NodeId)
 }
 
-impl Watcher {
+impl Watcher<'_> {
     /// Waits for new reports.
     pub(crate) async fn changed(&self) {
-        self.peer_queries.gathered.notified().await;
+        self.0.gathered.notified().await;
     }
 }
 
-impl Drop for Watcher {
+impl Drop for Watcher<'_> {
     fn drop(&mut self) {
-        self.peer_queries.watchers_count.set(self.peer_queries.watchers_count.get() - 1);
+        self.0.watchers_count.update(|count| count - 1);
     }
 }

@@ -13,7 +13,6 @@ use http::text;
 use node::TracedVersion;
 use serde_json::{Value, json};
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::clock;
 use crate::shared::Shared;
 
@@ -50,14 +49,9 @@ impl Shared {
 }
 
 /// Queries every owner of a key and merges the replies; `None` if no owner replies.
-pub(crate) async fn trace(
-    peer_queries: &PeerQueries,
-    keyspace: Keyspace,
-    key: &[u8],
-) -> Option<Value> {
-    let shared = peer_queries.shared();
+pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Option<Value> {
     let query = json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
-    let mut replies = peer_queries.ask(&query, TIMEOUT).await;
+    let mut replies = shared.ask_peers(&query, TIMEOUT).await;
     let own = shared.answer_query(&query);
     let (shard, owners) = (own["shard"].clone(), ids(&own["owners"]));
     replies.insert(shared.config.me, own);
@@ -68,7 +62,7 @@ pub(crate) async fn trace(
     let versions = all_versions(&replies);
     let dots: Vec<&str> = versions.values().filter_map(|one| one["dot"].as_str()).collect();
     let query = json!({ "what": "applied", "shard": shard, "dots": dots });
-    let mut applied = peer_queries.ask(&query, TIMEOUT).await;
+    let mut applied = shared.ask_peers(&query, TIMEOUT).await;
     applied.insert(shared.config.me, shared.answer_query(&query));
     let traced: Vec<Value> = versions
         .values()

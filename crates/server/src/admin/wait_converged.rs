@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::admin::status::PeerReport;
 use crate::shared::Shared;
 
@@ -15,15 +14,15 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Waits until all writes acknowledged so far have converged; false on timeout.
-pub(crate) async fn converged(peer_queries: &PeerQueries, timeout: Duration) -> bool {
-    let (began, own) = (Instant::now(), peer_queries.shared());
+pub(crate) async fn converged(shared: &Shared, timeout: Duration) -> bool {
+    let began = Instant::now();
     loop {
         let age_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let request = json!({ "what": "converged", "age_ms": age_ms });
-        let answers = peer_queries.ask(&request, ANSWER_TIMEOUT).await;
+        let answers = shared.ask_peers(&request, ANSWER_TIMEOUT).await;
         // A node that does not answer may have writes that no other node has.
         let converged_count = answers.values().filter(|answer| **answer == true).count();
-        if converged_count == own.reports().len() && own.has_converged(age_ms) {
+        if converged_count == shared.reports().len() && shared.has_converged(age_ms) {
             return true;
         }
         if began.elapsed() >= timeout {

@@ -108,7 +108,7 @@ impl Client {
                 ready = self.socket.readable(), if wants.reading.is_some() => {
                     ready?;
                     if self.read(clients)? {
-                        clients.inbox.room().await;
+                        clients.shared.inbox.room().await;
                         clients.queue(self);
                     }
                     false
@@ -126,7 +126,7 @@ impl Client {
                 }
             };
             if may_resume {
-                clients.inbox.room().await;
+                clients.shared.inbox.room().await;
                 self.take_commands(clients);
                 clients.track_blocking(self);
                 clients.deliver();
@@ -355,26 +355,23 @@ impl Client {
 
     /// Runs a slow request in its own task, and writes the reply when it completes.
     pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, query: Query) {
-        let (client, metadata) = (Rc::clone(self), Rc::clone(&clients.metadata));
-        let (peer_queries, shared) = (clients.peer_queries(), Rc::clone(&clients.shared));
+        let (client, shared) = (Rc::clone(self), Rc::clone(&clients.shared));
         spawn_local(async move {
-            let answer = match (query, peer_queries) {
-                (Query::Trace { keyspace, key }, Some(peer_queries)) => {
-                    let document = trace::trace(&peer_queries, keyspace, &key).await;
+            let answer = match query {
+                Query::Trace { keyspace, key } => {
+                    let document = trace::trace(&shared, keyspace, &key).await;
                     let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
                     document.map_or_else(refused, |document| Answer::Text(document.to_string()))
                 }
-                (Query::AwaitConverged(ms), Some(peer_queries)) => {
+                Query::AwaitConverged(ms) => {
                     let timeout = Duration::from_millis(ms);
-                    Answer::Count(wait_converged::converged(&peer_queries, timeout).await.into())
+                    Answer::Count(wait_converged::converged(&shared, timeout).await.into())
                 }
-                (Query::KillScript { is_function }, Some(peer_queries)) => {
-                    peer_queries.end_script(is_function).await
+                Query::KillScript { is_function } => shared.end_script(is_function).await,
+                Query::Login { user, password } => {
+                    shared.metadata.accounts.log_in(client.address, &user, password.bytes()).await
                 }
-                (Query::Login { user, password }, _) => {
-                    metadata.accounts.log_in(client.address, &user, password.bytes()).await
-                }
-                (query, _) => metadata.answer(query).await,
+                query => shared.metadata.answer(query).await,
             };
             client.state.borrow_mut().take_answer(&answer, shared.now());
             client.flush();

@@ -24,13 +24,12 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const BATCH_MAX: u128 = 256;
 
 /// Polls for expired keys and memory pressure, for ever.
-pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
-    let hub = clients.hub();
-    let node = Rc::clone(&clients.shared().node);
-    let mut from = clients.shared().now().time;
+pub(crate) async fn run(clients: Rc<Clients>) {
+    let (hub, node, caller) = (&clients.hub, &clients.shared.node, &clients.shared.caller);
+    let mut from = clients.shared.now().time;
     loop {
         sleep(INTERVAL).await;
-        let until = clients.shared().now().time;
+        let until = clients.shared.now().time;
         if hub.publishes_expiries() {
             let ended = node.borrow_mut().ended(from, until);
             ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
@@ -43,7 +42,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
         );
         while let Some(eviction) = hub.eviction() {
             let leaving = choose(&clients, eviction);
-            if leaving.is_empty() || remove(&hub, &caller, leaving).await == 0 {
+            if leaving.is_empty() || remove(hub, caller, leaving).await == 0 {
                 break;
             }
         }
@@ -53,8 +52,7 @@ pub(crate) async fn run(clients: Rc<Clients>, caller: Rc<Caller>) {
 
 /// Chooses about enough keys to get below the memory limit.
 fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
-    let shared = clients.shared();
-    let mut node = shared.node.borrow_mut();
+    let mut node = clients.shared.node.borrow_mut();
     let holding = node.data_size();
     let excess = u128::from(holding.bytes.saturating_sub(eviction.bytes_max));
     let count = (excess * u128::from(holding.key_count)).div_ceil(u128::from(holding.bytes.max(1)));

@@ -183,7 +183,7 @@ impl Client {
             }
         }
         input.drain(..position);
-        clients.inbox.note_read(position);
+        clients.shared.inbox.note_read(position);
         clients.return_input(input);
         match (was_held, state.paused_until.is_some()) {
             (false, true) => clients.hub.wait(self.id, &[], now.time),

@@ -263,7 +263,7 @@ impl State {
                     let mut node = clients.shared.node.borrow_mut();
                     self.wait =
                         Some(node.begin_wait(self.session.session_id(), *count, *is_durable));
-                    clients.inbox.push_at(*at, Event::Woken);
+                    clients.shared.inbox.push_at(*at, Event::Woken);
                 }
                 self.replies.block(blocked);
                 Started::Now

@@ -15,7 +15,6 @@ use redis::{
 use super::{Clients, PeerMessage};
 use crate::clock;
 use crate::disk::store::Store;
-use crate::log::Log;
 use crate::shared;
 
 /// How long a command runs before it yields.
@@ -93,7 +92,7 @@ impl World for NodeWorld<'_> {
 
     fn log(&mut self, level: u8, text: &[u8]) {
         let text = String::from_utf8_lossy(text).replace(['\r', '\n'], " ");
-        let log: &Log = &self.clients.log;
+        let log = self.clients.shared.config.log;
         match level {
             0 | 1 => log.debug(format_args!("script: {text}")),
             2 => log.info(format_args!("script: {text}")),
@@ -117,7 +116,7 @@ impl Clients {
         out: &mut Outbox,
     ) {
         let at = shared::now_of(node, now);
-        let guard = self.metadata.accounts.guard();
+        let guard = self.shared.metadata.accounts.guard();
         for command in commands {
             match Execution::read(&command.command, (&self.hub, &guard), at) {
                 Some(run) => {

@@ -28,7 +28,7 @@ impl Http {
             return Ok(());
         }
         let name = name.ok_or_else(anonymous)?;
-        let user = self.metadata.accounts.guard().active(name);
+        let user = self.shared.metadata.accounts.guard().active(name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
         let check = |user: &User, access_request: AccessRequest<'_>| {
             let checked = user.check_access(access_request);
@@ -77,13 +77,19 @@ impl Http {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
-            return match self.metadata.accounts.log_in(client.address, &name, &password).await {
+            return match self
+                .shared
+                .metadata
+                .accounts
+                .log_in(client.address, &name, &password)
+                .await
+            {
                 Answer::Login(true) => Ok(name),
                 Answer::Refused(_) => Err(Problem::busy("too many password checks are pending")),
                 _ => Err(wrong()),
             };
         }
-        let guard = self.metadata.accounts.guard();
+        let guard = self.shared.metadata.accounts.guard();
         let certified = client.certified.clone().filter(|name| guard.active(name).is_some());
         let name = certified.or_else(|| guard.anonymous_user());
         name.ok_or_else(anonymous)

@@ -61,7 +61,7 @@ struct Input<'a> {
 /// Serves a connection to its end.
 pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io::Result<()> {
     socket.set_nodelay(true)?;
-    let config = http.tls.as_ref().and_then(|tls| tls.clients());
+    let config = http.shared.tls.as_ref().and_then(|tls| tls.clients());
     let handshake = timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config));
     let registration = http.evictable.enter(address);
     let socket = tokio::select! {
@@ -71,7 +71,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io
         socket = handshake => socket??,
     };
     drop(registration);
-    let certified = http.tls.as_ref().and_then(|tls| tls.user_of(&socket));
+    let certified = http.shared.tls.as_ref().and_then(|tls| tls.user_of(&socket));
     let client = ClientIdentity { certified, address };
     let mut input = Input::new(&http.input_size);
     loop {

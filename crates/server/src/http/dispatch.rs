@@ -50,7 +50,7 @@ impl Http {
                 self.call_in_session(session, calls, pending).await
             }
             Step::Calls { calls, pending, session: None } => {
-                let Some((outcomes, is_sloppy)) = call_all(&self.caller, calls).await else {
+                let Some((outcomes, is_sloppy)) = call_all(&self.shared.caller, calls).await else {
                     return Some(Problem::not_ready("the node is shutting down").response());
                 };
                 marked(finish(pending, outcomes), is_sloppy)
@@ -66,7 +66,8 @@ impl Http {
                 true => None,
                 false => Some(self.user_of(request, client).await?),
             };
-            let (now, defaults) = (self.shared.now().time, self.metadata.default_consistency());
+            let (now, defaults) =
+                (self.shared.now().time, self.shared.metadata.default_consistency());
             let mut step = http::begin(request, &route, now, &defaults);
             if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
                 // The time, the users and the defaults may have changed during startup.
@@ -84,7 +85,7 @@ impl Http {
         calls: Vec<Call>,
         pending: Pending,
     ) -> Response {
-        let id = SessionId(self.caller.new_id());
+        let id = SessionId(self.shared.caller.new_id());
         let node = &self.shared.node;
         if let Session::Known(token) = session
             && let Err(error) = node.borrow_mut().adopt_token(id, &token)
@@ -92,7 +93,7 @@ impl Http {
             return Problem::bad_session(error).response();
         }
         let calls = calls.into_iter().map(|call| Call { session: Some(id), ..call });
-        let Some((outcomes, is_sloppy)) = call_all(&self.caller, calls).await else {
+        let Some((outcomes, is_sloppy)) = call_all(&self.shared.caller, calls).await else {
             return Problem::not_ready("the node is shutting down").response();
         };
         let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
@@ -106,7 +107,7 @@ impl Http {
             Query::Ready => health::ready(&self.shared, self.is_closing.get()),
             Query::Metrics(format) => self.metrics(format),
             Query::Trace { keyspace, key } => {
-                match trace::trace(&self.peer_queries, keyspace, &key).await {
+                match trace::trace(&self.shared, keyspace, &key).await {
                     Some(document) => Response::json(200, &document),
                     None => Problem::busy("no owner of the key answered").response(),
                 }
@@ -136,7 +137,7 @@ impl Http {
     fn keyspaces(&self) -> Value {
         let describe = |(keyspace, name): (Keyspace, String)| {
             let Consistency { read, write, staleness, order, streams } =
-                self.metadata.default_consistency().of(keyspace);
+                self.shared.metadata.default_consistency().of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
             json!({
                 "name": name,

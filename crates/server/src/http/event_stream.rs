@@ -35,7 +35,7 @@ pub(super) async fn stream(http: &Http, socket: &Socket, shape: Shape) -> io::Re
         };
         write_all(socket, bytes.as_bytes(), Instant::now() + EVENT_TIMEOUT).await
     };
-    let watcher = http.peer_queries.watch();
+    let watcher = http.shared.peer_queries.watch();
     send("history", &http.history.to_json()).await?;
     send("cluster", &http.now()).await?;
     loop {
@@ -69,22 +69,22 @@ async fn is_gone(socket: &Socket) -> io::Result<()> {
 impl Http {
     /// The cluster now, with the last second of this node's history.
     fn now(&self) -> Value {
-        let mut now = self.peer_queries.snapshot();
+        let mut now = self.shared.describe_cluster();
         now["last"] = self.history.last();
         now
     }
 
     /// The cluster after asking all nodes, with all of this node's history.
     pub(super) async fn convergence(&self) -> Value {
-        self.peer_queries.gather().await;
-        let mut now = self.peer_queries.snapshot();
+        self.shared.gather_reports().await;
+        let mut now = self.shared.describe_cluster();
         now["history"] = self.history.to_json();
         now
     }
 
     /// The cluster after asking all nodes.
     pub(super) async fn cluster(&self) -> Value {
-        self.peer_queries.gather().await;
-        self.peer_queries.snapshot()
+        self.shared.gather_reports().await;
+        self.shared.describe_cluster()
     }
 }

@@ -56,6 +56,6 @@ impl Http {
             order: CallOrder::Primary,
             operation: Operation::OnShard { shard, operation },
         };
-        self.caller.call(call).await.map_or(Outcome::Nothing, |answered| answered.outcome)
+        self.shared.caller.call(call).await.map_or(Outcome::Nothing, |answered| answered.outcome)
     }
 }

@@ -5,7 +5,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::rc::Rc;
 
 use api::{Call, Outcome};
@@ -32,12 +31,6 @@ pub(crate) struct Caller {
     inbox: Rc<Inbox>,
     asked: RefCell<BTreeMap<RequestId, oneshot::Sender<Answered>>>,
     last_id: Cell<u64>,
-}
-
-impl fmt::Debug for Caller {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Caller").field("open", &self.asked.borrow().len()).finish()
-    }
 }
 
 impl Caller {
