@@ -12,6 +12,7 @@ mod open_calls;
 mod parsing;
 mod peer_messages;
 mod progress;
+mod queries;
 mod replies;
 mod signal;
 mod state;

@@ -12,7 +12,7 @@
 
 mod accounts;
 mod keyspaces;
-mod passwords;
+pub(crate) mod passwords;
 
 use std::cell::{Cell, RefCell};
 use std::fs;
@@ -24,7 +24,6 @@ use std::time::Duration;
 
 use api::{Call, CallOrder, KeyspaceConsistency, Level, Operation, Outcome};
 use cells::Keyspace;
-use redis::Query;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -32,7 +31,7 @@ use crate::config::Config;
 use crate::log::Log;
 use crate::shared::Shared;
 use crate::turns::caller::Caller;
-pub(crate) use accounts::Accounts;
+use accounts::Accounts;
 use keyspaces::Keyspaces;
 
 /// The reload interval, and the shorter one before the first success.
@@ -41,21 +40,10 @@ const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 /// The timeout for notifying peers of a change. They also poll.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The result of a request.
-pub(crate) enum Answer {
-    /// Whether the password is the user's.
-    Login(bool),
-    /// `OK`.
-    Done,
-    Count(i64),
-    Text(String),
-    Refused(String),
-}
-
 /// All records, and their change notifications.
 pub(crate) struct Metadata {
     pub(crate) accounts: Accounts,
-    keyspaces: Keyspaces,
+    pub(crate) keyspaces: Keyspaces,
     /// Whether the records have been loaded from the cluster since startup.
     is_loaded: Cell<bool>,
     /// Signals that another node has changed a record.
@@ -85,17 +73,6 @@ impl Metadata {
     /// The default consistency of each keyspace.
     pub(crate) fn default_consistency(&self) -> Rc<KeyspaceConsistency> {
         self.keyspaces.default_consistency()
-    }
-
-    /// Runs a request about users or keyspace settings.
-    pub(crate) async fn answer(&self, query: Query) -> Answer {
-        match query {
-            Query::ChangeConsistency { keyspace, changes } => {
-                let done = self.keyspaces.change(keyspace, &changes).await;
-                done.map_or_else(Answer::Refused, |()| Answer::Done)
-            }
-            query => self.accounts.answer(query).await,
-        }
     }
 
     /// Reloads the records periodically and when notified, for ever.

@@ -19,7 +19,6 @@ use wire::{Message, RequestId};
 
 use crate::clients::PEER_MESSAGE_TAG;
 use crate::clock;
-use crate::metadata::Answer;
 use crate::shared::Shared;
 
 /// The most requests in flight; further ones get an empty answer.
@@ -117,7 +116,7 @@ impl Shared {
     }
 
     /// Kills the running script, on whichever node it runs.
-    pub(crate) async fn end_script(&self, is_function: bool) -> Answer {
+    pub(crate) async fn end_script(&self, is_function: bool) -> Result<(), String> {
         let query = json!({ "what": "end_script", "function": is_function });
         let here = self.answer_query(&query);
         let mut answers = vec![here];
@@ -128,9 +127,9 @@ impl Shared {
                 .extend(self.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
         }
         match answers.iter().find(|answer| !answer.is_null()) {
-            Some(Value::String(problem)) => Answer::Refused(problem.clone()),
-            Some(_) => Answer::Done,
-            None => Answer::Refused("NOTBUSY No scripts in execution right now.".into()),
+            Some(Value::String(problem)) => Err(problem.clone()),
+            Some(_) => Ok(()),
+            None => Err("NOTBUSY No scripts in execution right now.".into()),
         }
     }
 

@@ -1,13 +1,10 @@
 //! A node's status as JSON: the reply to `STARLING STATUS`.
 
-use api::SessionId;
 use causality::{Instant, NodeId};
 use node::{
     ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
     VerificationStatus,
 };
-use redis::Query;
-use resp::Writer;
 use serde_json::{Value, json};
 
 use crate::admin::convergence;
@@ -33,35 +30,6 @@ pub(crate) struct PeerReport {
 }
 
 impl Shared {
-    /// Answers a query that needs only the local node.
-    pub(crate) fn answer(&self, session: SessionId, query: &Query, writer: &mut Writer<'_>) {
-        match query {
-            Query::Status => writer.bulk(self.describe().to_string().as_bytes()),
-            Query::Token => {
-                let token = self.node.borrow().session_token(session);
-                writer.bulk(token.to_string().as_bytes());
-            }
-            Query::Members(words) => match self.members(words) {
-                Ok(answer) => writer.bulk(answer.to_string().as_bytes()),
-                Err(error) => writer.error_fmt(format_args!("{error}")),
-            },
-            // The connection answers this itself.
-            Query::Last => writer.null(),
-            Query::AdoptToken(token) => match self.node.borrow_mut().adopt_token(session, token) {
-                Ok(()) => writer.ok(),
-                Err(error) => writer.error_fmt(format_args!("ERR {error}")),
-            },
-            // Slow requests run in a task of the connection, and are not passed here.
-            Query::Login { .. }
-            | Query::ChangeUsers(_)
-            | Query::AwaitConverged(_)
-            | Query::ChangeConsistency { .. }
-            | Query::KillScript { .. }
-            | Query::Password { .. }
-            | Query::Trace { .. } => writer.error("ERR this request cannot be answered here"),
-        }
-    }
-
     /// Answers a JSON query from a peer, or from this node.
     pub(crate) fn answer_query(&self, query: &Value) -> Value {
         match query["what"].as_str() {

@@ -13,26 +13,26 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 /// The pause between two polls.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Waits until all writes acknowledged so far have converged; false on timeout.
-pub(crate) async fn converged(shared: &Shared, timeout: Duration) -> bool {
-    let began = Instant::now();
-    loop {
-        let age_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let request = json!({ "what": "converged", "age_ms": age_ms });
-        let answers = shared.ask_peers(&request, ANSWER_TIMEOUT).await;
-        // A node that does not answer may have writes that no other node has.
-        let converged_count = answers.values().filter(|answer| **answer == true).count();
-        if converged_count == shared.reports().len() && shared.has_converged(age_ms) {
-            return true;
-        }
-        if began.elapsed() >= timeout {
-            return false;
-        }
-        sleep(PAUSE).await;
-    }
-}
-
 impl Shared {
+    /// Waits until all writes acknowledged so far have converged; false on timeout.
+    pub(crate) async fn await_converged(&self, timeout: Duration) -> bool {
+        let began = Instant::now();
+        loop {
+            let age_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let request = json!({ "what": "converged", "age_ms": age_ms });
+            let answers = self.ask_peers(&request, ANSWER_TIMEOUT).await;
+            // A node that does not answer may have writes that no other node has.
+            let converged_count = answers.values().filter(|answer| **answer == true).count();
+            if converged_count == self.reports().len() && self.has_converged(age_ms) {
+                return true;
+            }
+            if began.elapsed() >= timeout {
+                return false;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
     /// Whether all owners have every write of this node that is at least `age_ms` old.
     pub(crate) fn has_converged(&self, age_ms: u64) -> bool {
         self.reports().iter().all(|peer| peer.has_all_older_than(age_ms))

@@ -18,13 +18,11 @@ use super::Clients;
 use super::open_calls::Span;
 use super::parsing::Input;
 use super::progress::BlockingChange;
+use super::queries;
 use super::replies::{Replies, Ticket};
 use super::state::{State, Unparsed, Waiting};
-use crate::admin::trace;
-use crate::admin::wait_converged;
 use crate::clients::signal::Signal;
 use crate::clock::{self, stall};
-use crate::metadata::Answer;
 use crate::net::socket::Socket;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
@@ -357,23 +355,14 @@ impl Client {
     pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, query: Query) {
         let (client, shared) = (Rc::clone(self), Rc::clone(&clients.shared));
         spawn_local(async move {
-            let answer = match query {
-                Query::Trace { keyspace, key } => {
-                    let document = trace::trace(&shared, keyspace, &key).await;
-                    let refused = || Answer::Refused("NOREPLICAS no owner answered".into());
-                    document.map_or_else(refused, |document| Answer::Text(document.to_string()))
-                }
-                Query::AwaitConverged(ms) => {
-                    let timeout = Duration::from_millis(ms);
-                    Answer::Count(wait_converged::converged(&shared, timeout).await.into())
-                }
-                Query::KillScript { is_function } => shared.end_script(is_function).await,
-                Query::Login { user, password } => {
-                    shared.metadata.accounts.log_in(client.address, &user, password.bytes()).await
-                }
-                query => shared.metadata.answer(query).await,
-            };
-            client.state.borrow_mut().take_answer(&answer, shared.now());
+            let answer = queries::answer_later(&shared, client.address, query).await;
+            {
+                let State { session, replies, has_slow_request, .. } =
+                    &mut *client.state.borrow_mut();
+                replies
+                    .write(|writer| queries::write_answer(answer, session, shared.now(), writer));
+                *has_slow_request = false;
+            }
             client.flush();
         });
     }

@@ -6,15 +6,15 @@ use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
 use redis::PointCommand;
-use redis::{AcksWanted, Now, Pending, Query, Session, Step};
+use redis::{AcksWanted, Now, Pending, Session, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
 use super::Clients;
 use super::connection::Client;
 use super::progress::Started;
+use super::queries;
 use super::replies::Replies;
-use crate::metadata::Answer;
 
 /// How many commands are prefetched.
 pub(super) const PREFETCH_COUNT: usize = 16;
@@ -102,25 +102,6 @@ impl State {
             && !self.replies.is_in_rounds()
             && !self.is_closing
             && !self.has_slow_request
-    }
-
-    /// Writes the reply to a slow request.
-    pub(super) fn take_answer(&mut self, answer: &Answer, now: Now) {
-        self.has_slow_request = false;
-        let protocol = self.session.protocol();
-        let session = &mut self.session;
-        self.replies.write(|writer| {
-            writer.set_protocol(protocol);
-            match answer {
-                Answer::Login(is_right) => {
-                    redis::finish_login(session, *is_right, now, writer);
-                }
-                Answer::Done => writer.ok(),
-                Answer::Count(count) => writer.integer(*count),
-                Answer::Text(text) => writer.bulk(text.as_bytes()),
-                Answer::Refused(text) => writer.error(text),
-            }
-        });
     }
 
     /// The keyspace of the next commands, if they are likely to take the fast path.
@@ -268,38 +249,15 @@ impl State {
                 self.replies.block(blocked);
                 Started::Now
             }
-            Step::Query(query) => self.ask(clients, query),
+            Step::Query(query) => {
+                let answer = |writer: &mut Writer<'_>| {
+                    queries::answer_now(&clients.shared, &mut self.session, &query, writer)
+                };
+                self.has_slow_request = !self.replies.write(answer);
+                if self.has_slow_request { Started::SlowRequest(query) } else { Started::Now }
+            }
             Step::Close => {
                 self.is_closing = true;
-                Started::Now
-            }
-        }
-    }
-
-    /// Answers a query to the driver, or defers it if it is slow.
-    fn ask(&mut self, clients: &Clients, query: Query) -> Started {
-        match query {
-            Query::Last => {
-                let session = &mut self.session;
-                self.replies.write(|writer| session.write_last(writer));
-                Started::Now
-            }
-            Query::Login { .. }
-            | Query::ChangeUsers(_)
-            | Query::AwaitConverged(_)
-            | Query::ChangeConsistency { .. }
-            | Query::KillScript { .. }
-            | Query::Trace { .. }
-            | Query::Password { .. } => {
-                self.has_slow_request = true;
-                Started::SlowRequest(query)
-            }
-            _ => {
-                let protocol = self.session.protocol();
-                self.replies.write(|writer| {
-                    writer.set_protocol(protocol);
-                    clients.shared.answer(self.session.session_id(), &query, writer);
-                });
                 Started::Now
             }
         }

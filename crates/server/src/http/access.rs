@@ -12,7 +12,6 @@ use http::{Problem, Query, Request, Step};
 use redis::{AccessRequest, User};
 
 use super::Http;
-use crate::metadata::Answer;
 
 /// What a connection reveals about its client.
 pub(super) struct ClientIdentity {
@@ -84,9 +83,9 @@ impl Http {
                 .log_in(client.address, &name, &password)
                 .await
             {
-                Answer::Login(true) => Ok(name),
-                Answer::Refused(_) => Err(Problem::busy("too many password checks are pending")),
-                _ => Err(wrong()),
+                Some(true) => Ok(name),
+                None => Err(Problem::busy("too many password checks are pending")),
+                Some(false) => Err(wrong()),
             };
         }
         let guard = self.shared.metadata.accounts.guard();

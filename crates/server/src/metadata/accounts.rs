@@ -9,12 +9,12 @@ use std::net::IpAddr;
 use std::rc::Rc;
 
 use api::{Operation, Outcome};
-use redis::{Guard, Query, User, Users, UsersChange};
+use redis::{Guard, User, Users};
 use ring::hmac;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::{Answer, Record, passwords};
+use super::{Record, passwords};
 use crate::config::Config;
 use crate::net::evictable::EvictableConnections;
 
@@ -62,43 +62,19 @@ impl Accounts {
         Rc::clone(&self.guard)
     }
 
-    /// Runs a request that changes users or generates a password.
-    pub(super) async fn answer(&self, query: Query) -> Answer {
-        match query {
-            Query::ChangeUsers(UsersChange::Set { name, words }) => {
-                let done = self.set(&name, words).await;
-                done.map_or_else(Answer::Refused, |()| Answer::Done)
-            }
-            Query::ChangeUsers(UsersChange::Remove(names)) => {
-                self.remove(&names).await.map_or_else(Answer::Refused, Answer::Count)
-            }
-            Query::Password { digits } => Answer::Text(passwords::random_digits(digits)),
-            Query::Login { .. }
-            | Query::Status
-            | Query::Trace { .. }
-            | Query::Token
-            | Query::Last
-            | Query::AwaitConverged(_)
-            | Query::ChangeConsistency { .. }
-            | Query::KillScript { .. }
-            | Query::Members(_)
-            | Query::AdoptToken(_) => Answer::Refused("ERR no node is available to answer".into()),
-        }
-    }
-
-    /// Checks a user's password, with a limit of pending checks per address.
-    pub(crate) async fn log_in(&self, from: IpAddr, user: &str, password: &[u8]) -> Answer {
+    /// Checks a user's password, or returns `None` if too many checks are pending.
+    pub(crate) async fn log_in(&self, from: IpAddr, user: &str, password: &[u8]) -> Option<bool> {
         let found = self.guard.active(user);
         if found.as_ref().is_some_and(|found| found.needs_no_password()) {
-            return Answer::Login(true);
+            return Some(true);
         }
         let hashes = found.map_or_else(Vec::new, |found| found.passwords().to_vec());
         let tag = self.tag(user, &hashes, password);
         if self.known.borrow().contains(&tag) {
-            return Answer::Login(true);
+            return Some(true);
         }
         if !self.may_wait(from) {
-            return Answer::Refused("ERR too many password checks are pending, try again".into());
+            return None;
         }
         let waiting = self.waiting.enter(from);
         let is_right = self.compare(hashes, password.to_vec()).await;
@@ -110,7 +86,7 @@ impl Accounts {
             }
             known.insert(tag);
         }
-        Answer::Login(is_right)
+        Some(is_right)
     }
 
     fn may_wait(&self, from: IpAddr) -> bool {
@@ -136,7 +112,7 @@ impl Accounts {
     }
 
     /// Applies the rules of `ACL SETUSER`, and creates the user if needed.
-    async fn set(&self, name: &str, words: Vec<String>) -> Result<(), String> {
+    pub(crate) async fn set(&self, name: &str, words: Vec<String>) -> Result<(), String> {
         self.reload().await?;
         let known = self.guard.users().get(name).map(|user| User::clone(user));
         let mut user = known.unwrap_or_default();
@@ -168,7 +144,8 @@ impl Accounts {
         Some(format!("!{}", found.unwrap_or_default()))
     }
 
-    async fn remove(&self, names: &[String]) -> Result<i64, String> {
+    /// Deletes users, and returns how many existed.
+    pub(crate) async fn remove(&self, names: &[String]) -> Result<i64, String> {
         let fields = names.iter().map(|name| name.as_bytes().to_vec()).collect();
         let outcome = self.record.write(Operation::MapRemove { fields }).await?;
         self.reload().await?;

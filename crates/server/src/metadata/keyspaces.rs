@@ -7,7 +7,7 @@ use cells::Keyspace;
 
 use super::Record;
 
-pub(super) struct Keyspaces {
+pub(crate) struct Keyspaces {
     record: Record,
     default_consistency: Rc<KeyspaceConsistency>,
 }
@@ -31,7 +31,7 @@ impl Keyspaces {
     }
 
     /// Changes a keyspace's default consistency in the whole cluster.
-    pub(super) async fn change(
+    pub(crate) async fn change(
         &self,
         keyspace: Keyspace,
         changes: &[(String, String)],
