@@ -117,11 +117,16 @@ pub enum Flush {
 }
 
 impl Config {
+    /// Returns a node's entry in the member list.
+    #[must_use]
+    pub fn member(&self, id: NodeId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id() == id)
+    }
+
     /// Returns this node's entry in the member list.
     #[must_use]
     pub fn own(&self) -> &Member {
-        let own = self.members.iter().find(|member| member.id() == self.me);
-        own.expect("checked when the configuration was parsed")
+        self.member(self.me).expect("checked when the configuration was parsed")
     }
 
     /// Returns the key that contexts and session tokens are hashed with, derived from the secret.

@@ -89,14 +89,6 @@ struct Peer {
     is_dialled: bool,
 }
 
-/// The state of a link, for status reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LinkReport {
-    pub(crate) is_up: bool,
-    pub(crate) is_cut: bool,
-    pub(crate) dropped_count: u64,
-}
-
 impl Peers {
     pub(crate) fn new(
         config: &Config,
@@ -202,7 +194,7 @@ impl Peers {
         Rc::clone(&known.link)
     }
 
-    fn link(&self, id: NodeId) -> Option<Rc<Link>> {
+    pub(crate) fn link(&self, id: NodeId) -> Option<Rc<Link>> {
         Some(Rc::clone(&self.known.borrow().get(&id)?.link))
     }
 
@@ -219,12 +211,6 @@ impl Peers {
         for known in self.known.borrow().values() {
             known.link.flush(now);
         }
-    }
-
-    pub(crate) fn report(&self, peer: NodeId) -> Option<LinkReport> {
-        let link = self.link(peer)?;
-        let (is_up, is_cut) = (link.is_up(), link.is_cut());
-        Some(LinkReport { is_up, is_cut, dropped_count: link.dropped_count() })
     }
 
     /// Keeps reconnecting to one peer for as long as [`Self::connects_to`] holds.

@@ -109,9 +109,7 @@ impl Shared {
     }
 
     fn plan(&self, change: &MemberChange) -> Result<Value, String> {
-        let node = self.node.borrow();
-        let forecast = node.forecast(clock::now(), change).map_err(refusal)?;
-        drop(node);
+        let forecast = self.node.borrow().forecast(clock::now(), change).map_err(refusal)?;
         Ok(self.describe_forecast(&forecast))
     }
 
@@ -132,14 +130,10 @@ impl Shared {
     fn list(&self) -> Value {
         let node = self.node.borrow();
         let members = node.members();
-        let shards: Vec<usize> = {
-            let owners = node.owners();
-            let count =
-                |id| owners.iter().filter(|owners: &&Vec<NodeId>| owners.contains(&id)).count();
-            members.iter().map(|member| count(member.id)).collect()
-        };
+        let owners = node.owners();
+        let shard_count = |id| owners.iter().filter(|owners| owners.contains(&id)).count();
         let is_at_rest = !members.iter().any(|one| one.state.is_joining_or_leaving());
-        let members = members.iter().zip(shards).map(|(one, shards)| member(one, shards));
+        let members = members.iter().map(|one| member(one, shard_count(one.id)));
         json!({
             "node": self.config.me.0,
             "state": node.own_state().to_string(),
@@ -185,7 +179,7 @@ impl Shared {
 
     /// The average size of a live version in this node's store.
     fn bytes_per_element(&self) -> u64 {
-        let elements = self.status().element_count.max(1);
+        let elements = self.node.borrow().status().element_count.max(1);
         let usage = self.usage();
         (usage.table_bytes + usage.rows_bytes as u64).div_ceil(elements)
     }

@@ -149,12 +149,12 @@ impl Shared {
         limit: Duration,
         is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
     ) -> BTreeMap<NodeId, Value> {
-        let reports = self.reports();
+        let reports = self.peer_reports();
         let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
         let linked: BTreeSet<NodeId> = linked.collect();
         // Live nodes without a direct link are queried through a linked peer.
         let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
-        let others = others.filter(|id| self.seems_alive(*id));
+        let others = others.filter(|id| self.node.borrow().seems_alive(*id));
         let by = others.zip(linked.iter().cycle());
         let by: BTreeMap<NodeId, NodeId> = by.map(|(node, by)| (node, *by)).collect();
         let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::admin::convergence;
 use crate::clock;
-use crate::config::Member;
 use crate::shared::Shared;
 
 /// A peer's state, combined from the node and from its link.
@@ -60,7 +59,6 @@ impl Shared {
     /// silence, differing shards, dropped messages, liveness, how many writes of this node they
     /// lack, and for how long.
     pub(crate) fn report(&self) -> Value {
-        let status = self.status();
         let row = |peer: PeerReport| {
             json!([
                 peer.id.0,
@@ -74,77 +72,54 @@ impl Shared {
             ])
         };
         let seen = self.introspect();
-        let ledger = &seen.ledger;
-        json!({
-            "http": self.config.own().http.as_ref().map(ToString::to_string),
-            "clients": self.clients_count(),
-            "shards": status.shard_count,
-            "elements": status.element_count,
-            "waiting": status.waiting_count,
-            "delivered": delivered(&status),
-            "handoff": describe_handoff(&status.handoff),
-            "verification": describe_verification(&status.verification),
-            "clock": describe_clock(self.clock()),
-            "coverage": describe_coverage(&self.coverage()),
-            "disk": self.describe_disk(),
-            "minted": ledger.minted,
-            "converged": ledger.converged,
-            "conflicts": seen.conflicts,
-            "reads_compared": ledger.reads.compared,
-            "reads_stale": ledger.reads.stale,
-            "peers": self.reports().into_iter().map(row).collect::<Vec<_>>(),
-        })
+        let mut report = self.describe_basics(&seen.status);
+        report["minted"] = json!(seen.ledger.minted);
+        report["converged"] = json!(seen.ledger.converged);
+        report["conflicts"] = json!(seen.conflicts);
+        report["reads_compared"] = json!(seen.ledger.reads.compared);
+        report["reads_stale"] = json!(seen.ledger.reads.stale);
+        report["peers"] = self.peer_reports().into_iter().map(row).collect();
+        report
     }
 
     /// The full status of the node.
     pub(crate) fn describe(&self) -> Value {
-        let (status, own) = (self.status(), self.config.own());
-        let reports = self.reports();
-        let peers = reports.iter().map(|report| self.describe_peer(report));
+        let (seen, own, members) = (self.introspect(), self.config.own(), self.active_members());
+        let describe_peer = |peer| self.describe_peer(peer, &members);
+        let mut status = self.describe_basics(&seen.status);
+        status["node"] = json!(seen.status.id.0);
+        status["datacenter"] = json!(seen.status.datacenter);
+        status["rack"] = json!(own.rack);
+        status["redis"] = json!(own.redis);
+        status["requests"] = describe_requests(&seen.status);
+        status["primaries"] = describe_primaries(&seen.status);
+        status["convergence"] = convergence::describe(&seen);
+        status["peers"] = self.peer_reports().into_iter().map(describe_peer).collect();
+        status
+    }
+
+    /// What the compact report and the full status have in common.
+    fn describe_basics(&self, status: &Status) -> Value {
+        let usage = self.usage();
+        let node = self.node.borrow();
         json!({
-            "node": status.id.0,
-            "datacenter": status.datacenter,
-            "rack": own.rack,
-            "redis": own.redis.to_string(),
-            "http": own.http.as_ref().map(ToString::to_string),
+            "http": self.config.own().http,
             "clients": self.clients_count(),
             "shards": status.shard_count,
             "elements": status.element_count,
             "waiting": status.waiting_count,
-            "delivered": delivered(&status),
+            "delivered": delivered(status),
             "handoff": describe_handoff(&status.handoff),
             "verification": describe_verification(&status.verification),
-            "clock": describe_clock(self.clock()),
-            "coverage": describe_coverage(&self.coverage()),
-            "disk": self.describe_disk(),
-            "requests": describe_requests(&status),
-            "primaries": describe_primaries(&status),
-            "convergence": convergence::describe(&self.introspect()),
-            "peers": peers.collect::<Vec<_>>(),
+            "clock": describe_clock(node.clock_status()),
+            "coverage": describe_coverage(&node.coverage()),
+            "disk": {
+                "free_bytes": usage.disk_free_bytes,
+                "used_bytes": usage.log_bytes + usage.table_bytes,
+                "is_low": usage.is_disk_low,
+                "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
+            },
         })
-    }
-
-    pub(crate) fn clock(&self) -> ClockStatus {
-        self.node.borrow().clock_status()
-    }
-
-    /// Returns which shards of the cluster can be reached from here.
-    pub(crate) fn coverage(&self) -> Coverage {
-        self.node.borrow().coverage()
-    }
-
-    fn describe_disk(&self) -> Value {
-        let usage = self.usage();
-        json!({
-            "free_bytes": usage.disk_free_bytes,
-            "used_bytes": usage.log_bytes + usage.table_bytes,
-            "is_low": usage.is_disk_low,
-            "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
-        })
-    }
-
-    pub(crate) fn status(&self) -> Status {
-        self.node.borrow().status()
     }
 
     /// Returns everything that the node has measured.
@@ -157,62 +132,49 @@ impl Shared {
         let mut members = self.node.borrow().members();
         members.retain(|member| !member.state.is_out());
         for member in members.iter_mut().filter(|member| member.redis.is_empty()) {
-            let configured = self.member(member.id).map(|member| member.redis.to_string());
+            let configured = self.config.member(member.id).map(|member| member.redis.to_string());
             member.redis = configured.unwrap_or_default();
         }
         members
-    }
-
-    /// Returns whether a node can be reached, perhaps through others only.
-    pub(crate) fn seems_alive(&self, id: NodeId) -> bool {
-        self.node.borrow().seems_alive(id)
     }
 
     pub(crate) fn clients_count(&self) -> usize {
         self.clients.upgrade().map_or(0, |clients| clients.count())
     }
 
-    /// Returns how each peer is seen from here.
-    pub(crate) fn reports(&self) -> Vec<PeerReport> {
+    /// Returns how each peer is seen from here. A link counts as up when both the node and the
+    /// driver have it up.
+    pub(crate) fn peer_reports(&self) -> Vec<PeerReport> {
         let (seen, now) = (self.introspect(), clock::now());
         let report = |peer: &PeerStatus| {
             let lag = seen.ledger.peers.iter().find(|lag| lag.id == peer.id);
+            let link = self.peers.link(peer.id);
             PeerReport {
+                id: peer.id,
+                link: match &link {
+                    Some(link) if link.is_up() && peer.is_linked => "up",
+                    Some(link) if link.is_cut() => "cut",
+                    _ => "down",
+                },
+                liveness: peer.liveness.name(),
+                silence_ms: (peer.last_heard > Instant(0)).then(|| now.since(peer.last_heard)),
+                shards_differing: peer.shards_differing,
+                dropped_count: link.map_or(0, |link| link.dropped_count()),
                 writes_behind: lag.map_or(0, |lag| lag.writes_behind),
                 behind_ms: lag.and_then(|lag| lag.behind_micros).map(|micros| micros / 1000),
-                ..self.report_peer(peer, now)
             }
         };
         seen.status.peers.iter().map(report).collect()
     }
 
-    /// A link counts as up when both the node and the driver have it up.
-    fn report_peer(&self, peer: &PeerStatus, now: Instant) -> PeerReport {
-        let report = self.peers.report(peer.id);
-        let link = match report {
-            Some(report) if report.is_up && peer.is_linked => "up",
-            Some(report) if report.is_cut => "cut",
-            _ => "down",
-        };
-        let is_ever_heard = peer.last_heard > Instant(0);
-        PeerReport {
-            id: peer.id,
-            link,
-            liveness: peer.liveness.name(),
-            silence_ms: is_ever_heard.then(|| now.since(peer.last_heard)),
-            shards_differing: peer.shards_differing,
-            dropped_count: report.map_or(0, |report| report.dropped_count),
-            writes_behind: 0,
-            behind_ms: None,
-        }
-    }
-
-    fn describe_peer(&self, report: &PeerReport) -> Value {
-        let http = self.member(report.id).and_then(|member| member.http.as_ref());
+    fn describe_peer(&self, report: PeerReport, members: &[MemberStatus]) -> Value {
+        let member = members.iter().find(|member| member.id == report.id);
+        let redis = member.map(|member| &member.redis).filter(|address| !address.is_empty());
+        let http = self.config.member(report.id).and_then(|member| member.http.as_ref());
         json!({
             "node": report.id.0,
-            "redis": self.redis_of(report.id),
-            "http": http.map(ToString::to_string),
+            "redis": redis,
+            "http": http,
             "link": report.link,
             "liveness": report.liveness,
             "last_heard_ms_ago": report.silence_ms,
@@ -221,16 +183,6 @@ impl Shared {
             "behind_ms": report.behind_ms,
             "dropped": report.dropped_count,
         })
-    }
-
-    /// A node's advertised Redis address, or else its configured one.
-    fn redis_of(&self, id: NodeId) -> Option<String> {
-        let member = self.active_members().into_iter().find(|member| member.id == id);
-        member.map(|member| member.redis).filter(|address| !address.is_empty())
-    }
-
-    fn member(&self, id: NodeId) -> Option<&Member> {
-        self.config.members.iter().find(|member| member.id() == id)
     }
 }
 

@@ -23,7 +23,7 @@ impl Shared {
             let answers = self.ask_peers(&request, ANSWER_TIMEOUT).await;
             // A node that does not answer may have writes that no other node has.
             let converged_count = answers.values().filter(|answer| **answer == true).count();
-            if converged_count == self.reports().len() && self.has_converged(age_ms) {
+            if converged_count == self.peer_reports().len() && self.has_converged(age_ms) {
                 return true;
             }
             if began.elapsed() >= timeout {
@@ -35,7 +35,7 @@ impl Shared {
 
     /// Whether all owners have every write of this node that is at least `age_ms` old.
     pub(crate) fn has_converged(&self, age_ms: u64) -> bool {
-        self.reports().iter().all(|peer| peer.has_all_older_than(age_ms))
+        self.peer_reports().iter().all(|peer| peer.has_all_older_than(age_ms))
     }
 }
 

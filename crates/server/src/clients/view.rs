@@ -20,22 +20,16 @@ fn of_members(
     members: &[MemberStatus],
     owners: &[Vec<NodeId>],
 ) -> ClusterView {
-    let present = members.iter().filter(|member| !member.state.is_out());
-    let nodes = present.filter_map(|member| node(config, member)).collect();
-    let (shard_count, ranges) = (config.shard_count, ranges(config, owners));
-    let (me, process) = (config.me, std::process::id());
-    let mut datacenters = members.iter().filter(|member| !member.state.is_out());
-    let has_one_datacenter = datacenters.all(|member| member.datacenter == config.own().datacenter);
-
+    let present = || members.iter().filter(|member| !member.state.is_out());
     ClusterView {
-        me,
-        process,
+        me: config.me,
+        process: std::process::id(),
         started,
-        nodes,
-        shard_count,
-        ranges,
+        nodes: present().filter_map(|member| node(config, member)).collect(),
+        shard_count: config.shard_count,
+        ranges: ranges(config, owners),
         has_one_primary: false,
-        has_one_datacenter,
+        has_one_datacenter: present().all(|member| member.datacenter == config.own().datacenter),
         command_reads_max: config.coordination.command_reads_max,
     }
 }
@@ -48,7 +42,7 @@ pub(crate) fn has_stale_liveness(view: &ClusterView, seems: impl Fn(NodeId) -> S
 
 /// A member with no known address is left out.
 fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
-    let configured = config.members.iter().find(|one| one.id() == member.id);
+    let configured = config.member(member.id);
     let redis: Address = member.redis.parse().ok().or(configured.map(|one| one.redis.clone()))?;
     let peers: Address = member.peers.parse().ok().or(configured.map(|one| one.peers.clone()))?;
     let is_up = member.id == config.me || member.liveness != Seems::Down;

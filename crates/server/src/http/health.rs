@@ -30,18 +30,16 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
         return Problem::not_ready("the node is fetching users and settings from its peers")
             .response();
     }
-    let description = shared.describe();
-    let peers = description["peers"].as_array();
-    let all = peers.map_or(0, Vec::len);
-    let up = peers.map_or(0, |peers| peers.iter().filter(|peer| peer["link"] == "up").count());
+    let peers = shared.peer_reports();
+    let (up, all) = (peers.iter().filter(|peer| peer.link == "up").count(), peers.len());
     let links = if up == all { "pass" } else { "warn" };
     let (disk, space) = disk(shared);
-    let (time, clocks) = time(shared.clock());
+    let (time, clocks) = time(shared.node.borrow().clock_status());
     let status = if [links, disk, time] == ["pass"; 3] { "pass" } else { "warn" };
     let check = |name: &str, status: &str, detail: String| -> Value {
         json!({ "name": name, "status": status, "detail": detail })
     };
-    let shards = format!("{} shards are open", description["shards"]);
+    let shards = format!("{} shards are open", shared.node.borrow().status().shard_count);
     let document = json!({
         "status": status,
         "checks": [

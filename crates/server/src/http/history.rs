@@ -143,7 +143,7 @@ fn row(sample: &Sample) -> Value {
 
 impl Rings {
     fn sample(&mut self, shared: &Shared) {
-        let (seen, reports) = (shared.introspect(), shared.reports());
+        let (seen, reports) = (shared.introspect(), shared.peer_reports());
         let sum = |number: fn(&PeerReport) -> u64| float(reports.iter().map(number).sum());
         let delivered = seen.status.delivered;
         let delivered = delivered.by_write + delivered.by_hint + delivered.by_exchange;

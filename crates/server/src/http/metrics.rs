@@ -144,7 +144,7 @@ type Labels<'a> = Vec<(&'a str, &'a str)>;
 /// Writes all metrics.
 pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> String {
     let mut text = Exposition::new(format);
-    let (status, reports) = (shared.status(), shared.reports());
+    let (status, reports) = (shared.introspect().status, shared.peer_reports());
     text.family(BUILD, [([("version", env!("CARGO_PKG_VERSION"))], 1.0)]);
     text.family(SHARDS, unlabelled(status.shard_count as u64));
     text.family(ELEMENTS, unlabelled(status.element_count));
@@ -153,7 +153,7 @@ pub(super) fn text(format: TextFormat, shared: &Shared, connections: usize) -> S
     store(&mut text, &shared.usage());
     turns(&mut text, shared);
     coverage(&mut text, shared);
-    clock(&mut text, shared.clock());
+    clock(&mut text, shared.node.borrow().clock_status());
     text.family(WAITING, unlabelled(status.waiting_count as u64));
     let delivered = [
         ("write", status.delivered.by_write),
@@ -248,7 +248,7 @@ fn store(text: &mut Exposition, usage: &Usage) {
 
 /// Shard availability, and the time until the disk is full.
 fn coverage(text: &mut Exposition, shared: &Shared) {
-    let coverage = shared.coverage();
+    let coverage = shared.node.borrow().coverage();
     let levels = coverage.unavailable.iter();
     text.family(
         UNAVAILABLE,

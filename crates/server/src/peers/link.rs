@@ -33,7 +33,7 @@ const PING: RequestId = RequestId(0);
 const PING_WAITS: (u32, Duration) = (50, Duration::from_millis(10));
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(crate) struct Link {
     pub(super) peer: NodeId,
     delay: Duration,
     queue_size_max: usize,
@@ -170,15 +170,15 @@ impl Link {
         }
     }
 
-    pub(super) fn is_cut(&self) -> bool {
+    pub(crate) fn is_cut(&self) -> bool {
         self.is_cut.get()
     }
 
-    pub(super) fn is_up(&self) -> bool {
+    pub(crate) fn is_up(&self) -> bool {
         self.connection.borrow().is_some()
     }
 
-    pub(super) fn dropped_count(&self) -> u64 {
+    pub(crate) fn dropped_count(&self) -> u64 {
         self.dropped_count.get()
     }
 
