@@ -1,7 +1,7 @@
 //! Metrics as text: the format of Prometheus, and OpenMetrics where it is asked for.
 //!
 //! Invariants: each family is begun once and its samples follow it; a counter's samples end in
-//! `_total`, a family with a unit ends in it. The driver defines the families.
+//! `_total`; a family's unit is the end of its name. The driver defines the families.
 
 use std::fmt::Write as _;
 
@@ -32,10 +32,25 @@ pub struct Family {
     pub name: &'static str,
     /// Its type.
     pub kind: Kind,
-    /// Its unit; empty for plain counts.
-    pub unit: &'static str,
     /// Its help text.
     pub help: &'static str,
+}
+
+/// The names and values of a sample's labels.
+pub type Labels = Vec<(&'static str, String)>;
+
+/// The value of a metric.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Sample {
+    /// Of a counter or a gauge.
+    Number(f64),
+    /// Of a histogram.
+    Histogram {
+        /// The upper bound of each bucket, and how many values fell in it. The last is infinite.
+        buckets: Vec<(f64, u64)>,
+        /// The sum of all values.
+        sum: f64,
+    },
 }
 
 /// A writer of the metrics text.
@@ -75,41 +90,24 @@ impl Exposition {
         Self { format, text: String::new() }
     }
 
-    /// Writes one family with all of its samples: label names and values, and the number.
-    pub fn family<'a, L>(&mut self, family: &Family, samples: impl IntoIterator<Item = (L, f64)>)
-    where
-        L: AsRef<[(&'a str, &'a str)]>,
-    {
+    /// Writes one family with all of its samples.
+    pub fn family(&mut self, family: &Family, samples: Vec<(Labels, Sample)>) {
         self.begin(family);
         let suffix = if family.kind == Kind::Counter { "_total" } else { "" };
-        for (labels, value) in samples {
-            self.sample(family.name, suffix, labels.as_ref(), value);
-        }
-    }
-
-    /// Writes one family of histograms: labels, upper bounds with how many fell in each bucket
-    /// (one more than bounds, the last without a bound), and the sum of all values.
-    pub fn histograms<'a, L>(
-        &mut self,
-        family: &Family,
-        bounds: &[f64],
-        samples: impl IntoIterator<Item = (L, Vec<u64>, f64)>,
-    ) where
-        L: AsRef<[(&'a str, &'a str)]>,
-    {
-        self.begin(family);
-        for (labels, counts, sum) in samples {
-            let labels = labels.as_ref();
-            let mut total = 0;
-            for (index, count) in counts.iter().enumerate() {
-                total += count;
-                let bound = bounds.get(index).map_or("+Inf".into(), |bound| show(*bound));
-                let with_bound: Vec<(&str, &str)> =
-                    labels.iter().copied().chain([("le", bound.as_str())]).collect();
-                self.sample(family.name, "_bucket", &with_bound, count_as_f64(total));
+        for (labels, sample) in samples {
+            match sample {
+                Sample::Number(value) => self.sample(family.name, suffix, &labels, value),
+                Sample::Histogram { buckets, sum } => {
+                    let mut total = 0;
+                    for (bound, count) in buckets {
+                        total += count;
+                        let labels = [&labels[..], &[("le", show(bound))]].concat();
+                        self.sample(family.name, "_bucket", &labels, float(total));
+                    }
+                    self.sample(family.name, "_count", &labels, float(total));
+                    self.sample(family.name, "_sum", &labels, sum);
+                }
             }
-            self.sample(family.name, "_count", labels, count_as_f64(total));
-            self.sample(family.name, "_sum", labels, sum);
         }
     }
 
@@ -123,7 +121,7 @@ impl Exposition {
     }
 
     fn begin(&mut self, family: &Family) {
-        let Family { name, kind, unit, help } = family;
+        let Family { name, kind, help } = family;
         debug_assert!(!name.ends_with("_total"), "{name}: the suffix is written here");
         let name = match (self.format, kind) {
             (TextFormat::Prometheus, Kind::Counter) => format!("{name}_total"),
@@ -134,12 +132,16 @@ impl Exposition {
             self.text.write_fmt(line).expect("writing to memory cannot fail");
         };
         put(format_args!("# HELP {name} {help}\n# TYPE {name} {}\n", kind.name()));
-        if self.format == TextFormat::OpenMetrics && !unit.is_empty() {
+        let unit =
+            family.name.rsplit('_').next().filter(|unit| ["seconds", "bytes"].contains(unit));
+        if let Some(unit) = unit
+            && self.format == TextFormat::OpenMetrics
+        {
             put(format_args!("# UNIT {name} {unit}\n"));
         }
     }
 
-    fn sample(&mut self, name: &str, suffix: &str, labels: &[(&str, &str)], value: f64) {
+    fn sample(&mut self, name: &str, suffix: &str, labels: &Labels, value: f64) {
         self.text.push_str(name);
         self.text.push_str(suffix);
         for (index, (label, text)) in labels.iter().enumerate() {
@@ -164,9 +166,9 @@ fn show(value: f64) -> String {
     if value == f64::INFINITY { "+Inf".into() } else { format!("{value}") }
 }
 
-/// Counts above 2^53 lose precision, which is harmless in a graph.
-#[expect(clippy::cast_precision_loss, reason = "said above")]
-fn count_as_f64(count: u64) -> f64 {
+/// Converts a count. Those above 2^53 lose precision, which is harmless in a graph.
+#[must_use]
+pub const fn float(count: u64) -> f64 {
     count as f64
 }
 
@@ -174,15 +176,17 @@ fn count_as_f64(count: u64) -> f64 {
 mod tests {
     use super::*;
 
-    const CALLS: Family =
-        Family { name: "calls", kind: Kind::Counter, unit: "", help: "A \\ and\nmore." };
-    const SPAN: Family =
-        Family { name: "span_seconds", kind: Kind::Histogram, unit: "seconds", help: "How long." };
+    const CALLS: Family = Family { name: "calls", kind: Kind::Counter, help: "A \\ and\nmore." };
+    const SPAN: Family = Family { name: "span_seconds", kind: Kind::Histogram, help: "How long." };
 
     fn write(format: TextFormat) -> String {
         let mut text = Exposition::new(format);
-        text.family(&CALLS, [([("kind", "a\"b")], 3.0)]);
-        text.histograms(&SPAN, &[0.5, 1.0], [([("dc", "x")], vec![1, 0, 2], 7.25)]);
+        text.family(&CALLS, vec![(vec![("kind", "a\"b".into())], Sample::Number(3.0))]);
+        let buckets = vec![(0.5, 1), (1.0, 0), (f64::INFINITY, 2)];
+        text.family(
+            &SPAN,
+            vec![(vec![("dc", "x".into())], Sample::Histogram { buckets, sum: 7.25 })],
+        );
         text.finish()
     }
 
@@ -213,8 +217,8 @@ mod tests {
     #[test]
     fn families_without_labels_have_no_braces() {
         let mut text = Exposition::new(TextFormat::Prometheus);
-        let none: [(&str, &str); 0] = [];
-        text.family(&Family { kind: Kind::Gauge, ..CALLS }, [(none, f64::INFINITY)]);
+        let samples = vec![(Labels::new(), Sample::Number(f64::INFINITY))];
+        text.family(&Family { kind: Kind::Gauge, ..CALLS }, samples);
         assert!(text.finish().ends_with("\ncalls +Inf\n"));
     }
 }

@@ -33,7 +33,7 @@ use cells::Keyspace;
 
 pub use compression::compress;
 pub use credentials::credentials;
-pub use exposition::{Exposition, Family, Kind, TextFormat};
+pub use exposition::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
 pub use origin::OriginPolicy;
 pub use parser::{Limits, ParseError, Parsed, Parser};
 pub use problem::{PROBLEMS, Problem, ProblemKind};

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use http::float;
 use node::Histogram;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::metrics::float;
 use crate::admin::status::PeerReport;
 use crate::clock;
 use crate::shared::Shared;
