@@ -11,7 +11,6 @@ mod invalidations;
 mod open_calls;
 mod parsing;
 mod peer_messages;
-mod progress;
 mod queries;
 mod replies;
 mod signal;
@@ -45,7 +44,6 @@ use crate::turns::caller::Answered;
 use connection::Client;
 use held_replies::HeldReplies;
 use open_calls::{OpenCall, OpenCalls, Span};
-use progress::BlockingChange;
 use replies::Ticket;
 use transactions::TransactionQueue;
 
@@ -139,19 +137,19 @@ impl Clients {
         }
         for Answered { request, outcome, is_sloppy } in outcomes {
             let open_call = self.open_calls.borrow_mut().take(request);
-            if let Some(OpenCall { client, ticket, call, fed, events, work }) = open_call {
+            if let Some(OpenCall { client, ticket, call, ready_keys, events, work }) = open_call {
                 if is_sloppy {
                     client.note_sloppy();
                 }
                 let happened = events.iter().filter(|event| event.has_happened(&outcome));
                 happened.for_each(|event| self.hub.publish_event(event));
                 if !matches!(outcome, Outcome::Failed(_)) {
-                    fed.iter().for_each(|key| self.feed(key));
+                    ready_keys.iter().for_each(|key| self.feed(key));
                 }
-                if let Some((ticket, calls)) = client.answer(ticket, call, (outcome, work)) {
+                if let Some((ticket, calls)) = client.answer(ticket, call, outcome, work) {
                     self.ask(&client, ticket, calls, clock::steady());
                 }
-                self.track_blocking(&client);
+                client.track_blocking(self);
                 // The outcomes of one client's commands mostly follow each other.
                 if touched.last().is_none_or(|last| last.id != client.id) {
                     touched.push(client);
@@ -222,7 +220,7 @@ impl Clients {
             ClientAction::Unblock(id, how) => {
                 let client = client(id)?;
                 client.unblock(how);
-                self.track_blocking(&client);
+                client.track_blocking(self);
                 Some(client)
             }
             ClientAction::Close(id) => {
@@ -268,22 +266,6 @@ impl Clients {
             wanted.reached.set(reached);
             if reached >= wanted.count {
                 self.hub.unblock(client.id);
-            }
-        }
-    }
-
-    /// Updates the hub when a client blocks or unblocks.
-    pub(crate) fn track_blocking(&self, client: &Rc<Client>) {
-        match client.update_blocking() {
-            BlockingChange::Same => {}
-            BlockingChange::Began(keys, since) => {
-                self.hub.wait(client.id, &keys, since);
-                self.announce(client);
-            }
-            BlockingChange::Retry => self.hub.retry(client.id),
-            BlockingChange::Ended => {
-                self.hub.stop_waiting(client.id);
-                client.state.borrow_mut().end_wait(self);
             }
         }
     }
@@ -397,11 +379,7 @@ impl Clients {
         let id = ClientId(self.last_id.get() + 1);
         self.last_id.set(id.0);
         // `Client::new` fails if the client has already disconnected.
-        let (hub, guard) = (Rc::clone(&self.hub), self.shared.metadata.accounts.guard());
-        let certified = self.shared.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-        let client =
-            Client::new(id, socket, hub, (guard, certified), self.shared.config.request_size_max);
-        let Ok(client) = client.map(Rc::new) else { return };
+        let Ok(client) = Client::new(id, socket, self).map(Rc::new) else { return };
         self.connected.borrow_mut().insert(id, Rc::clone(&client));
         let clients = Rc::clone(self);
         spawn_local(async move {
@@ -423,12 +401,12 @@ impl Clients {
         let publishes_events = self.hub.publishes_events();
         let mut open_calls = self.open_calls.borrow_mut();
         for (index, call) in calls.into_iter().enumerate() {
-            let fed = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
+            let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
             let events = if publishes_events { redis::events_of(&call) } else { Vec::new() };
             let client = Rc::clone(client);
             let work = Span::default();
             let request =
-                open_calls.put(OpenCall { client, ticket, call: index, fed, events, work });
+                open_calls.put(OpenCall { client, ticket, call: index, ready_keys, events, work });
             self.shared.inbox.push_at(arrived, Event::Called { request, call });
         }
     }

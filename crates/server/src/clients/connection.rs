@@ -10,20 +10,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Call, Outcome, SessionId};
-use redis::{ClientHub, ClientId, Guard, Push, Query, Session, UnblockReason};
+use redis::{ClientId, Push, Query, Session, UnblockReason};
 use tokio::task::spawn_local;
 use tokio::time::Instant;
 
 use super::Clients;
 use super::open_calls::Span;
 use super::parsing::Input;
-use super::progress::BlockingChange;
 use super::queries;
 use super::replies::{Replies, Ticket};
 use super::state::{State, Unparsed, Waiting};
 use crate::clients::signal::Signal;
 use crate::clock::{self, stall};
 use crate::net::socket::Socket;
+use crate::shared::Shared;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
 /// flight when it blocked.
@@ -52,27 +52,22 @@ pub(crate) struct Client {
 
 /// What the task of a connection waits for.
 struct Wants {
-    reading: Option<()>,
-    writing: Option<()>,
+    is_reading: bool,
+    is_writing: bool,
 }
 
 impl Client {
-    pub(crate) fn new(
-        id: ClientId,
-        socket: Socket,
-        hub: Rc<ClientHub>,
-        (guard, certified): (Rc<Guard>, Option<String>),
-        request_size_max: usize,
-    ) -> io::Result<Self> {
+    pub(crate) fn new(id: ClientId, socket: Socket, clients: &Clients) -> io::Result<Self> {
+        let Shared { config, metadata, tls, .. } = &*clients.shared;
         let address = socket.peer_addr()?;
         let (peer, local) = (address.to_string(), socket.local_addr()?.to_string());
+        let certified = tls.as_ref().and_then(|tls| tls.user_of(&socket));
         let session = Session::new(id, peer, local, clock::now());
-        let mut session = session.guarded(guard, certified);
-        session.enter(hub);
-        let replies = Replies::measured(session.meter());
+        let mut session = session.guarded(metadata.accounts.guard(), certified);
+        session.enter(Rc::clone(&clients.hub));
         let state = State {
+            replies: Replies::new(session.meter()),
             session,
-            replies,
             has_ended: false,
             is_closing: false,
             is_cut_off: false,
@@ -82,14 +77,14 @@ impl Client {
             used_fast_path: false,
             is_listening: false,
             paused_until: None,
-            left: Unparsed::Nothing,
+            unparsed: Unparsed::Nothing,
         };
         Ok(Self {
             id,
             address: address.ip(),
             socket,
             state: RefCell::new(state),
-            arrived: RefCell::new(Input::new(request_size_max)),
+            arrived: RefCell::new(Input::new(config.request_size_max)),
             is_queued: Cell::new(false),
             changed: Signal::default(),
         })
@@ -103,7 +98,7 @@ impl Client {
             }
             let retry_at = self.retry_at();
             let may_resume = tokio::select! {
-                ready = self.socket.readable(), if wants.reading.is_some() => {
+                ready = self.socket.readable(), if wants.is_reading => {
                     ready?;
                     if self.read(clients)? {
                         clients.shared.inbox.room().await;
@@ -111,7 +106,7 @@ impl Client {
                     }
                     false
                 }
-                ready = self.socket.writable(), if wants.writing.is_some() => {
+                ready = self.socket.writable(), if wants.is_writing => {
                     ready?;
                     self.send()?;
                     self.has_unread()
@@ -126,7 +121,7 @@ impl Client {
             if may_resume {
                 clients.shared.inbox.room().await;
                 self.take_commands(clients);
-                clients.track_blocking(self);
+                self.track_blocking(clients);
                 clients.deliver();
                 self.send()?;
             }
@@ -139,10 +134,11 @@ impl Client {
         &self,
         ticket: Ticket,
         call: usize,
-        outcome: (Outcome, Span),
+        outcome: Outcome,
+        work: Span,
     ) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
-        let next = state.replies.close(ticket, call, outcome);
+        let next = state.replies.close(ticket, call, outcome, work);
         state.is_closing |= state.replies.is_lost;
         next
     }
@@ -170,9 +166,9 @@ impl Client {
     fn only_awaits_input(&self) -> bool {
         let state = self.state.borrow();
         let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
-        let is_held = state.left != Unparsed::Nothing;
+        let is_parsed = state.unparsed == Unparsed::Nothing;
         let is_ready = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
-        state.is_listening && is_sent && is_ready && !is_held && !state.has_ended
+        state.is_listening && is_sent && is_ready && is_parsed && !state.has_ended
     }
 
     /// Returns the id of its session in the node.
@@ -229,32 +225,27 @@ impl Client {
         self.state.borrow_mut().replies.unblock(how);
     }
 
-    /// Updates the blocking state, and returns how it has changed.
-    pub(super) fn update_blocking(&self) -> BlockingChange {
+    /// Updates the hub when the client has blocked or unblocked.
+    pub(super) fn track_blocking(&self, clients: &Clients) {
         let state = &mut *self.state.borrow_mut();
-        let is_looking = state.replies.is_in_rounds();
-        let Some(blocked) = state.replies.blocked() else {
-            if is_looking {
-                return BlockingChange::Same;
+        match (state.replies.blocked(), &mut state.waiting) {
+            (Some(blocked), None) => {
+                state.waiting =
+                    Some(Waiting { retry_at: Instant::now() + RETRY_FIRST, needs_retry: false });
+                clients.hub.wait(self.id, blocked.keys(), blocked.since());
+                clients.announce(self);
             }
-            return if state.waiting.take().is_some() {
-                BlockingChange::Ended
-            } else {
-                BlockingChange::Same
-            };
-        };
-        let began = BlockingChange::Began(blocked.keys().to_vec(), blocked.since());
-        match &mut state.waiting {
-            Some(Waiting { needs_retry, .. }) if *needs_retry => {
-                *needs_retry = false;
-                BlockingChange::Retry
+            (Some(_), Some(waiting)) if waiting.needs_retry => {
+                waiting.needs_retry = false;
+                clients.hub.retry(self.id);
             }
-            Some(_) => BlockingChange::Same,
-            None => {
-                let retry_at = Instant::now() + RETRY_FIRST;
-                state.waiting = Some(Waiting { retry_at, needs_retry: false });
-                began
+            // While a retry is in flight, the client keeps its place in the hub.
+            (None, Some(_)) if !state.replies.is_in_rounds() => {
+                state.waiting = None;
+                clients.hub.stop_waiting(self.id);
+                state.end_wait(clients);
             }
+            _ => {}
         }
     }
 
@@ -285,7 +276,7 @@ impl Client {
             clients.announce(self);
             clients.ask(self, ticket, calls, clock::steady());
         }
-        clients.track_blocking(self);
+        self.track_blocking(clients);
         self.flush();
     }
 
@@ -307,13 +298,12 @@ impl Client {
         let is_gone = state.is_cut_off || is_waiting && state.has_ended;
         let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
-        let is_held = is_waiting || state.paused_until.is_some();
-        let may_read = if is_held { unread < READ_AHEAD_SIZE_MAX } else { state.may_take() };
+        let is_suspended = is_waiting || state.paused_until.is_some();
+        let may_read = if is_suspended { unread < READ_AHEAD_SIZE_MAX } else { state.may_take() };
         let is_reading = may_read && !state.has_ended;
         let is_writing = has_unsent || !state.replies.output().is_empty();
         state.is_listening = is_reading && !is_writing && !is_waiting;
-        let (reading, writing) = (is_reading.then_some(()), is_writing.then_some(()));
-        (!is_done).then_some(Wants { reading, writing })
+        (!is_done).then_some(Wants { is_reading, is_writing })
     }
 
     /// Reads once; false if the read would block.

@@ -34,7 +34,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
             let ended = node.borrow_mut().ended(from, until);
             ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
         }
-        clients.maintain_subscriptions(&mut node.borrow_mut(), clock::now(), (from, until));
+        clients.maintain_subscriptions(&mut node.borrow_mut(), clock::now(), from, until);
         from = until.max(from);
         hub.set_usage(
             |keyspace| node.borrow().key_count_of(keyspace),

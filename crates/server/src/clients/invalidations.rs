@@ -73,7 +73,8 @@ impl Clients {
         &self,
         node: &mut Node<Store>,
         now: Instant,
-        (from, until): (Millis, Millis),
+        from: Millis,
+        until: Millis,
     ) {
         let mut all = self.subscriptions.borrow_mut();
         all.leases.retain(|_, end| now < *end);

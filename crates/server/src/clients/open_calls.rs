@@ -23,7 +23,7 @@ pub(super) struct OpenCall {
     pub(super) ticket: Ticket,
     pub(super) call: usize,
     /// Keys on which the call may wake blocked clients.
-    pub(super) fed: Vec<ReadyKey>,
+    pub(super) ready_keys: Vec<ReadyKey>,
     /// Its keyspace events, if any are to be published.
     pub(super) events: Vec<KeyEvent>,
     /// The time that the call spent in the node, including waits for other owners.

@@ -12,8 +12,7 @@ use smallvec::SmallVec;
 
 use super::Clients;
 use super::connection::Client;
-use super::progress::Started;
-use super::state::{PREFETCH_COUNT, Unparsed};
+use super::state::{Incoming, PREFETCH_COUNT, Started, Unparsed};
 use crate::clock;
 
 /// The bounds of the input buffer pool: the number of buffers, and the size of each.
@@ -92,7 +91,7 @@ impl Clients {
     pub(super) fn take_queued(&self, client: &Rc<Client>) {
         if client.is_queued.replace(false) {
             client.take_commands(self);
-            self.track_blocking(client);
+            client.track_blocking(self);
         }
     }
 
@@ -108,9 +107,9 @@ impl Clients {
         if !input.is_empty() {
             return;
         }
-        let (input, mut kept) = (std::mem::take(input), self.inputs.borrow_mut());
-        if kept.len() < INPUTS_COUNT_MAX && (1..=INPUT_SIZE_MAX).contains(&input.capacity()) {
-            kept.push(input);
+        let (input, mut pool) = (std::mem::take(input), self.inputs.borrow_mut());
+        if pool.len() < INPUTS_COUNT_MAX && (1..=INPUT_SIZE_MAX).contains(&input.capacity()) {
+            pool.push(input);
         }
     }
 
@@ -141,8 +140,8 @@ impl Client {
         let (now, mut arrived) = (clients.shared.now(), clock::steady());
         parser.set_trust(state.trust());
         let mut position = 0;
-        let was_held = state.paused_until.take().is_some();
-        state.left = Unparsed::NoRoom;
+        let was_paused = state.paused_until.take().is_some();
+        state.unparsed = Unparsed::NoRoom;
         let mut count = 0_usize;
         while state.may_take() {
             if count.is_multiple_of(PREFETCH_COUNT) {
@@ -153,19 +152,27 @@ impl Client {
                 Ok(Parsed::Command { command, consumed }) => {
                     let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
                     let has_more = position + consumed < input.len();
-                    match state.take(clients, self, (&args, has_more), (now, &mut arrived)) {
+                    let (client, at) = (self, &mut arrived);
+                    match state.take(&mut Incoming {
+                        clients,
+                        client,
+                        args: &args,
+                        has_more,
+                        now,
+                        at,
+                    }) {
                         Started::Now => {}
                         // A command without calls is answered after the commands before it.
                         Started::Calls(_, calls) if calls.is_empty() => {}
                         Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
                         Started::SlowRequest(query) => self.spawn_slow_request(clients, query),
                         Started::Later => {
-                            state.left = Unparsed::Others;
+                            state.unparsed = Unparsed::Deferred;
                             break;
                         }
                         Started::Paused(until) => {
                             state.paused_until = Some(until);
-                            state.left = Unparsed::Others;
+                            state.unparsed = Unparsed::Deferred;
                             break;
                         }
                     }
@@ -173,7 +180,7 @@ impl Client {
                 }
                 Ok(Parsed::Incomplete { consumed, .. }) => {
                     position += consumed;
-                    state.left = Unparsed::Nothing;
+                    state.unparsed = Unparsed::Nothing;
                     state.is_closing |= state.has_ended;
                     break;
                 }
@@ -185,7 +192,7 @@ impl Client {
         input.drain(..position);
         clients.shared.inbox.note_read(position);
         clients.return_input(input);
-        match (was_held, state.paused_until.is_some()) {
+        match (was_paused, state.paused_until.is_some()) {
             (false, true) => clients.hub.wait(self.id, &[], now.time),
             (true, false) => clients.hub.stop_waiting(self.id),
             _ => {}

@@ -149,28 +149,8 @@ mod tests {
                 assert_eq!(PeerMessage::decode(&bytes[..size]), None);
             }
         }
-        assert_eq!(
-            PeerMessage::decode(&[
-                PEER_MESSAGE_TAG,
-                9,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0,
-                0
-            ]),
-            None
-        );
+        let mut unknown = [0; 18];
+        unknown[..2].copy_from_slice(&[PEER_MESSAGE_TAG, 9]);
+        assert_eq!(PeerMessage::decode(&unknown), None);
     }
 }

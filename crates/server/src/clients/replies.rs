@@ -1,7 +1,7 @@
 //! The replies of one connection, in the order of its commands, whatever order outcomes come in.
 //!
 //! ```text
-//! output          | asked 5: 2 of 3 outcomes, then replies 6, 7 | asked 8: 0 of 1 | ...
+//! output          | open 5: 2 of 3 outcomes, then replies 6, 7 | open 8: 0 of 1 | ...
 //! next to be sent | front
 //! ```
 //!
@@ -44,18 +44,18 @@ pub(crate) struct Replies {
     output: Vec<u8>,
     /// For each unreleased turn, its number and the offset of its output.
     held: VecDeque<(u64, usize)>,
-    asked: VecDeque<OpenCommand>,
+    open: VecDeque<OpenCommand>,
     /// Bytes that are ready but wait for replies before them.
     behind_size: usize,
     /// The estimated size of the reply to one call, from recent replies.
     reply_size: usize,
     /// The blocked command. While there is one, no other command is open.
     blocked: Option<Blocked>,
-    /// Ticket of the front of `asked`.
+    /// Ticket of the front of `open`.
     front: u64,
     open_calls_count: usize,
     /// Times commands.
-    meter: Option<Meter>,
+    meter: Meter,
     /// The arguments of open commands, for the slow log.
     notes: Notes,
 }
@@ -115,43 +115,37 @@ impl Outcomes {
     }
 }
 
-impl Default for Replies {
-    fn default() -> Self {
+impl Replies {
+    pub(crate) fn new(meter: Meter) -> Self {
         Self {
             is_lost: false,
             output: Vec::new(),
             held: VecDeque::new(),
-            asked: VecDeque::new(),
+            open: VecDeque::new(),
             behind_size: 0,
             reply_size: REPLY_SIZE_FIRST,
             blocked: None,
             front: 0,
             open_calls_count: 0,
-            meter: None,
+            meter,
             notes: Notes::default(),
         }
-    }
-}
-
-impl Replies {
-    /// Creates a queue that times its commands.
-    pub(crate) fn measured(meter: Meter) -> Self {
-        Self { meter: Some(meter), ..Self::default() }
     }
 
     /// Writes the reply of a command that may be answered at once, and measures it if it is.
     pub(crate) fn begin(
         &mut self,
-        (args, at): (&[&[u8]], Micros),
+        args: &[&[u8]],
+        at: Micros,
         write: impl FnOnce(&mut Writer<'_>) -> Step,
     ) -> Step {
         let (step, start) = self.write_from(write);
-        if let (Step::Reply | Step::Close, Some(meter)) = (&step, &self.meter)
-            && let Some(command) = meter.last()
+        if matches!(step, Step::Reply | Step::Close)
+            && let Some(command) = self.meter.last()
         {
             let took = clock::steady().0.saturating_sub(at.0);
-            let written = self.asked.back().map_or(&self.output, |asked| &asked.behind);
-            meter.answered(command, (took, clock::wall), (args, &written[start..]));
+            let written = self.open.back().map_or(&self.output, |open| &open.behind);
+            self.meter.answered(command, (took, clock::wall), (args, &written[start..]));
         }
         step
     }
@@ -159,15 +153,14 @@ impl Replies {
     /// Writes and times the reply of a command that started at `at`, and advances `at` to now.
     pub(crate) fn answer(
         &mut self,
-        (args, at): (&[&[u8]], &mut Micros),
+        args: &[&[u8]],
+        at: &mut Micros,
         write: impl FnOnce(&mut Writer<'_>) -> Named,
     ) {
         let (command, start) = self.write_from(write);
         let begun = std::mem::replace(at, clock::steady());
-        if let Some(meter) = &self.meter {
-            let took = at.0.saturating_sub(begun.0);
-            meter.answered(command, (took, clock::wall), (args, &self.output[start..]));
-        }
+        let took = at.0.saturating_sub(begun.0);
+        self.meter.answered(command, (took, clock::wall), (args, &self.output[start..]));
     }
 
     /// Writes a reply behind those of all commands before.
@@ -178,13 +171,13 @@ impl Replies {
     /// Like [`Self::write`], but also returns the offset of the reply.
     fn write_from<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> (T, usize) {
         // The caller sets the protocol that the connection speaks.
-        let Some(asked) = self.asked.back_mut() else {
+        let Some(open) = self.open.back_mut() else {
             let before = self.output.len();
             return (write(&mut Writer::new(&mut self.output, Protocol::Resp2)), before);
         };
-        let before = asked.behind.len();
-        let written = write(&mut Writer::new(&mut asked.behind, Protocol::Resp2));
-        self.behind_size += asked.behind.len() - before;
+        let before = open.behind.len();
+        let written = write(&mut Writer::new(&mut open.behind, Protocol::Resp2));
+        self.behind_size += open.behind.len() - before;
         (written, before)
     }
 
@@ -197,20 +190,20 @@ impl Replies {
 
     /// Opens a command of `count` calls; one without any is answered by [`Self::settle`].
     pub(crate) fn open(&mut self, pending: Pending, count: usize, args: &[&[u8]]) -> Ticket {
-        let note_size = if self.meter.is_some() { self.notes.put(args) } else { 0 };
+        let note_size = self.notes.put(args);
         self.open_again(pending, count, Timing { work: Span::default(), note_size })
     }
 
     fn open_again(&mut self, pending: Pending, count: usize, timing: Timing) -> Ticket {
         let (outcomes, behind) = (Outcomes::new(count), Vec::new());
-        self.asked.push_back(OpenCommand { pending, timing, outcomes, behind });
+        self.open.push_back(OpenCommand { pending, timing, outcomes, behind });
         self.open_calls_count += count;
-        Ticket(self.front + self.asked.len() as u64 - 1)
+        Ticket(self.front + self.open.len() as u64 - 1)
     }
 
     /// Whether every command so far is answered.
     pub(crate) fn is_settled(&self) -> bool {
-        self.asked.is_empty() && self.blocked.is_none()
+        self.open.is_empty() && self.blocked.is_none()
     }
 
     pub(crate) fn block(&mut self, blocked: Blocked) {
@@ -237,11 +230,10 @@ impl Replies {
         }
     }
 
-    /// Answers the blocked command; false if there is none.
-    pub(crate) fn unblock(&mut self, how: UnblockReason) -> bool {
-        let Some(blocked) = self.blocked.take() else { return false };
+    /// Answers the blocked command, if there is one.
+    pub(crate) fn unblock(&mut self, how: UnblockReason) {
+        let Some(blocked) = self.blocked.take() else { return };
         blocked.unblock(how, &mut Writer::new(&mut self.output, Protocol::Resp2));
-        true
     }
 
     /// Drops the blocked command without a reply.
@@ -264,14 +256,15 @@ impl Replies {
         &mut self,
         ticket: Ticket,
         call: usize,
-        (outcome, work): (Outcome, Span),
+        outcome: Outcome,
+        work: Span,
     ) -> Option<(Ticket, Vec<Call>)> {
         let index = ticket.0.checked_sub(self.front).and_then(|index| usize::try_from(index).ok());
-        let asked = index.and_then(|index| self.asked.get_mut(index))?;
-        if !asked.outcomes.take(call, outcome) {
+        let open = index.and_then(|index| self.open.get_mut(index))?;
+        if !open.outcomes.take(call, outcome) {
             return None;
         }
-        asked.timing.work = asked.timing.work.with(work);
+        open.timing.work = open.timing.work.with(work);
         self.open_calls_count -= 1;
         self.settle()
     }
@@ -292,8 +285,7 @@ impl Replies {
 
     /// Whether a command may need another round of calls, so that no other one may start.
     pub(crate) fn is_in_rounds(&self) -> bool {
-        self.blocked.is_some()
-            || self.asked.back().is_some_and(|asked| !asked.pending.is_last_round())
+        self.blocked.is_some() || self.open.back().is_some_and(|open| !open.pending.is_last_round())
     }
 
     /// Drops bytes of the output that were sent.
@@ -319,7 +311,7 @@ impl Replies {
     /// round, and returns its calls.
     pub(crate) fn settle(&mut self) -> Option<(Ticket, Vec<Call>)> {
         while let Some(OpenCommand { pending, timing, outcomes, behind, .. }) =
-            self.asked.pop_front_if(|asked| asked.outcomes.missing == 0)
+            self.open.pop_front_if(|open| open.outcomes.missing == 0)
         {
             let command = pending.command();
             self.front += 1;
@@ -333,9 +325,10 @@ impl Replies {
             };
             match step {
                 Step::Calls { calls, pending } => {
-                    assert!(self.asked.is_empty(), "nothing began behind it");
+                    assert!(self.open.is_empty(), "nothing began behind it");
                     let ticket = self.open_again(pending, calls.len(), timing);
-                    self.keep_behind(behind);
+                    // Push messages stay behind the command for its next round.
+                    self.open[0].behind = behind;
                     return Some((ticket, calls));
                 }
                 Step::Wait(blocked) => {
@@ -356,18 +349,9 @@ impl Replies {
 
     /// Records the statistics of a command whose reply starts at offset `reply`.
     fn measure(&mut self, command: Named, timing: Timing, reply: usize) {
-        if let Some(meter) = &self.meter {
-            let note = (&mut self.notes, timing.note_size);
-            let took = (timing.work.micros(), clock::wall);
-            meter.answered_later(command, took, note, &self.output[reply..]);
-        }
-    }
-
-    /// Keeps push messages queued behind a command that needs another round.
-    fn keep_behind(&mut self, behind: Vec<u8>) {
-        if let Some(asked) = self.asked.back_mut() {
-            asked.behind = behind;
-        }
+        let note = (&mut self.notes, timing.note_size);
+        let took = (timing.work.micros(), clock::wall);
+        self.meter.answered_later(command, took, note, &self.output[reply..]);
     }
 
     /// Updates the estimated reply size: it rises at once and decays slowly.

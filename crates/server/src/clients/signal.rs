@@ -14,7 +14,7 @@ pub(crate) struct Signal {
 
 impl std::fmt::Debug for Signal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Signal").field("is_given", &self.is_set.get()).finish_non_exhaustive()
+        f.debug_struct("Signal").field("is_set", &self.is_set.get()).finish_non_exhaustive()
     }
 }
 

@@ -5,16 +5,14 @@ use std::rc::Rc;
 use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
-use redis::PointCommand;
-use redis::{AcksWanted, Now, Pending, Session, Step};
+use redis::{AcksWanted, Now, Pending, PointCommand, Query, Session, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
 use super::Clients;
 use super::connection::Client;
-use super::progress::Started;
 use super::queries;
-use super::replies::Replies;
+use super::replies::{Replies, Ticket};
 
 /// How many commands are prefetched.
 pub(super) const PREFETCH_COUNT: usize = 16;
@@ -45,7 +43,7 @@ pub(super) struct State {
     /// Its next command waits until then, because of `CLIENT PAUSE`.
     pub(super) paused_until: Option<causality::Instant>,
     /// Input that is not processed yet.
-    pub(super) left: Unparsed,
+    pub(super) unparsed: Unparsed,
 }
 
 /// What remains in a client's input buffer.
@@ -56,7 +54,7 @@ pub(super) enum Unparsed {
     /// Perhaps commands, for which there was no room.
     NoRoom,
     /// Commands that have to wait for something else.
-    Others,
+    Deferred,
 }
 
 /// A blocked client, from the first check of its keys to its reply.
@@ -65,6 +63,32 @@ pub(super) struct Waiting {
     pub(super) retry_at: Instant,
     /// A wake-up came during a check, so it checks again.
     pub(super) needs_retry: bool,
+}
+
+/// A parsed command, about to be started.
+pub(super) struct Incoming<'a> {
+    pub(super) clients: &'a Clients,
+    pub(super) client: &'a Rc<Client>,
+    pub(super) args: &'a [&'a [u8]],
+    /// More input follows it.
+    pub(super) has_more: bool,
+    pub(super) now: Now,
+    /// When it starts; advanced when it is answered at once, so that the next one starts then.
+    pub(super) at: &'a mut Micros,
+}
+
+/// The result of starting a command.
+pub(super) enum Started {
+    /// Its reply is written.
+    Now,
+    /// It needs these calls.
+    Calls(Ticket, Vec<Call>),
+    /// It waits for a slow request, such as a login.
+    SlowRequest(Query),
+    /// It must be started again once all earlier commands are answered.
+    Later,
+    /// It must be started again at this time, because of `CLIENT PAUSE`.
+    Paused(causality::Instant),
 }
 
 impl State {
@@ -94,7 +118,7 @@ impl State {
 
     /// Whether there is room again for commands that are left.
     pub(super) fn may_resume(&self) -> bool {
-        self.left == Unparsed::NoRoom && self.may_take()
+        self.unparsed == Unparsed::NoRoom && self.may_take()
     }
 
     pub(super) fn may_take(&self) -> bool {
@@ -127,12 +151,10 @@ impl State {
     /// Runs a point command on the fast path; false when it needs a call.
     fn serve_point_command(
         &mut self,
-        clients: &Clients,
-        client: &Rc<Client>,
         point: &PointCommand<'_>,
-        (args, has_more): (&[&[u8]], bool),
-        (now, at): (Now, &mut Micros),
+        incoming: &mut Incoming<'_>,
     ) -> bool {
+        let Incoming { clients, client, args, has_more, now, .. } = *incoming;
         if !clients.held_replies.is_open() || !self.replies.is_settled() {
             return false;
         }
@@ -142,7 +164,7 @@ impl State {
                 clients.held_replies.note_written();
             }
             clients.held_replies.serve(client, has_more, |turn| replies.hold(turn));
-            replies.answer((args, at), |writer| {
+            replies.answer(args, incoming.at, |writer| {
                 session.answer_point_command(point, done, now.instant, writer)
             });
         };
@@ -150,17 +172,17 @@ impl State {
     }
 
     /// Runs a command that involves no other node; returns it if it needs ordinary calls.
-    fn serve(
+    fn serve_unreplicated(
         &mut self,
-        clients: &Clients,
-        client: &Rc<Client>,
-        (pending, calls): (Pending, Vec<Call>),
-        (args, now, at): (&[&[u8]], Now, &mut Micros),
+        pending: Pending,
+        calls: Vec<Call>,
+        incoming: &mut Incoming<'_>,
     ) -> Option<(Pending, Vec<Call>)> {
+        let Incoming { clients, client, args, now, .. } = *incoming;
         let is_alone = clients.held_replies.is_open()
             && self.replies.is_settled()
             && !self.session.is_caching()
-            && *at < Micros::from_millis(now.instant.plus(DIRECT_MS))
+            && *incoming.at < Micros::from_millis(now.instant.plus(DIRECT_MS))
             && pending.is_last_round()
             && !clients.hub.has_waiters()
             && !clients.hub.publishes_events();
@@ -171,7 +193,7 @@ impl State {
         };
         clients.held_replies.note_written();
         clients.held_replies.serve(client, false, |turn| self.replies.hold(turn));
-        self.replies.answer((args, at), |writer| {
+        self.replies.answer(args, incoming.at, |writer| {
             let command = pending.command();
             let step = redis::finish(pending, &[outcome], writer);
             assert!(matches!(step, Step::Reply), "it was the last round");
@@ -182,37 +204,20 @@ impl State {
 
     /// Takes one command: classifies it, and runs it on the fast path if it can.
     #[inline]
-    pub(super) fn take(
-        &mut self,
-        clients: &Clients,
-        client: &Rc<Client>,
-        (args, has_more): (&[&[u8]], bool),
-        (now, at): (Now, &mut Micros),
-    ) -> Started {
-        let point = self.session.point_command(args);
-        self.used_fast_path = point.as_ref().is_some_and(|point| {
-            self.serve_point_command(clients, client, point, (args, has_more), (now, at))
-        });
-        if self.used_fast_path {
-            Started::Now
-        } else {
-            self.begin(clients, client, point.as_ref(), args, (now, at))
-        }
+    pub(super) fn take(&mut self, incoming: &mut Incoming<'_>) -> Started {
+        let point = self.session.point_command(incoming.args);
+        self.used_fast_path =
+            point.as_ref().is_some_and(|point| self.serve_point_command(point, incoming));
+        if self.used_fast_path { Started::Now } else { self.begin(point.as_ref(), incoming) }
     }
 
     /// Begins a command that needs more than the fast path.
-    fn begin(
-        &mut self,
-        clients: &Clients,
-        client: &Rc<Client>,
-        point: Option<&PointCommand<'_>>,
-        args: &[&[u8]],
-        (now, at): (Now, &mut Micros),
-    ) -> Started {
+    fn begin(&mut self, point: Option<&PointCommand<'_>>, incoming: &mut Incoming<'_>) -> Started {
+        let Incoming { clients, args, now, .. } = *incoming;
         if let Some(until) = self.session.paused_until(args, now.instant) {
             return Started::Paused(until);
         }
-        let (session, view, read) = (&mut self.session, clients.view(), (args, *at));
+        let (session, view) = (&mut self.session, clients.view());
         if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"))
             && session.user().is_some()
         {
@@ -222,11 +227,10 @@ impl State {
             Some(point) => session.begin_point_command(point, args, now, &view, writer),
             None => redis::begin(session, args, now, &view, writer),
         };
-        match self.replies.begin(read, begin) {
+        match self.replies.begin(args, *incoming.at, begin) {
             Step::Reply => Started::Now,
             Step::Calls { calls, pending } => {
-                let Some((pending, calls)) =
-                    self.serve(clients, client, (pending, calls), (args, now, at))
+                let Some((pending, calls)) = self.serve_unreplicated(pending, calls, incoming)
                 else {
                     return Started::Now;
                 };
@@ -234,7 +238,7 @@ impl State {
                 if calls.is_empty() {
                     // It is answered at once if nothing is open before it.
                     let more = self.replies.settle();
-                    assert!(more.is_none(), "what asks nothing asks nothing later");
+                    assert!(more.is_none(), "a command without calls has no further round");
                 }
                 Started::Calls(ticket, calls)
             }
@@ -244,7 +248,7 @@ impl State {
                     let mut node = clients.shared.node.borrow_mut();
                     self.wait =
                         Some(node.begin_wait(self.session.session_id(), *count, *is_durable));
-                    clients.shared.inbox.push_at(*at, Event::Woken);
+                    clients.shared.inbox.push_at(*incoming.at, Event::Woken);
                 }
                 self.replies.block(blocked);
                 Started::Now

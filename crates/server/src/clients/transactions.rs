@@ -48,7 +48,7 @@ pub(super) struct Running {
 pub(super) struct Notifications {
     events: Vec<Publication>,
     /// Keys that blocked clients may wait for.
-    fed: Vec<ReadyKey>,
+    ready_keys: Vec<ReadyKey>,
 }
 
 /// The first transaction is running; the others wait for it.
@@ -69,13 +69,13 @@ impl World for NodeWorld<'_> {
         let outcome = self.node.run_in_transaction(self.now, &call);
         if !matches!(outcome, Outcome::Failed(_)) {
             let is_awaited = self.clients.hub.has_waiters();
-            let fed = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
+            let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
             let events = self.event_classes.messages(&call, &outcome);
-            if !fed.is_empty() || !events.is_empty() {
+            if !ready_keys.is_empty() || !events.is_empty() {
                 let mut all = self.clients.notifications.borrow_mut();
-                let held = all.entry(self.id).or_default();
-                held.fed.extend(fed);
-                held.events.extend(events);
+                let deferred = all.entry(self.id).or_default();
+                deferred.ready_keys.extend(ready_keys);
+                deferred.events.extend(events);
             }
         }
         outcome
@@ -120,13 +120,8 @@ impl Clients {
         for command in commands {
             match Execution::read(&command.command, (&self.hub, &guard), at) {
                 Some(run) => {
-                    let since = None;
-                    self.transactions.borrow_mut().push_back(Running {
-                        command,
-                        run,
-                        since,
-                        announced_at: None,
-                    });
+                    let running = Running { command, run, since: None, announced_at: None };
+                    self.transactions.borrow_mut().push_back(running);
                 }
                 None => {
                     let reply =
@@ -135,17 +130,12 @@ impl Clients {
                 }
             }
         }
-        self.resume_transactions(node, (now, at), out);
+        self.resume_transactions(node, at, out);
     }
 
     /// Runs the queued transactions until all are done, or one yields.
-    fn resume_transactions(
-        &self,
-        node: &mut Node<Store>,
-        (now, at): (causality::Instant, Now),
-        out: &mut Outbox,
-    ) {
-        let (view, begun) = (self.view(), clock::steady());
+    fn resume_transactions(&self, node: &mut Node<Store>, at: Now, out: &mut Outbox) {
+        let (view, now, begun) = (self.view(), at.instant, clock::steady());
         let until = Micros(begun.0 + SLICE_MICROS);
         while let Some(mut running) = self.next_transaction() {
             if running.run.is_caching() {
@@ -196,11 +186,11 @@ impl Clients {
     /// Publishes the events of a transaction that has met its level. Blocked clients are woken in
     /// any case: its writes may have been applied.
     pub(crate) fn on_answered(&self, transaction: RequestId, is_done: bool) {
-        let Some(held) = self.notifications.borrow_mut().remove(&transaction) else { return };
+        let Some(deferred) = self.notifications.borrow_mut().remove(&transaction) else { return };
         if is_done {
-            self.hub.publish_events(held.events);
+            self.hub.publish_events(deferred.events);
         }
-        held.fed.into_iter().for_each(|key| self.hub.wake_later(key));
+        deferred.ready_keys.into_iter().for_each(|key| self.hub.wake_later(key));
     }
 
     /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of

@@ -13,8 +13,12 @@ fn open(replies: &mut Replies, keys: usize) -> Ticket {
     begin(replies, &args)
 }
 
+fn session() -> Session {
+    Session::new(ClientId(1), String::new(), String::new(), Instant(0))
+}
+
 fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
-    let mut session = Session::new(ClientId(1), String::new(), String::new(), Instant(0));
+    let mut session = session();
     let (me, started) = (NodeId(1), Instant(0));
     let view = ClusterView {
         me,
@@ -39,7 +43,7 @@ fn close(
     call: usize,
     outcome: Outcome,
 ) -> Option<(Ticket, Vec<Call>)> {
-    replies.close(ticket, call, (outcome, Span::default()))
+    replies.close(ticket, call, outcome, Span::default())
 }
 
 fn value(text: &str) -> Outcome {
@@ -48,7 +52,7 @@ fn value(text: &str) -> Outcome {
 
 #[test]
 fn replies_keep_the_order_of_commands() {
-    let mut replies = Replies::default();
+    let mut replies = Replies::new(session().meter());
     replies.write(|writer| writer.simple("first"));
     let a = open(&mut replies, 2);
     replies.write(|writer| writer.simple("between"));
@@ -82,7 +86,7 @@ fn fill(replies: &mut Replies) -> Vec<Ticket> {
 
 #[test]
 fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
-    let mut replies = Replies::default();
+    let mut replies = Replies::new(session().meter());
     let first = fill(&mut replies).len();
     assert_eq!(first, OUTPUT_SIZE_MAX / REPLY_SIZE_FIRST);
     let long = "x".repeat(100_000);
@@ -101,7 +105,7 @@ fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
 
 #[test]
 fn replies_that_wait_behind_a_call_take_room_too() {
-    let mut replies = Replies::default();
+    let mut replies = Replies::new(session().meter());
     let first = open(&mut replies, 1);
     let long = "x".repeat(OUTPUT_SIZE_MAX);
     replies.write(|writer| writer.bulk(long.as_bytes()));
@@ -113,7 +117,7 @@ fn replies_that_wait_behind_a_call_take_room_too() {
 
 #[test]
 fn a_held_reply_blocks_later_replies() {
-    let mut replies = Replies::default();
+    let mut replies = Replies::new(session().meter());
     replies.write(|writer| writer.simple("free"));
     assert!(replies.hold(1));
     replies.write(|writer| writer.simple("one"));
@@ -132,7 +136,7 @@ fn a_held_reply_blocks_later_replies() {
 
 #[test]
 fn unexpected_outcomes_are_ignored() {
-    let mut replies = Replies::default();
+    let mut replies = Replies::new(session().meter());
     let a = open(&mut replies, 1);
     let _ = close(&mut replies, a, 1, value("beyond"));
     let _ = close(&mut replies, Ticket(a.0 + 1), 0, value("unknown"));
@@ -145,7 +149,7 @@ fn unexpected_outcomes_are_ignored() {
 
 #[test]
 fn a_multi_round_command_continues_until_it_replies() {
-    let mut replies = Replies::default();
+    let mut replies = Replies::new(session().meter());
     let before = open(&mut replies, 1);
     let ticket = begin(&mut replies, &[b"SUNIONSTORE", b"d", b"a", b"b"]);
     assert!(replies.is_in_rounds());
