@@ -36,7 +36,7 @@ use crate::net::socket::Socket;
 use crate::tls::Tls;
 use crate::turns::inbox::Inbox;
 use backoff::Backoff;
-use handshake::{Established, HandshakeError, Handshaker, Side};
+use handshake::{Established, Framed, HandshakeError, Handshaker, Side};
 use link::Link;
 
 /// The timeout of connecting and the handshake together.
@@ -228,10 +228,10 @@ impl Peers {
             let connected =
                 if link.is_up() { None } else { Some(self.connect(id, &address).await) };
             match connected {
-                Some(Ok(established)) => {
+                Some(Ok((_, framed))) => {
                     backoff.reset();
                     logged_reasons.clear();
-                    self.use_link(link, established).await;
+                    self.use_link(link, framed).await;
                 }
                 Some(Err(error)) if !link.is_up() => {
                     if error.is_refused_connection() {
@@ -298,10 +298,7 @@ impl Peers {
         };
         drop(registration);
         match established.unwrap_or_else(|_| Err(timed_out())) {
-            Ok(established) => {
-                let link = self.link_with(established.node);
-                self.use_link(&link, established).await;
-            }
+            Ok((node, framed)) => self.use_link(&self.link_with(node), framed).await,
             Err(error) => self.note_refusal(&error),
         }
     }
@@ -374,10 +371,10 @@ impl Peers {
         }
     }
 
-    async fn use_link(&self, link: &Link, established: Established) {
+    async fn use_link(&self, link: &Link, framed: Framed) {
         let peer = link.peer.0;
         self.log.info(format_args!("link to node {peer} is up"));
-        let end = link.run(established, &self.inbox).await;
+        let end = link.run(framed, &self.inbox).await;
         self.log.info(format_args!("link to node {peer} is down: {end}"));
         self.probe(link).await;
     }

@@ -3,7 +3,6 @@
 //! Invariant: a store with damage that no checkpoint covers is not served, because its clocks would
 //! claim operations that its rows lack.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use crate::config::{Config, Flush};
 use crate::disk::identity;
 use crate::log::Log;
 use crate::serve::ServeError;
+use crate::tls::random;
 
 pub(crate) type Store = DurableStore;
 
@@ -47,11 +47,9 @@ fn start_helper() -> Sender<BackgroundTask> {
 }
 
 fn options(config: &Config) -> Options {
-    let random = RandomState::new();
-    let halves = [random.hash_one(0), random.hash_one(1)].map(u128::from);
     Options {
         cluster: u128::from(config.cluster),
-        store: halves[0] << 64 | halves[1],
+        store: u128::from_le_bytes(random()),
         flush: match config.flush {
             Flush::Always => FlushPolicy::Always,
             Flush::Periodic => FlushPolicy::Interval(PERIOD),

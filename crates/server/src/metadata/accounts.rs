@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 use super::{Record, passwords};
 use crate::config::Config;
 use crate::net::evictable::EvictableConnections;
+use crate::tls::random;
 
 /// The most pending password checks; further ones are refused.
 const WAITING_COUNT_MAX: usize = 256;
@@ -49,7 +50,7 @@ impl Accounts {
             guard: Rc::default(),
             record,
             default,
-            key: hmac::Key::new(hmac::HMAC_SHA256, &passwords::random::<32>()),
+            key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()),
             known: RefCell::default(),
             comparing: Semaphore::new(1),
             waiting: EvictableConnections::default(),

@@ -8,8 +8,9 @@
 use std::num::NonZeroU32;
 
 use api::hexadecimal;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, pbkdf2};
+
+use crate::tls::random;
 
 /// About a tenth of a second of one core.
 const ITERATIONS: u32 = 210_000;
@@ -59,13 +60,6 @@ fn verify(hashes: &str, password: &[u8]) -> Option<bool> {
         }
         _ => None,
     }
-}
-
-/// Unpredictable bytes.
-pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
-    let mut bytes = [0; SIZE];
-    SystemRandom::new().fill(&mut bytes).expect("the system has randomness");
-    bytes
 }
 
 /// Returns `count` random hexadecimal digits, 1024 at most.

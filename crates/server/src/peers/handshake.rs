@@ -15,7 +15,7 @@
 //! before the proof.
 
 use std::cell::Cell;
-use std::hash::{BuildHasher as _, Hasher as _, RandomState};
+use std::hash::Hasher as _;
 use std::io;
 
 use causality::{Incarnation, NodeId};
@@ -28,6 +28,7 @@ use wire::{
 
 use crate::config::Config;
 use crate::net::socket::{Binding, Socket};
+use crate::tls::random;
 
 /// The size limit of a frame before authentication.
 const HANDSHAKE_LIMIT: FrameLimit = FrameLimit(4096);
@@ -41,16 +42,8 @@ pub(super) struct Handshaker {
     secret: String,
 }
 
-/// An authenticated peer, and the two ends of the link to it.
-#[derive(Debug)]
-pub(super) struct Established {
-    pub(super) node: NodeId,
-    pub(super) socket: Socket,
-    pub(super) encoder: Encoder,
-    pub(super) decoder: Decoder,
-    /// Bytes that were read past the handshake.
-    pub(super) input: Vec<u8>,
-}
+/// An authenticated peer, and the connection to it.
+pub(super) type Established = (NodeId, Framed);
 
 /// On which side of a connection this node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +80,18 @@ pub(super) enum HandshakeError {
 }
 
 impl HandshakeError {
+    /// The reason to send to the peer; `None` if no refusal is sent.
+    const fn reason(&self) -> Option<Reason> {
+        match self {
+            Self::Socket(_) | Self::Refused { .. } | Self::Crowded => None,
+            Self::Wire(_) | Self::NoHello | Self::Unexpected(_) => Some(Reason::Invalid),
+            Self::Linked(_) => Some(Reason::Busy),
+            Self::InUse(_) => Some(Reason::InUse),
+            Self::Cluster | Self::Secret => Some(Reason::Cluster),
+            Self::Version(_) => Some(Reason::Version),
+        }
+    }
+
     /// Whether the host refused the connection.
     pub(super) fn is_refused_connection(&self) -> bool {
         matches!(self, Self::Socket(error) if error.kind() == io::ErrorKind::ConnectionRefused)
@@ -124,9 +129,7 @@ impl Handshaker {
             // Best effort: the peer may have disconnected.
             let _ = framed.send(&Message::Refused { request, reason, text }).await;
         }
-        let node = established?;
-        let Framed { socket, encoder, decoder, input } = framed;
-        Ok(Established { node, socket, encoder, decoder, input })
+        Ok((established?, framed))
     }
 
     async fn exchange(
@@ -140,7 +143,7 @@ impl Handshaker {
             cluster: self.cluster,
             node: self.me,
             incarnation: self.incarnation.get(),
-            challenge: challenge(),
+            challenge: Challenge(random()),
             proof: Proof::default(),
         };
         framed.send(&Message::Hello(ours)).await?;
@@ -187,30 +190,18 @@ impl Handshaker {
     }
 }
 
-impl HandshakeError {
-    /// The reason to send to the peer; `None` if no refusal is sent.
-    const fn reason(&self) -> Option<Reason> {
-        match self {
-            Self::Socket(_) | Self::Refused { .. } | Self::Crowded => None,
-            Self::Wire(_) | Self::NoHello | Self::Unexpected(_) => Some(Reason::Invalid),
-            Self::Linked(_) => Some(Reason::Busy),
-            Self::InUse(_) => Some(Reason::InUse),
-            Self::Cluster | Self::Secret => Some(Reason::Cluster),
-            Self::Version(_) => Some(Reason::Version),
-        }
-    }
-}
-
-/// A connection during its handshake.
-struct Framed {
-    socket: Socket,
-    encoder: Encoder,
-    decoder: Decoder,
-    input: Vec<u8>,
+/// A connection with the state of its framing.
+#[derive(Debug)]
+pub(super) struct Framed {
+    pub(super) socket: Socket,
+    pub(super) encoder: Encoder,
+    pub(super) decoder: Decoder,
+    /// Bytes that were read and not decoded yet.
+    pub(super) input: Vec<u8>,
 }
 
 impl Framed {
-    fn new(socket: Socket) -> Self {
+    pub(super) fn new(socket: Socket) -> Self {
         let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
         Self { socket, encoder, decoder: Decoder::new(), input: Vec::new() }
     }
@@ -239,15 +230,6 @@ impl Framed {
             }
         }
     }
-}
-
-/// Unpredictable bytes: hashes under keys that the system chose for this process.
-fn challenge() -> Challenge {
-    let random = RandomState::new();
-    let halves = [random.hash_one(0), random.hash_one(1)].map(u64::to_le_bytes);
-    let mut bytes = [0; 16];
-    bytes.copy_from_slice(halves.as_flattened());
-    Challenge(bytes)
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use wire::{Decoder, Encoder, FrameLimit, Message, RequestId, Scan, WireError, scan};
 
-use super::handshake::Established;
-use super::send_queue::{Readiness, SendQueue};
+use super::handshake::Framed;
+use super::send_queue::SendQueue;
 use crate::clock::{self, stall};
 use crate::net::socket::Socket;
 use crate::turns::inbox::Inbox;
@@ -43,7 +43,7 @@ pub(crate) struct Link {
     is_cut: Cell<bool>,
     dropped_count: Cell<u64>,
     /// Wakes the task waiting for the reply to a ping.
-    answered: Rc<Notify>,
+    answered: Notify,
     /// Wakes the task of the connection: it is replaced, cut, or has more to send.
     changed: Notify,
     /// Wakes the task waiting for the link to be restored.
@@ -80,32 +80,26 @@ impl Link {
             since: Cell::new(None),
             is_cut: Cell::new(false),
             dropped_count: Cell::new(0),
-            answered: Rc::default(),
+            answered: Notify::new(),
             changed: Notify::new(),
             restored: Notify::new(),
         }
     }
 
     /// Serves a connection until it fails, is replaced or is cut.
-    pub(super) async fn run(&self, established: Established, inbox: &Inbox) -> LinkEnd {
-        let socket = Rc::new(established.socket);
+    pub(super) async fn run(&self, framed: Framed, inbox: &Inbox) -> LinkEnd {
+        let Framed { socket, encoder, decoder, input } = framed;
+        let socket = Rc::new(socket);
         let send_queue = SendQueue::new(self.delay, self.queue_size_max);
-        let connection =
-            Connection { socket: Rc::clone(&socket), encoder: established.encoder, send_queue };
+        let connection = Connection { socket: Rc::clone(&socket), encoder, send_queue };
         if self.connection.borrow_mut().replace(connection).is_some() {
             inbox.push(Event::LinkDown(self.peer));
             self.changed.notify_waiters();
         }
         self.since.set(Some(Instant::now()));
         inbox.push(Event::LinkUp(self.peer));
-        let Established { decoder, input, .. } = established;
-        let answered = Rc::clone(&self.answered);
-        let mut receiver = Receiver { peer: self.peer, decoder, input, answered };
-        let ended = match receiver.decode(inbox) {
-            Ok(()) => self.run_io(&socket, &mut receiver, inbox).await,
-            Err(error) => Err(error.into()),
-        };
-        let Err(end) = ended;
+        let receiver = Receiver { link: self, inbox, decoder, input };
+        let Err(end) = self.run_io(&socket, receiver).await;
         if self.is_current(&socket) {
             *self.connection.borrow_mut() = None;
             inbox.push(Event::LinkDown(self.peer));
@@ -140,24 +134,18 @@ impl Link {
     pub(super) fn send(&self, message: &Message, now: Instant) -> Result<(), wire::TooLong> {
         let mut connection = self.connection.borrow_mut();
         let Some(Connection { encoder, send_queue, .. }) = &mut *connection else { return Ok(()) };
-        match send_queue.append(now, |out| encoder.message(message, out)) {
-            Some(Ok(())) => Ok(()),
-            Some(Err(too_long)) => {
-                self.count_dropped();
-                Err(too_long)
-            }
-            None => {
-                self.count_dropped();
-                Ok(())
-            }
+        let queued = send_queue.append(now, |out| encoder.message(message, out));
+        if !matches!(queued, Some(Ok(()))) {
+            self.dropped_count.update(|count| count + 1);
         }
+        queued.unwrap_or(Ok(()))
     }
 
     /// Writes the due bytes, and wakes the task if any remain.
     pub(super) fn flush(&self, now: Instant) {
         // The task handles a broken connection.
         let _ = self.write(now);
-        if self.readiness(now) != Readiness::Empty || self.has_unsent() {
+        if self.next_due().is_some() || self.has_unsent() {
             self.changed.notify_waiters();
         }
     }
@@ -186,9 +174,10 @@ impl Link {
     async fn run_io(
         &self,
         socket: &Rc<Socket>,
-        receiver: &mut Receiver,
-        inbox: &Inbox,
+        mut receiver: Receiver<'_>,
     ) -> Result<std::convert::Infallible, LinkEnd> {
+        // The handshake may have read past its last frame.
+        receiver.decode()?;
         loop {
             // Register before checking, so that no wake-up is missed.
             let changed = self.changed.notified();
@@ -198,23 +187,19 @@ impl Link {
             if self.is_cut() {
                 return Err(LinkEnd::Cut);
             }
-            inbox.room().await;
-            let readiness = self.readiness(Instant::now());
-            let may_write = readiness == Readiness::Due || socket.has_unsent();
-            let due = match readiness {
-                Readiness::Later(due) => Some(due),
-                Readiness::Empty | Readiness::Due => None,
-            };
+            receiver.inbox.room().await;
+            let (due, now) = (self.next_due(), Instant::now());
+            let may_write = due.is_some_and(|due| due <= now) || socket.has_unsent();
             tokio::select! {
                 ready = socket.readable() => {
                     ready?;
-                    receiver.read(socket, inbox)?;
+                    receiver.read(socket)?;
                 }
                 ready = socket.writable(), if may_write => {
                     ready?;
                     self.write(Instant::now())?;
                 }
-                () = clock::reach(due) => {
+                () = clock::reach(due.filter(|due| *due > now)) => {
                     self.write(Instant::now())?;
                 }
                 () = changed => {}
@@ -236,9 +221,8 @@ impl Link {
         socket.flush()
     }
 
-    fn readiness(&self, now: Instant) -> Readiness {
-        let connection = self.connection.borrow();
-        connection.as_ref().map_or(Readiness::Empty, |one| one.send_queue.readiness(now))
+    fn next_due(&self) -> Option<Instant> {
+        self.connection.borrow().as_ref()?.send_queue.next_due()
     }
 
     fn has_unsent(&self) -> bool {
@@ -249,33 +233,30 @@ impl Link {
         let connection = self.connection.borrow();
         connection.as_ref().is_some_and(|current| Rc::ptr_eq(&current.socket, socket))
     }
-
-    fn count_dropped(&self) {
-        self.dropped_count.set(self.dropped_count.get() + 1);
-    }
 }
 
 /// The receiving end of a connection.
-struct Receiver {
-    peer: NodeId,
+struct Receiver<'a> {
+    link: &'a Link,
+    inbox: &'a Inbox,
     decoder: Decoder,
     input: Vec<u8>,
-    answered: Rc<Notify>,
 }
 
-impl Receiver {
-    fn read(&mut self, socket: &Socket, inbox: &Inbox) -> Result<(), LinkEnd> {
+impl Receiver<'_> {
+    fn read(&mut self, socket: &Socket) -> Result<(), LinkEnd> {
         self.input.reserve(READ_SIZE);
         match socket.try_read_buf(&mut self.input) {
             Ok(0) => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
-            Ok(_) => Ok(self.decode(inbox)?),
+            Ok(_) => Ok(self.decode()?),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Hands every complete message to the node.
-    fn decode(&mut self, inbox: &Inbox) -> Result<(), WireError> {
+    fn decode(&mut self) -> Result<(), WireError> {
+        let (from, inbox) = (self.link.peer, self.inbox);
         let mut position = 0;
         while let Scan::Complete { frame, size } =
             scan(self.input.get(position..).unwrap_or_default(), FrameLimit::default())?
@@ -283,12 +264,14 @@ impl Receiver {
             let message = self.decoder.message(&frame)?;
             position += size;
             match message {
-                Message::StatusResponse { request: PING, .. } => self.answered.notify_waiters(),
+                Message::StatusResponse { request: PING, .. } => {
+                    self.link.answered.notify_waiters();
+                }
                 // The forwarding node may have abandoned the call while this process was stalled.
                 Message::Forward { .. } => {
-                    inbox.push_at(stall::arrived(), Event::Received { from: self.peer, message });
+                    inbox.push_at(stall::arrived(), Event::Received { from, message });
                 }
-                message => inbox.push(Event::Received { from: self.peer, message }),
+                message => inbox.push(Event::Received { from, message }),
             }
         }
         inbox.note_read(position);

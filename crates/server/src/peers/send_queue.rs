@@ -10,17 +10,6 @@ use tokio::time::Instant;
 /// The buffer capacity that an idle link keeps.
 const SPARE_SIZE_MAX: usize = 256 * 1024;
 
-/// Whether queued bytes may be sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Readiness {
-    /// Nothing waits.
-    Empty,
-    /// Something may be sent now.
-    Due,
-    /// The next bytes may be sent then.
-    Later(Instant),
-}
-
 /// The queue of one link.
 #[derive(Debug)]
 pub(super) struct SendQueue {
@@ -67,12 +56,9 @@ impl SendQueue {
         Some(written)
     }
 
-    pub(super) fn readiness(&self, now: Instant) -> Readiness {
-        match self.chunks.front() {
-            None => Readiness::Empty,
-            Some(chunk) if chunk.due <= now => Readiness::Due,
-            Some(chunk) => Readiness::Later(chunk.due),
-        }
+    /// When the next bytes may be sent; `None` if the queue is empty.
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.chunks.front().map(|chunk| chunk.due)
     }
 
     /// The bytes to be sent next, if any are due.
@@ -120,14 +106,14 @@ mod tests {
     fn undelayed_messages_form_one_chunk() {
         let now = some_instant();
         let mut queue = SendQueue::new(Duration::ZERO, 100);
-        assert_eq!(queue.readiness(now), Readiness::Empty);
+        assert_eq!(queue.next_due(), None);
         assert!(put(&mut queue, now, "one"));
         assert!(put(&mut queue, now + MOMENT, "two"));
         assert_eq!(queue.due(now), Some(b"onetwo".as_slice()));
         queue.sent(4);
         assert_eq!(queue.due(now), Some(b"wo".as_slice()));
         queue.sent(2);
-        assert_eq!((queue.due(now), queue.readiness(now)), (None, Readiness::Empty));
+        assert_eq!((queue.due(now), queue.next_due()), (None, None));
     }
 
     #[test]
@@ -137,10 +123,7 @@ mod tests {
         put(&mut queue, now, "a");
         put(&mut queue, now, "b");
         put(&mut queue, now + MOMENT, "c");
-        assert_eq!(
-            (queue.due(now), queue.readiness(now)),
-            (None, Readiness::Later(now + 5 * MOMENT))
-        );
+        assert_eq!((queue.due(now), queue.next_due()), (None, Some(now + 5 * MOMENT)));
         let later = now + 5 * MOMENT;
         assert_eq!(queue.due(later), Some(b"ab".as_slice()));
         queue.sent(2);

@@ -46,7 +46,7 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 #[test]
 fn members_of_one_cluster_with_one_secret_connect() {
     let (a, b) = new_peer(&handshaker(1, 9, "s"), &handshaker(2, 9, "s"));
-    assert_eq!((a.unwrap().node, b.unwrap().node), (NodeId(2), NodeId(1)));
+    assert_eq!((a.unwrap().0, b.unwrap().0), (NodeId(2), NodeId(1)));
 }
 
 #[track_caller]
@@ -81,7 +81,7 @@ fn a_proof_is_good_for_one_direction_only() {
     assert_ne!(proof, us.prove(Challenge([6; 16]), a, b, None));
     assert_ne!(proof, handshaker(1, 9, "t").prove(challenge, a, b, None));
     assert_ne!(proof, us.prove(challenge, a, b, Some([0; 32])), "another connection");
-    assert_ne!(super::challenge(), super::challenge());
+    assert_ne!(random::<16>(), random::<16>());
 }
 
 #[test]

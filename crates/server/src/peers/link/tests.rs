@@ -2,23 +2,10 @@
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{LocalSet, spawn_local};
-use wire::ProtocolVersion;
 
 use super::*;
 
 const PEER: NodeId = NodeId(2);
-
-/// One end of a link after the handshake.
-fn established(socket: TcpStream) -> Established {
-    let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
-    Established {
-        node: PEER,
-        socket: socket.into(),
-        encoder,
-        decoder: Decoder::new(),
-        input: Vec::new(),
-    }
-}
 
 async fn sockets() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -46,7 +33,7 @@ impl End {
     /// Uses a connection in the background.
     fn connect(&self, socket: TcpStream) -> tokio::task::JoinHandle<String> {
         let (link, inbox) = (Rc::clone(&self.link), Rc::clone(&self.inbox));
-        spawn_local(async move { link.run(established(socket), &inbox).await.to_string() })
+        spawn_local(async move { link.run(Framed::new(socket.into()), &inbox).await.to_string() })
     }
 
     fn send(&self, text: &str) {
@@ -57,7 +44,7 @@ impl End {
 
     /// Waits for the next event and describes it.
     async fn heard(&self) -> String {
-        let receive_hello = async {
+        let next_event = async {
             self.inbox.arrived().await;
             let mut taken = Vec::new();
             self.inbox.take(1, &mut taken);
@@ -76,7 +63,7 @@ impl End {
                 other => panic!("unexpected {other:?}"),
             }
         };
-        timeout(Duration::from_secs(5), receive_hello).await.expect("an event arrives")
+        timeout(Duration::from_secs(5), next_event).await.expect("an event arrives")
     }
 }
 
