@@ -127,7 +127,7 @@ pub fn serve(
     // Bind before joining: an admitted node must be able to serve.
     let ports = Ports::bind(config)?;
     let origin = origin(config, &identity, join)?;
-    identity.begin()?;
+    identity.save()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let running = run_until_stopped(config, &mut identity, origin, ports, parent, ready);
     let shared = LocalSet::new().block_on(&runtime, running)?;

@@ -67,19 +67,11 @@ pub enum ClientsTls {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file cannot be read or parsed.
+    /// A file cannot be read or parsed, or no peer would accept the certificate in it.
     #[error("`{key}` is {path}: {what}")]
     File {
         /// Which setting names it.
         key: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        what: String,
-    },
-    /// No peer would accept the certificate.
-    #[error("`tls_certificate` is {path}: {what}")]
-    Unusable {
         /// The file.
         path: PathBuf,
         /// What is wrong.
@@ -164,7 +156,7 @@ impl Current {
         let roots = Arc::new(files::roots("tls_ca", &config.ca)?);
         let identity = Identity::read(&config.certificate, &config.key)?;
         let leaf = identity.chain.first().expect("an identity has a certificate");
-        let unusable = |what: String| TlsError::Unusable { path: config.certificate.clone(), what };
+        let unusable = |what: String| files::invalid("tls_certificate", &config.certificate, what);
         verifier::check_own(&roots, &identity.chain, now_seconds).map_err(unusable)?;
         let expires = Subject::of(leaf).map_or(u64::MAX, |subject| subject.expires);
         Ok(Self {

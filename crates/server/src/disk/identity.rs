@@ -99,7 +99,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Locks the directory, and creates it if needed. A new one gets no identity until
-    /// [`Identity::begin`], so that a refused join leaves none behind.
+    /// [`Identity::save`], so that a refused join leaves none behind.
     pub(crate) fn open(config: &Config, now: Millis) -> Result<Self, DirectoryError> {
         let directory = &config.data;
         make_private(directory).map_err(unusable(directory))?;
@@ -123,19 +123,13 @@ impl Identity {
         Ok(Self { path, record, is_new, _lock: lock })
     }
 
-    /// Persists the identity with its new incarnation.
-    pub(crate) fn begin(&self) -> Result<(), DirectoryError> {
-        self.write()
-    }
-
     /// Persists an incarnation that the running node has started.
     pub(crate) fn set_incarnation(
         &mut self,
         incarnation: Incarnation,
     ) -> Result<(), DirectoryError> {
-        let Record { cluster, node, .. } = &self.record;
-        self.record = Record::new(cluster.clone(), *node, incarnation.0);
-        self.write()
+        self.record.incarnation = incarnation.0;
+        self.save()
     }
 
     /// Whether the directory had no identity file.
@@ -147,8 +141,8 @@ impl Identity {
         Incarnation(self.record.incarnation)
     }
 
-    /// Replaces the file atomically and durably.
-    fn write(&self) -> Result<(), DirectoryError> {
+    /// Persists the identity with its incarnation: replaces the file atomically and durably.
+    pub(crate) fn save(&self) -> Result<(), DirectoryError> {
         let draft = self.path.with_extension("toml.new");
         let write = || {
             let mut file = File::create(&draft)?;

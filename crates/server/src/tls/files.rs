@@ -23,8 +23,9 @@ impl Identity {
     pub(super) fn read(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let chain = certificates("tls_certificate", certificate)?;
         let bytes = read("tls_key", key)?;
-        let key = PrivateKeyDer::from_pem_slice(&bytes)
-            .map_err(|error| file("tls_key", key, format!("it holds no private key: {error}")))?;
+        let key = PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
+            invalid("tls_key", key, format!("it holds no private key: {error}"))
+        })?;
         Ok(Self { chain, key })
     }
 }
@@ -33,7 +34,7 @@ impl Identity {
 pub(super) fn roots(key: &'static str, path: &Path) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(key, path)? {
-        roots.add(certificate).map_err(|error| file(key, path, error.to_string()))?;
+        roots.add(certificate).map_err(|error| invalid(key, path, error.to_string()))?;
     }
     Ok(roots)
 }
@@ -48,17 +49,17 @@ pub(super) fn written(config: &TlsConfig) -> Vec<Option<SystemTime>> {
 fn certificates(key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = read(key, path)?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let all = all.map_err(|error| file(key, path, error.to_string()))?;
+    let all = all.map_err(|error| invalid(key, path, error.to_string()))?;
     if all.is_empty() {
-        return Err(file(key, path, "it holds no certificate in PEM".into()));
+        return Err(invalid(key, path, "it holds no certificate in PEM".into()));
     }
     Ok(all)
 }
 
 fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|error| file(key, path, error.to_string()))
+    fs::read(path).map_err(|error| invalid(key, path, error.to_string()))
 }
 
-fn file(key: &'static str, path: &Path, what: String) -> TlsError {
+pub(super) fn invalid(key: &'static str, path: &Path, what: String) -> TlsError {
     TlsError::File { key, path: path.into(), what }
 }

@@ -15,7 +15,7 @@ fn config(directory: &Path, text: &str) -> Config {
 
 fn open(config: &Config) -> Result<Identity, DirectoryError> {
     let identity = Identity::open(config, NOW)?;
-    identity.begin()?;
+    identity.save()?;
     Ok(identity)
 }
 
