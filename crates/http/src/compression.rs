@@ -69,7 +69,7 @@ mod tests {
 
     fn routed(codings: &str) -> Request {
         let headers = vec![("accept-encoding".to_owned(), codings.as_bytes().to_vec())];
-        Request::new((Method::Get, "/"), headers, Vec::new()).unwrap()
+        Request::new(Method::Get, "/", headers, Vec::new()).unwrap()
     }
 
     #[test]

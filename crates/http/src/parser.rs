@@ -68,16 +68,26 @@ pub enum ParseError {
 #[derive(Debug)]
 pub struct Parser {
     limits: Limits,
-    state: State,
-    /// The memory of the last head, measured once rather than at every read.
-    head_size: usize,
+    /// `None` until a head is complete.
+    partial: Option<Partial>,
 }
 
+/// A request whose body is being read.
 #[derive(Debug)]
-enum State {
-    Head,
-    Sized { head: Box<Request>, size: usize, is_waiting: bool },
-    Chunked { head: Box<Request>, stage: Stage, is_waiting: bool },
+struct Partial {
+    request: Box<Request>,
+    /// The memory of its head, measured once rather than at every read.
+    head_size: usize,
+    framing: Framing,
+    /// The client expects `100 Continue`, and the caller does not know that yet.
+    is_waiting: bool,
+}
+
+/// How the end of a body is found.
+#[derive(Debug)]
+enum Framing {
+    Length(usize),
+    Chunked(Stage),
 }
 
 /// Where in a chunked body the next byte is.
@@ -92,24 +102,19 @@ impl Parser {
     /// Starts on a new connection.
     #[must_use]
     pub const fn new(limits: Limits) -> Self {
-        Self { limits, state: State::Head, head_size: 0 }
+        Self { limits, partial: None }
     }
 
     /// Returns whether the parser is past a head and waits for the body.
     #[must_use]
     pub const fn is_inside(&self) -> bool {
-        !matches!(self.state, State::Head)
+        self.partial.is_some()
     }
 
     /// Returns the bytes of memory held for an incomplete request: its head and its chunks so far.
     #[must_use]
     pub fn memory_size(&self) -> usize {
-        match &self.state {
-            State::Head => 0,
-            State::Sized { head, .. } | State::Chunked { head, .. } => {
-                self.head_size + head.body.capacity()
-            }
-        }
+        self.partial.as_ref().map_or(0, |one| one.head_size + one.request.body.capacity())
     }
 
     /// Continues parsing; `input` begins with the first byte that was not consumed.
@@ -118,33 +123,38 @@ impl Parser {
     /// [`ParseError`]; the connection has to end, because where the next request begins is unknown.
     pub fn parse(&mut self, input: &[u8]) -> Result<Parsed, ParseError> {
         let mut consumed = 0;
-        if matches!(self.state, State::Head) {
-            match self.parse_head(input)? {
-                Some(size) => consumed = size,
-                None => return Ok(Parsed::Incomplete { consumed: 0, is_waiting: false }),
+        if self.partial.is_none() {
+            consumed = self.parse_head(input)?;
+        }
+        let Some(mut partial) = self.partial.take() else {
+            return Ok(Parsed::Incomplete { consumed, is_waiting: false });
+        };
+        let (body, input) = (&mut partial.request.body, &input[consumed..]);
+        let (size, is_complete) = match &mut partial.framing {
+            Framing::Length(size) if input.len() < *size => (0, false),
+            Framing::Length(size) => {
+                *body = input[..*size].to_vec();
+                (*size, true)
             }
+            Framing::Chunked(stage) => parse_chunks(body, stage, input, self.limits.body_size_max)?,
+        };
+        consumed += size;
+        if is_complete {
+            return Ok(Parsed::Complete { request: partial.request, consumed });
         }
-        let (body, is_complete) = self.parse_body(input.get(consumed..).unwrap_or_default())?;
-        consumed += body;
-        if !is_complete {
-            return Ok(Parsed::Incomplete { consumed, is_waiting: self.take_waiting() });
-        }
-        match std::mem::replace(&mut self.state, State::Head) {
-            State::Sized { head, .. } | State::Chunked { head, .. } => {
-                Ok(Parsed::Complete { request: head, consumed })
-            }
-            State::Head => Err(ParseError::Malformed("no head")),
-        }
+        let is_waiting = std::mem::take(&mut partial.is_waiting);
+        self.partial = Some(partial);
+        Ok(Parsed::Incomplete { consumed, is_waiting })
     }
 
-    /// Reads a head; returns its size once it is complete.
-    fn parse_head(&mut self, input: &[u8]) -> Result<Option<usize>, ParseError> {
+    /// Reads a head and returns its size; 0 if it is incomplete.
+    fn parse_head(&mut self, input: &[u8]) -> Result<usize, ParseError> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_COUNT_MAX];
         let mut head = httparse::Request::new(&mut headers);
         let size = match head.parse(input) {
             Ok(httparse::Status::Complete(size)) if size <= self.limits.head_size_max => size,
             Ok(httparse::Status::Partial) if input.len() <= self.limits.head_size_max => {
-                return Ok(None);
+                return Ok(0);
             }
             Ok(_) | Err(httparse::Error::TooManyHeaders) => return Err(ParseError::HeadTooLarge),
             Err(httparse::Error::Version) => return Err(ParseError::Version),
@@ -153,64 +163,37 @@ impl Parser {
             }
             Err(_) => return Err(ParseError::Malformed("the request line")),
         };
-        let head = read_head(&head)?;
-        self.head_size = head.memory_size();
-        self.state = self.open(head)?;
-        Ok(Some(size))
+        let request = read_head(&head)?;
+        let is_waiting = request.is_http_1_1
+            && request.header("expect").is_some_and(|it| it.eq_ignore_ascii_case("100-continue"));
+        let (head_size, framing) = (request.memory_size(), self.framing(&request)?);
+        self.partial = Some(Partial { request, head_size, framing, is_waiting });
+        Ok(size)
     }
 
     /// Decides how the body is read.
-    fn open(&self, head: Box<Request>) -> Result<State, ParseError> {
-        let is_waiting = head.is_http_1_1
-            && head.header("expect").is_some_and(|it| it.eq_ignore_ascii_case("100-continue"));
+    fn framing(&self, head: &Request) -> Result<Framing, ParseError> {
         let count = |name: &str| head.headers.iter().filter(|(known, _)| known == name).count();
         if head.is_http_1_1 && count("host") != 1 {
             return Err(ParseError::Malformed("exactly one Host header is needed"));
         }
         match (count("transfer-encoding"), count("content-length")) {
-            (0, 0) => Ok(State::Sized { head, size: 0, is_waiting: false }),
+            (0, 0) => Ok(Framing::Length(0)),
             (0, 1) => {
                 let size = content_length(head.header("content-length"))?;
                 if size > self.limits.body_size_max {
                     return Err(ParseError::BodyTooLarge);
                 }
-                Ok(State::Sized { head, size, is_waiting })
+                Ok(Framing::Length(size))
             }
             (1, 0) if head.is_http_1_1 => {
                 let encoding = head.header("transfer-encoding").unwrap_or_default();
                 if !encoding.eq_ignore_ascii_case("chunked") {
                     return Err(ParseError::Encoding);
                 }
-                Ok(State::Chunked { head, stage: Stage::Size, is_waiting })
+                Ok(Framing::Chunked(Stage::Size))
             }
             _ => Err(ParseError::Malformed("the body's length is specified more than once")),
-        }
-    }
-
-    /// Reads the available body. Returns the bytes consumed, and whether the body is complete.
-    fn parse_body(&mut self, input: &[u8]) -> Result<(usize, bool), ParseError> {
-        match &mut self.state {
-            State::Head => Ok((0, false)),
-            State::Sized { head, size, .. } => match input.get(..*size) {
-                Some(body) => {
-                    head.body = body.to_vec();
-                    Ok((*size, true))
-                }
-                None => Ok((0, false)),
-            },
-            State::Chunked { head, stage, .. } => {
-                parse_chunks(&mut head.body, stage, input, self.limits.body_size_max)
-            }
-        }
-    }
-
-    /// Returns true once if the client expects `100 Continue`.
-    fn take_waiting(&mut self) -> bool {
-        match &mut self.state {
-            State::Head => false,
-            State::Sized { is_waiting, .. } | State::Chunked { is_waiting, .. } => {
-                std::mem::take(is_waiting)
-            }
         }
     }
 }

@@ -67,7 +67,8 @@ impl Method {
 impl Request {
     /// Builds a request; `None` if the target is invalid.
     pub(crate) fn new(
-        (method, target): (Method, &str),
+        method: Method,
+        target: &str,
         headers: Vec<(String, Vec<u8>)>,
         body: Vec<u8>,
     ) -> Option<Self> {

@@ -95,7 +95,7 @@ fn request_of(value: &Value) -> Option<Option<Request>> {
         (Method::Put, Some(body)) => text::read(body)?,
         (_, Some(body)) => body.to_string().into_bytes(),
     };
-    Some(Request::new((method, value.get("path")?.as_str()?), headers, body))
+    Some(Request::new(method, value.get("path")?.as_str()?, headers, body))
 }
 
 /// Begins one of the requests.
