@@ -41,8 +41,8 @@ mod tests {
         assert_eq!(decode(b"a%2Fb%00%fF"), Some(b"a/b\0\xff".to_vec()));
         assert_eq!(decode(b"a+b"), Some(b"a+b".to_vec()));
         assert_eq!(decode_query(b"a+b%2B"), Some(b"a b+".to_vec()));
-        for invalid_value in [&b"%"[..], b"a%4", b"%zz", b"%+1"] {
-            assert_eq!(decode(invalid_value), None, "{invalid_value:?}");
+        for invalid in [&b"%"[..], b"a%4", b"%zz", b"%+1"] {
+            assert_eq!(decode(invalid), None, "{invalid:?}");
         }
     }
 }

@@ -114,6 +114,18 @@ problems! {
         "Speak HTTP/1.1.";
 }
 
+impl ProblemKind {
+    /// The members that all problems of this kind have.
+    pub(crate) fn document(&self) -> Value {
+        json!({
+            "type": format!("/problems/{}", self.name),
+            "title": self.title,
+            "status": self.status,
+            "advice": self.advice,
+        })
+    }
+}
+
 impl Problem {
     /// `detail` is one sentence.
     pub(crate) fn new(kind: &'static ProblemKind, detail: impl Into<String>) -> Self {
@@ -193,22 +205,11 @@ impl Problem {
         self
     }
 
-    /// Returns the kind.
-    #[must_use]
-    pub const fn kind(&self) -> &'static ProblemKind {
-        self.kind
-    }
-
     /// Returns the response that reports it.
     #[must_use]
     pub fn response(self) -> Response {
-        let mut document = json!({
-            "type": format!("/problems/{}", self.kind.name),
-            "title": self.kind.title,
-            "status": self.kind.status,
-            "detail": self.detail,
-            "advice": self.kind.advice,
-        });
+        let mut document = self.kind.document();
+        document["detail"] = self.detail.into();
         if let Some(members) = document.as_object_mut() {
             members.extend(self.more);
         }
@@ -248,7 +249,10 @@ impl From<CallError> for Problem {
                     .with_header("Retry-After", "1")
             }
             CallError::EmptyKey => Self::new(BAD_PARAMETER, detail).with("parameter", "key"),
-            CallError::Busy | CallError::Full { .. } => Self::busy(&detail),
+            // A refusal by another node is not an internal error of this one.
+            CallError::Busy | CallError::Full { .. } | CallError::Elsewhere(_) => {
+                Self::busy(&detail)
+            }
             CallError::TooLarge { .. }
             | CallError::TooManyReads
             | CallError::TooManyWrites
@@ -257,8 +261,6 @@ impl From<CallError> for Problem {
                 Self::new(NO_OWNER, detail).with_header("Retry-After", "1")
             }
             CallError::Unanswered => Self::new(UNANSWERED, detail),
-            // A refusal by another node is not an internal error of this one.
-            CallError::Elsewhere(_) => Self::new(BUSY, detail).with_header("Retry-After", "1"),
             _ => Self::new(INTERNAL, detail),
         }
     }

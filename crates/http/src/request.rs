@@ -162,8 +162,8 @@ mod tests {
         assert_eq!(path("/a/b%2Fc"), Some(vec![b"a".to_vec(), b"b/c".to_vec()]));
         assert_eq!(path("/a/"), Some(vec![b"a".to_vec(), b"".to_vec()]));
         assert_eq!(path("http://host:1/a"), Some(vec![b"a".to_vec()]));
-        for invalid_value in ["", "*", "a", "host:1", "http://host", "/%"] {
-            assert_eq!(path(invalid_value), None, "{invalid_value}");
+        for invalid in ["", "*", "a", "host:1", "http://host", "/%"] {
+            assert_eq!(path(invalid), None, "{invalid}");
         }
         let (_, query) = parse_target("/a?x=1&y&z=a+b%26&x=2#part").unwrap();
         let pair = |name: &str, value: &str| (name.as_bytes().to_vec(), value.as_bytes().to_vec());

@@ -32,8 +32,10 @@ pub(crate) struct Route {
     /// The error responses.
     pub(crate) problems: &'static [&'static ProblemKind],
     /// The handler.
-    pub(crate) run: fn(&RoutedRequest<'_>) -> Result<Step, Problem>,
+    pub(crate) run: Handler,
 }
+
+pub(crate) type Handler = fn(&RoutedRequest<'_>) -> Result<Step, Problem>;
 
 /// A successful response, for the OpenAPI document.
 pub(crate) struct ResponseSpec {
@@ -48,6 +50,11 @@ pub(crate) struct Media {
     pub(crate) name: &'static str,
     /// The name of its schema in the OpenAPI document; absent for plain bytes.
     pub(crate) schema: Option<&'static str>,
+}
+
+/// A JSON document of a schema.
+pub(crate) const fn document(schema: &'static str) -> Media {
+    Media { name: "application/json", schema: Some(schema) }
 }
 
 /// The input of a handler.
@@ -82,6 +89,30 @@ impl std::fmt::Debug for Route {
 }
 
 impl Route {
+    /// An operational GET without parameters, for authenticated users. Other routes are written
+    /// as their differences from it.
+    pub(crate) const fn get(
+        path: &'static str,
+        id: &'static str,
+        summary: &'static str,
+        answers: &'static [ResponseSpec],
+        run: Handler,
+    ) -> Self {
+        Self {
+            method: Method::Get,
+            path,
+            id,
+            tag: "Operations",
+            is_public: false,
+            summary,
+            parameters: &[],
+            body: None,
+            answers,
+            problems: &[],
+            run,
+        }
+    }
+
     /// Refuses a parameter that would be ignored, since the client expects it to take effect.
     fn check_query(&self, request: &Request) -> Result<(), Problem> {
         let is_known = |name: &[u8]| {

@@ -115,14 +115,11 @@ mod tests {
             let bytes: Vec<u8> = (0..length).map(|index| 255 - index * 3).collect();
             assert_eq!(read(&show(&bytes)), Some(bytes));
         }
-        for invalid_value in ["a", "Zg=", "Zg", "Zh==", "Z===", "====", "Zg==Zg==", "Zm9=", "Z g="]
-        {
-            assert_eq!(read(&json!({ "base64": invalid_value })), None, "{invalid_value}");
+        for invalid in ["a", "Zg=", "Zg", "Zh==", "Z===", "====", "Zg==Zg==", "Zm9=", "Z g="] {
+            assert_eq!(read(&json!({ "base64": invalid })), None, "{invalid}");
         }
-        for invalid_value in
-            [json!(1), json!(null), json!(["a"]), json!({ "base64": 1 }), json!({})]
-        {
-            assert_eq!(read(&invalid_value), None, "{invalid_value}");
+        for invalid in [json!(1), json!(null), json!(["a"]), json!({ "base64": 1 }), json!({})] {
+            assert_eq!(read(&invalid), None, "{invalid}");
         }
     }
 }

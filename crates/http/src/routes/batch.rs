@@ -6,7 +6,6 @@ use api::Outcome;
 use serde_json::{Value, json};
 
 use super::body::{body, invalid_value};
-use super::collections::document;
 use super::data::{Part, ResponseFormat};
 use crate::parameter::{self, CONTEXT, SESSION, session};
 use crate::problem::{
@@ -14,7 +13,7 @@ use crate::problem::{
 };
 use crate::request::{Method, Request};
 use crate::response::Response;
-use crate::route::{self, ResponseSpec, Route, RoutedRequest};
+use crate::route::{self, ResponseSpec, Route, RoutedRequest, document};
 use crate::{Pending, Step, text};
 
 /// The most requests in a batch.

@@ -1,6 +1,6 @@
 //! The routes for counters, sets and maps.
 
-use api::{Operation, Outcome};
+use api::{Operation, Outcome, Score};
 use serde_json::{Value, json};
 
 use super::body::{body, changes, check_size, elements, invalid_value};
@@ -15,11 +15,11 @@ use crate::problem::{
 };
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
+use crate::route::{Handler, Media, ResponseSpec, Route, RoutedRequest, document};
 use crate::{Step, text};
 
 const READ: &[Parameter] = &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION];
-pub(super) const WRITE: &[Parameter] = &[KEYSPACE, KEY, WRITE_LEVEL, SESSION, IDEMPOTENCY_KEY];
+const WRITE: &[Parameter] = &[KEYSPACE, KEY, WRITE_LEVEL, SESSION, IDEMPOTENCY_KEY];
 
 /// The errors of a call on a typed key.
 const TYPED: &[&ProblemKind] = &[
@@ -41,10 +41,6 @@ const TYPED: &[&ProblemKind] = &[
     INTERNAL,
 ];
 
-pub(super) const fn document(schema: &'static str) -> Media {
-    Media { name: "application/json", schema: Some(schema) }
-}
-
 pub(super) const fn answer(media: &'static [Media]) -> ResponseSpec {
     ResponseSpec { status: 200, about: "The content, or the result of the change", media }
 }
@@ -54,59 +50,53 @@ pub(super) const fn read(
     id: &'static str,
     summary: &'static str,
     answers: &'static [ResponseSpec],
-    run: fn(&RoutedRequest<'_>) -> Result<Step, Problem>,
+    run: Handler,
 ) -> Route {
     Route {
-        method: Method::Get,
-        path,
-        id,
         tag: "Data",
-        is_public: false,
-        summary,
         parameters: READ,
-        body: None,
-        answers,
         problems: TYPED,
-        run,
+        ..Route::get(path, id, summary, answers, run)
+    }
+}
+
+/// A POST that takes a document of `schema`, and answers with the result of each change.
+pub(super) const fn change(
+    path: &'static str,
+    id: &'static str,
+    summary: &'static str,
+    schema: &'static str,
+    run: Handler,
+) -> Route {
+    Route {
+        method: Method::Post,
+        body: Some(document(schema)),
+        parameters: WRITE,
+        ..read(path, id, summary, NUMBERS, run)
     }
 }
 
 const COUNTER: &str = "/v1/keyspaces/{keyspace}/keys/{key}/counter";
 const SET: &str = "/v1/keyspaces/{keyspace}/keys/{key}/set";
 const MAP: &str = "/v1/keyspaces/{keyspace}/keys/{key}/map";
-pub(super) const NUMBERS: &[ResponseSpec] = &[answer(&[document("Numbers")])];
+const NUMBERS: &[ResponseSpec] = &[answer(&[document("Numbers")])];
 
 pub(crate) const ROUTES: &[Route] = &[
-    Route {
-        method: Method::Post,
-        body: Some(document("Addition")),
-        parameters: WRITE,
-        ..read(
-            COUNTER,
-            "addToCounter",
-            "Add to a counter; every addition counts once",
-            NUMBERS,
-            add,
-        )
-    },
+    change(
+        COUNTER,
+        "addToCounter",
+        "Add to a counter; every addition counts once",
+        "Addition",
+        add,
+    ),
     read(SET, "getSet", "Read the members of a set", &[answer(&[document("Members")])], |routed| {
-        one(routed, Operation::SetMembers, ResponseFormat::Members)
+        one(routed, Operation::SetMembers, ResponseFormat::Content("members"))
     }),
-    Route {
-        method: Method::Post,
-        body: Some(document("SetChange")),
-        parameters: WRITE,
-        ..read(SET, "changeSet", "Remove members of a set, then add some", NUMBERS, change_set)
-    },
+    change(SET, "changeSet", "Remove members of a set, then add some", "SetChange", change_set),
     read(MAP, "getMap", "Read the fields of a map", &[answer(&[document("Fields")])], |routed| {
-        one(routed, Operation::MapAll, ResponseFormat::Fields)
+        one(routed, Operation::MapAll, ResponseFormat::Content("fields"))
     }),
-    Route {
-        method: Method::Post,
-        body: Some(document("MapChange")),
-        parameters: WRITE,
-        ..read(MAP, "changeMap", "Remove fields of a map, then write some", NUMBERS, change_map)
-    },
+    change(MAP, "changeMap", "Remove fields of a map, then write some", "MapChange", change_map),
 ];
 
 fn add(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -162,24 +152,21 @@ pub(crate) fn numbers(names: &[&'static str], outcomes: &[Outcome]) -> Response 
     Response::json(200, &Value::Object(members.collect()))
 }
 
-/// The members of a set; empty for a missing key.
-pub(crate) fn members(outcomes: &[Outcome]) -> Response {
-    let members: Vec<Value> = match outcomes {
-        [Outcome::Values(members)] => members.iter().map(|member| text::show(member)).collect(),
-        _ => Vec::new(),
-    };
-    Response::json(200, &json!({ "members": members }))
-}
-
-/// The fields of a map; empty for a missing key.
-pub(crate) fn fields(outcomes: &[Outcome]) -> Response {
-    let pair = |(field, value): &(Vec<u8>, Vec<u8>)| {
+/// A JSON object with the content of a collection under `name`; empty for a missing key.
+pub(crate) fn content(name: &str, outcomes: &[Outcome]) -> Response {
+    let field = |(field, value): &(Vec<u8>, Vec<u8>)| {
         let (field, value) = (text::show(field), text::show(value));
         json!({ "field": field, "value": value })
     };
-    let fields: Vec<Value> = match outcomes {
-        [Outcome::Pairs(pairs)] => pairs.iter().map(pair).collect(),
+    let scored = |(member, score): &(Vec<u8>, Score)| {
+        let (member, score) = (text::show(member), text::score(*score));
+        json!({ "member": member, "score": score })
+    };
+    let items: Vec<Value> = match outcomes {
+        [Outcome::Values(values)] => values.iter().map(|value| text::show(value)).collect(),
+        [Outcome::Pairs(fields)] => fields.iter().map(field).collect(),
+        [Outcome::Scored(members)] => members.iter().map(scored).collect(),
         _ => Vec::new(),
     };
-    Response::json(200, &json!({ "fields": fields }))
+    Response::json(200, &json!({ name: items }))
 }

@@ -6,7 +6,7 @@ use api::{
 };
 use serde_json::{Value, json};
 
-use super::{batch, collections, ordered};
+use super::{batch, collections};
 use crate::parameter::{
     self, CONTEXT, KEY, KEYSPACE, MAX_STALENESS, READ_LEVEL, SESSION, TTL, WRITE_LEVEL, session,
 };
@@ -67,10 +67,7 @@ pub(crate) const ROUTES: &[Route] = &[
     },
     Route {
         method: Method::Put,
-        path: PATH,
         id: "putValue",
-        tag: "Data",
-        is_public: false,
         summary: "Write the body as a string, superseding all visible versions, or only \
                   those in the given context",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, TTL, CONTEXT, SESSION],
@@ -97,16 +94,13 @@ pub(crate) const ROUTES: &[Route] = &[
             INTERNAL,
         ],
         run: put,
+        ..GET_VALUE
     },
     Route {
         method: Method::Delete,
-        path: PATH,
         id: "deleteKey",
-        tag: "Data",
-        is_public: false,
         summary: "Remove a key, whatever its type; writes that were not seen survive",
         parameters: &[KEYSPACE, KEY, WRITE_LEVEL, CONTEXT, SESSION],
-        body: None,
         answers: &[ResponseSpec { status: 204, about: "Removed, or not there", media: &[] }],
         problems: &[
             BAD_PARAMETER,
@@ -123,6 +117,7 @@ pub(crate) const ROUTES: &[Route] = &[
             INTERNAL,
         ],
         run: delete,
+        ..GET_VALUE
     },
 ];
 
@@ -140,14 +135,8 @@ pub(crate) enum ResponseFormat {
     Done,
     /// A JSON object with the numeric result of each operation, under these names.
     Numbers(Vec<&'static str>),
-    /// The members of a set.
-    Members,
-    /// The fields of a map.
-    Fields,
-    /// The members of a sorted set with their scores.
-    Scored,
-    /// The elements of a list.
-    Elements,
+    /// A JSON object with the content of a collection under this name.
+    Content(&'static str),
     /// A batch of requests.
     Batch(Vec<Part>),
 }
@@ -244,7 +233,7 @@ impl ResponseFormat {
     pub(crate) fn finish(self, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         // Several changes of one key were sent as one batch call.
         let outcomes = match (&self, outcomes.as_slice()) {
-            (Self::Numbers(_) | Self::Elements, [Outcome::Batch(parts)]) => parts.clone(),
+            (Self::Numbers(_) | Self::Content(_), [Outcome::Batch(parts)]) => parts.clone(),
             _ => outcomes,
         };
         // In a batch, each request fails separately.
@@ -267,10 +256,7 @@ impl ResponseFormat {
             },
             Self::Document { key } => document(&key, outcomes),
             Self::Numbers(names) => Ok(collections::numbers(&names, &outcomes)),
-            Self::Members => Ok(collections::members(&outcomes)),
-            Self::Fields => Ok(collections::fields(&outcomes)),
-            Self::Scored => Ok(ordered::scored(&outcomes)),
-            Self::Elements => Ok(ordered::shown_elements(&outcomes)),
+            Self::Content(name) => Ok(collections::content(name, &outcomes)),
             Self::Batch(parts) => Ok(batch::responses(parts, outcomes)),
         }
     }

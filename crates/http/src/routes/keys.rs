@@ -3,14 +3,13 @@
 use api::Position;
 use serde_json::json;
 
-use super::collections::document;
 use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse};
 use crate::problem::{
     BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY, Problem,
     TOO_STALE, UNANSWERED,
 };
 use crate::request::Method;
-use crate::route::{ResponseSpec, Route, RoutedRequest};
+use crate::route::{ResponseSpec, Route, RoutedRequest, document};
 use crate::{Query, Step};
 
 /// The most keys of one page.
@@ -98,8 +97,8 @@ mod tests {
             let at = (place_of.0, Position::new(place_of.1).unwrap());
             assert_eq!(parse_cursor(cursor(at).as_bytes()), Some(at));
         }
-        for invalid_value in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
-            assert_eq!(parse_cursor(invalid_value.as_bytes()), None, "{invalid_value}");
+        for invalid in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
+            assert_eq!(parse_cursor(invalid.as_bytes()), None, "{invalid}");
         }
     }
 }

@@ -2,13 +2,12 @@
 
 use serde_json::json;
 
-use super::collections::document;
 use crate::exposition::TextFormat;
 use crate::parameter::{self, KEY, KEYSPACE, Location, Parameter};
 use crate::problem::{BUSY, NO_SUCH_KEYSPACE, NOT_FOUND, NOT_READY, PROBLEMS, Problem};
 use crate::request::Method;
 use crate::response::Response;
-use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest, document};
 use crate::{Query, Step, openapi};
 
 const PROBLEM_NAME: Parameter = Parameter {
@@ -18,45 +17,24 @@ const PROBLEM_NAME: Parameter = Parameter {
     schema: || json!({ "enum": PROBLEMS.iter().map(|kind| kind.name).collect::<Vec<_>>() }),
 };
 
-/// A route that only reads.
-const fn read(
-    path: &'static str,
-    id: &'static str,
-    summary: &'static str,
-    answers: &'static [ResponseSpec],
-    run: fn(&RoutedRequest<'_>) -> Result<Step, Problem>,
-) -> Route {
-    Route {
-        method: Method::Get,
-        path,
-        id,
-        tag: "Operations",
-        is_public: false,
-        summary,
-        parameters: &[],
-        body: None,
-        answers,
-        problems: &[],
-        run,
-    }
-}
-
 const HEALTH: &[ResponseSpec] =
     &[ResponseSpec { status: 200, about: "It is well", media: &[document("Health")] }];
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         is_public: true,
-        ..read("/health/live", "live", "Liveness probe", HEALTH, |_| Ok(Step::Query(Query::Live)))
+        ..Route::get("/health/live", "live", "Liveness probe", HEALTH, |_| {
+            Ok(Step::Query(Query::Live))
+        })
     },
     Route {
         is_public: true,
         problems: &[NOT_READY],
-        ..read("/health/ready", "ready", "Readiness probe", HEALTH, |_| {
+        ..Route::get("/health/ready", "ready", "Readiness probe", HEALTH, |_| {
             Ok(Step::Query(Query::Ready))
         })
     },
-    read(
+    Route::get(
         "/metrics",
         "metrics",
         "Metrics for Prometheus",
@@ -70,7 +48,7 @@ pub(crate) const ROUTES: &[Route] = &[
         }],
         metrics,
     ),
-    read(
+    Route::get(
         "/v1/node",
         "node",
         "The status of this node and its view of its peers",
@@ -80,7 +58,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         parameters: &[KEYSPACE, KEY],
         problems: &[NO_SUCH_KEYSPACE, BUSY],
-        ..read(
+        ..Route::get(
             "/v1/keyspaces/{keyspace}/keys/{key}/trace",
             "trace",
             "Where a key is: every live version, who wrote it, and which owners have it",
@@ -88,42 +66,42 @@ pub(crate) const ROUTES: &[Route] = &[
             trace,
         )
     },
-    read(
+    Route::get(
         "/v1/keyspaces",
         "keyspaces",
         "The default consistency settings of each keyspace",
         &[ResponseSpec { status: 200, about: "The keyspaces", media: &[document("Keyspaces")] }],
         |_| Ok(Step::Query(Query::Keyspaces)),
     ),
-    read(
+    Route::get(
         "/v1/predict",
         "predict",
         "What each level would cost and how fresh its reads would be, beside what was measured",
         &[ResponseSpec { status: 200, about: "The prediction", media: &[document("Prediction")] }],
         |_| Ok(Step::Query(Query::Predict)),
     ),
-    read(
+    Route::get(
         "/v1/tasks",
         "tasks",
         "Running and recent background tasks of this node, with their progress",
         &[ResponseSpec { status: 200, about: "The tasks", media: &[document("Tasks")] }],
         |_| Ok(Step::Query(Query::BackgroundTasks)),
     ),
-    read(
+    Route::get(
         "/v1/conflicts",
         "conflicts",
         "Recent conflicts between concurrent writes on this node, latest first",
         &[ResponseSpec { status: 200, about: "The meetings", media: &[document("Conflicts")] }],
         |_| Ok(Step::Query(Query::Conflicts)),
     ),
-    read(
+    Route::get(
         "/v1/cluster",
         "cluster",
         "The status of every node, collected by this one",
         &[ResponseSpec { status: 200, about: "The cluster", media: &[document("Cluster")] }],
         |_| Ok(Step::Query(Query::Cluster)),
     ),
-    read(
+    Route::get(
         "/v1/convergence",
         "convergence",
         "Divergence between nodes, now and over the last day; as events, once a second",
@@ -139,7 +117,7 @@ pub(crate) const ROUTES: &[Route] = &[
     ),
     Route {
         is_public: true,
-        ..read(
+        ..Route::get(
             "/openapi.json",
             "openapi",
             "This interface, as an OpenAPI document",
@@ -151,7 +129,7 @@ pub(crate) const ROUTES: &[Route] = &[
         is_public: true,
         parameters: &[PROBLEM_NAME],
         problems: &[NOT_FOUND],
-        ..read(
+        ..Route::get(
             "/problems/{name}",
             "problem",
             "What a kind of problem means and what to do",
@@ -183,11 +161,5 @@ fn metrics(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
 fn problem(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let found = PROBLEMS.iter().find(|kind| kind.name.as_bytes() == routed.value(0));
     let kind = found.ok_or_else(|| Problem::new(NOT_FOUND, "no problem has this name"))?;
-    let document = json!({
-        "type": format!("/problems/{}", kind.name),
-        "title": kind.title,
-        "status": kind.status,
-        "advice": kind.advice,
-    });
-    Ok(Step::Reply(Response::json(200, &document)))
+    Ok(Step::Reply(Response::json(200, &kind.document())))
 }

@@ -1,21 +1,19 @@
 //! The routes for sorted sets and lists.
 
 use api::{
-    Counted, ListEnd, ListOperation, Operation, Order, Outcome, PushRule, Score, ScoreRule,
-    ZsetOperation, ZsetRange,
+    Counted, ListEnd, ListOperation, Operation, Order, PushRule, Score, ScoreRule, ZsetOperation,
+    ZsetRange,
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::body::{body, changes, check_size, elements, invalid_value, number, strings};
-use super::collections::{NUMBERS, WRITE, answer, document, read};
+use super::collections::{answer, change, read};
 use super::data::{ResponseFormat, one};
 use crate::parameter::{
     KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, START, STOP, indexes,
 };
 use crate::problem::Problem;
-use crate::request::Method;
-use crate::response::Response;
-use crate::route::{Route, RoutedRequest};
+use crate::route::{Route, RoutedRequest, document};
 use crate::{Step, text};
 
 const ZSET: &str = "/v1/keyspaces/{keyspace}/keys/{key}/zset";
@@ -35,18 +33,13 @@ pub(crate) const ROUTES: &[Route] = &[
             read_zset,
         )
     },
-    Route {
-        method: Method::Post,
-        body: Some(document("ZsetChange")),
-        parameters: WRITE,
-        ..read(
-            ZSET,
-            "changeZset",
-            "Remove members of a sorted set, then give some scores, then add to one",
-            NUMBERS,
-            change_zset,
-        )
-    },
+    change(
+        ZSET,
+        "changeZset",
+        "Remove members of a sorted set, then give some scores, then add to one",
+        "ZsetChange",
+        change_zset,
+    ),
     Route {
         parameters: READ,
         ..read(
@@ -57,29 +50,16 @@ pub(crate) const ROUTES: &[Route] = &[
             read_list,
         )
     },
+    change(
+        LIST,
+        "changeList",
+        "Push elements, one after the other, at the front and at the back",
+        "ListChange",
+        change_list,
+    ),
     Route {
-        method: Method::Post,
-        body: Some(document("ListChange")),
-        parameters: WRITE,
-        ..read(
-            LIST,
-            "changeList",
-            "Push elements, one after the other, at the front and at the back",
-            NUMBERS,
-            change_list,
-        )
-    },
-    Route {
-        method: Method::Post,
-        body: Some(document("ListPop")),
-        parameters: WRITE,
-        ..read(
-            POP,
-            "popList",
-            "Take elements from an end of a list",
-            &[answer(&[document("Elements")])],
-            pop_list,
-        )
+        answers: &[answer(&[document("Elements")])],
+        ..change(POP, "popList", "Take elements from an end of a list", "ListPop", pop_list)
     },
 ];
 
@@ -88,7 +68,7 @@ fn read_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let range = ZsetRange::Rank { start, stop };
     let (order, skip, limit) = (Order::Rising, 0, u64::MAX);
     let operation = ZsetOperation::Range { range, order, skip, limit };
-    one(routed, Operation::Zset(operation), ResponseFormat::Scored)
+    one(routed, Operation::Zset(operation), ResponseFormat::Content("members"))
 }
 
 fn change_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -132,7 +112,11 @@ fn scored_member(entry: &Value, name: &str) -> Option<(Vec<u8>, Score)> {
 
 fn read_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let (start, stop) = indexes(routed)?;
-    one(routed, Operation::List(ListOperation::Range { start, stop }), ResponseFormat::Elements)
+    one(
+        routed,
+        Operation::List(ListOperation::Range { start, stop }),
+        ResponseFormat::Content("elements"),
+    )
 }
 
 fn change_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -154,27 +138,9 @@ fn pop_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         _ => return Err(invalid_value("`end` must be `front` or `back`")),
     };
     let limit = number(&body, "limit")?.unwrap_or(1);
-    one(routed, Operation::List(ListOperation::Pop { end, limit }), ResponseFormat::Elements)
-}
-
-/// The members of a sorted set; empty for a missing key.
-pub(super) fn scored(outcomes: &[Outcome]) -> Response {
-    let member = |(member, score): &(Vec<u8>, Score)| {
-        let (member, score) = (text::show(member), text::score(*score));
-        json!({ "member": member, "score": score })
-    };
-    let members: Vec<Value> = match outcomes {
-        [Outcome::Scored(members)] => members.iter().map(member).collect(),
-        _ => Vec::new(),
-    };
-    Response::json(200, &json!({ "members": members }))
-}
-
-/// The elements of a list; empty for a missing key.
-pub(super) fn shown_elements(outcomes: &[Outcome]) -> Response {
-    let elements: Vec<Value> = match outcomes {
-        [Outcome::Values(elements)] => elements.iter().map(|one| text::show(one)).collect(),
-        _ => Vec::new(),
-    };
-    Response::json(200, &json!({ "elements": elements }))
+    one(
+        routed,
+        Operation::List(ListOperation::Pop { end, limit }),
+        ResponseFormat::Content("elements"),
+    )
 }

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use crate::parameter::{Location, Parameter, invalid_value};
+use crate::parameter::{Location, Parameter, invalid_value, parse};
 use crate::problem::{
     BAD_PARAMETER, NO_SUCH_REPAIR, NOT_DAMAGED, NOT_OWNED, Problem, REPAIR_UNDER_WAY,
 };
 use crate::request::Method;
-use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
+use crate::route::{Media, ResponseSpec, Route, RoutedRequest, document};
 use crate::{Query, Step};
 
-const REPAIR: Media = Media { name: "application/json", schema: Some("Repair") };
-const REPAIRS: Media = Media { name: "application/json", schema: Some("Repairs") };
+const REPAIR: Media = document("Repair");
 
 const ACCEPTED: Media = Media { name: "application/json", schema: None };
 
@@ -61,7 +60,11 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "The last repairs of this node, oldest first",
         parameters: &[],
         body: None,
-        answers: &[ResponseSpec { status: 200, about: "The repairs", media: &[REPAIRS] }],
+        answers: &[ResponseSpec {
+            status: 200,
+            about: "The repairs",
+            media: &[document("Repairs")],
+        }],
         problems: &[],
         run: |_| Ok(Step::Query(Query::Repairs)),
     },
@@ -105,9 +108,8 @@ fn begin(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
 
 fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let raw = routed.value(0);
-    let shard = std::str::from_utf8(raw).ok().and_then(|text| text.parse().ok());
     let shard =
-        shard.ok_or_else(|| invalid_value(&SHARD, raw, "expected the number of a shard"))?;
+        parse(raw).ok_or_else(|| invalid_value(&SHARD, raw, "expected the number of a shard"))?;
     Ok(Step::Query(Query::AcceptLosses { shard }))
 }
 
@@ -127,8 +129,7 @@ fn ranges(text: &str) -> Option<BTreeSet<u16>> {
 }
 
 fn get(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    let text = std::str::from_utf8(routed.value(0)).ok();
-    let id = text.and_then(|text| text.parse().ok());
+    let id = parse(routed.value(0));
     let id = id.ok_or_else(|| Problem::no_such_repair("the path names no repair"))?;
     Ok(Step::Query(Query::Repair { id }))
 }
@@ -141,8 +142,8 @@ mod tests {
     fn shards_are_numbers_and_ranges() {
         assert_eq!(ranges("3"), Some([3].into()));
         assert_eq!(ranges("0-2,7,2-3"), Some([0, 1, 2, 3, 7].into()));
-        for invalid_value in ["", "-", "1-", "3-1", "x", "70000", "1,,2"] {
-            assert_eq!(ranges(invalid_value), None, "{invalid_value}");
+        for invalid in ["", "-", "1-", "3-1", "x", "70000", "1,,2"] {
+            assert_eq!(ranges(invalid), None, "{invalid}");
         }
     }
 
