@@ -27,7 +27,7 @@ pub mod text;
 
 use std::collections::BTreeSet;
 
-use api::{Call, KeyspaceConsistency, Level, Outcome, Position, Token};
+use api::{Call, KeyspaceConsistency, Outcome, Token};
 use causality::Millis;
 use cells::Keyspace;
 
@@ -41,7 +41,7 @@ pub use request::{Method, Request};
 pub use response::{Persistence, Response, Shape};
 pub use route::Matched;
 use routes::data::{Part, ResponseFormat};
-pub use routes::keys::cursor;
+pub use routes::keys::{KeyScan, cursor};
 
 /// The next step for a request.
 #[derive(Debug)]
@@ -100,16 +100,7 @@ pub enum Query {
     /// The predicted latency and staleness of each level.
     Predict,
     /// A page of keys.
-    Keys {
-        /// In which keyspace.
-        keyspace: Keyspace,
-        /// The read level for each shard.
-        level: Level,
-        /// Where to begin.
-        from: (u16, Position),
-        /// How many at most.
-        limit: u32,
-    },
+    Keys(KeyScan),
     /// Accept the remaining rows of a damaged shard as correct.
     AcceptLosses {
         /// Which one.

@@ -1,6 +1,7 @@
 //! The keys of a keyspace, page by page.
 
-use api::Position;
+use api::{Level, Position};
+use cells::Keyspace;
 use serde_json::json;
 
 use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse};
@@ -53,6 +54,19 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     run: scan,
 }];
 
+/// A request for a page of keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyScan {
+    /// In which keyspace.
+    pub keyspace: Keyspace,
+    /// The read level for each shard.
+    pub level: Level,
+    /// The shard and the position to begin at.
+    pub from: (u16, Position),
+    /// How many at most.
+    pub limit: u32,
+}
+
 fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let keyspace = parameter::keyspace(routed)?;
     let level = parameter::read_level(routed, routed.default_consistency.of(keyspace))?;
@@ -71,7 +85,7 @@ fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         }
         None => LIMIT,
     };
-    Ok(Step::Query(Query::Keys { keyspace, level, from, limit }))
+    Ok(Step::Query(Query::Keys(KeyScan { keyspace, level, from, limit })))
 }
 
 /// Encodes a scan position as a cursor.

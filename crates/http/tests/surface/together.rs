@@ -4,7 +4,7 @@ use api::{
     CallError, Level, Lifetime, Operation, Outcome, Position, SealedContext, StringOperation,
 };
 use cells::Keyspace;
-use http::{Query, Step, cursor};
+use http::{KeyScan, Query, Step, cursor};
 use serde_json::json;
 
 use super::{begin, done, json as document};
@@ -73,7 +73,8 @@ fn keys_are_paginated() {
         Step::Reply(response) => Err(document(&response)["type"].clone()),
         Step::Calls { .. } => panic!("{query}"),
     };
-    let keys = |level, from, limit| Query::Keys { keyspace: Keyspace(3), level, from, limit };
+    let keys =
+        |level, from, limit| Query::Keys(KeyScan { keyspace: Keyspace(3), level, from, limit });
     assert_eq!(routed(""), Ok(keys(Level::LocalOne, (0, Position::START), 1_000)));
     let from = (700, Position::new(99).unwrap());
     let query = format!("?cursor={}&limit=7&level=quorum", cursor(from));

@@ -82,9 +82,9 @@ fn rows(sites: &[Site<'_>]) -> Vec<Value> {
         ]
     });
     // With one datacenter, `quorum` equals `local_quorum`.
-    let is_said =
+    let is_distinct =
         |read: &str, write: &str| sites.len() > 1 || read != "quorum" && write != "quorum";
-    let pairs = pairs.filter(|(_, read, write)| is_said(read.0, write.0));
+    let pairs = pairs.filter(|(_, read, write)| is_distinct(read.0, write.0));
     pairs.filter_map(|(reader, read, write)| row(sites, reader, read, write)).collect()
 }
 
@@ -121,7 +121,6 @@ fn row(
     }))
 }
 
-#[expect(clippy::cast_precision_loss, reason = "spans have fewer digits")]
 fn millis(micros: u64) -> f64 {
     micros as f64 / 1000.0
 }

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use api::{Batch, ListEnd, ListOperation, Operation, StringOperation, ZsetOperation};
 use cells::Keyspace;
 use http::{Problem, Query, Request, Step};
-use redis::{AccessRequest, User};
+use redis::AccessRequest;
 
 use super::Http;
 
@@ -29,40 +29,31 @@ impl Http {
         let name = name.ok_or_else(anonymous)?;
         let user = self.shared.metadata.accounts.guard().active(name);
         let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
-        let check = |user: &User, access_request: AccessRequest<'_>| {
-            let checked = user.check_access(access_request);
-            checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
+        let check = |request: AccessRequest<'_>| {
+            user.check_access(request).map_err(|denial| Problem::forbidden(&denial.text(name)))
         };
         match step {
             Step::Calls { calls, pending, .. } => pending.admit(calls, |call| {
                 match &call.operation {
                     Operation::Batch(Batch { parts, .. }) => {
-                        let mut parts =
-                            parts.iter().map(|part| access_request(part.keyspace, &part.operation));
-                        parts.try_for_each(|access_request| check(&user, access_request))?;
+                        for part in parts {
+                            check(access(command(&part.operation), part.keyspace))?;
+                        }
                     }
-                    operation => check(&user, access_request(call.keyspace, operation))?,
+                    operation => check(access(command(operation), call.keyspace))?,
                 }
                 let checked = user.check_call(call);
                 checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
             }),
             Step::Query(Query::Trace { keyspace, key }) => {
-                let database = keyspace.0.saturating_sub(1);
-                let command = "starling|siblings";
-                check(&user, AccessRequest { command, database, key: Some(key), is_write: false })
+                check(AccessRequest { key: Some(key), ..access("starling|siblings", *keyspace) })
             }
-            Step::Query(Query::Keys { keyspace, .. }) => {
-                let database = keyspace.0.saturating_sub(1);
-                check(
-                    &user,
-                    AccessRequest { command: "scan", database, key: None, is_write: false },
-                )
-            }
+            Step::Query(Query::Keys(scan)) => check(access("scan", scan.keyspace)),
             // It reveals the key names of all users.
             Step::Query(
                 Query::Conflicts | Query::BeginRepair { .. } | Query::AcceptLosses { .. },
-            ) => check(&user, about_the_node("starling|node")),
-            Step::Query(_) => check(&user, about_the_node("starling|status")),
+            ) => check(access("starling|node", Keyspace::OWN)),
+            Step::Query(_) => check(access("starling|status", Keyspace::OWN)),
             Step::Reply(_) => Ok(()),
         }
     }
@@ -99,15 +90,9 @@ fn anonymous() -> Problem {
     Problem::unauthorized("authentication required: send a user and a password")
 }
 
-/// The permission for an administrative command without a key.
-fn about_the_node(command: &'static str) -> AccessRequest<'static> {
-    AccessRequest { command, database: 0, key: None, is_write: false }
-}
-
-/// The permission for an operation's command. Its keys are checked with the call.
-fn access_request(keyspace: Keyspace, operation: &Operation) -> AccessRequest<'static> {
-    let database = keyspace.0.saturating_sub(1);
-    AccessRequest { command: command(operation), database, key: None, is_write: false }
+/// The permission for a command, without its keys, which are checked with the call.
+fn access(command: &'static str, keyspace: Keyspace) -> AccessRequest<'static> {
+    AccessRequest { command, database: keyspace.0.saturating_sub(1), key: None, is_write: false }
 }
 
 /// The equivalent Redis command.

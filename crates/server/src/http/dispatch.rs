@@ -13,18 +13,9 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::access::ClientIdentity;
-use super::key_pages::KeyScan;
-use super::{Http, health, metrics};
-use crate::admin::prediction;
-use crate::admin::trace;
-use crate::http::background_tasks;
-use crate::http::repairs;
+use super::{Http, background_tasks, health, metrics, repairs};
+use crate::admin::{prediction, trace};
 use crate::turns::caller::{Answered, Caller};
-
-/// Adds the header that marks a sloppy quorum.
-fn marked(response: Response, is_sloppy: bool) -> Response {
-    if is_sloppy { response.with(SLOPPY_HEADER, "true") } else { response }
-}
 
 /// Once a batch's response exceeds this size, its further reads are refused.
 const ANSWER_SIZE_MAX: usize = 16 << 20;
@@ -46,14 +37,8 @@ impl Http {
             Step::Reply(response) => response,
             Step::Query(Query::Watch) => return None,
             Step::Query(query) => self.answer(query).await,
-            Step::Calls { calls, pending, session: Some(session) } => {
-                self.call_in_session(session, calls, pending).await
-            }
-            Step::Calls { calls, pending, session: None } => {
-                let Some((outcomes, is_sloppy)) = call_all(&self.shared.caller, calls).await else {
-                    return Some(Problem::not_ready("the node is shutting down").response());
-                };
-                marked(finish(pending, outcomes), is_sloppy)
+            Step::Calls { calls, pending, session } => {
+                self.call(calls, pending, session).await.unwrap_or_else(Problem::response)
             }
         })
     }
@@ -78,27 +63,32 @@ impl Http {
         }
     }
 
-    /// Makes calls in a temporary session, and returns its token in the response.
-    async fn call_in_session(
+    /// Makes a request's calls. A session lasts for this request; its token is in the response.
+    async fn call(
         &self,
-        session: Session,
         calls: Vec<Call>,
         pending: Pending,
-    ) -> Response {
-        let id = SessionId(self.shared.caller.new_id());
-        let node = &self.shared.node;
-        if let Session::Known(token) = session
-            && let Err(error) = node.borrow_mut().adopt_token(id, &token)
-        {
-            return Problem::bad_session(error).response();
+        session: Option<Session>,
+    ) -> Result<Response, Problem> {
+        let (node, caller) = (&self.shared.node, &self.shared.caller);
+        let id = session.as_ref().map(|_| SessionId(caller.new_id()));
+        if let (Some(id), Some(Session::Known(token))) = (id, session) {
+            node.borrow_mut().adopt_token(id, &token).map_err(Problem::bad_session)?;
         }
-        let calls = calls.into_iter().map(|call| Call { session: Some(id), ..call });
-        let Some((outcomes, is_sloppy)) = call_all(&self.shared.caller, calls).await else {
-            return Problem::not_ready("the node is shutting down").response();
-        };
-        let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
-        node.borrow_mut().end_session(id);
-        marked(finish(pending, outcomes), is_sloppy).with(SESSION_HEADER, token.to_string())
+        let calls = calls.into_iter().map(|call| Call { session: id, ..call });
+        let (outcomes, is_sloppy) = call_all(caller, calls)
+            .await
+            .ok_or_else(|| Problem::not_ready("the node is shutting down"))?;
+        let mut response = finish(pending, outcomes);
+        if is_sloppy {
+            response = response.with(SLOPPY_HEADER, "true");
+        }
+        if let Some(id) = id {
+            let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
+            node.borrow_mut().end_session(id);
+            response = response.with(SESSION_HEADER, token.to_string());
+        }
+        Ok(response)
     }
 
     async fn answer(&self, query: Query) -> Response {
@@ -117,17 +107,21 @@ impl Http {
                 let members = self.shared.active_members();
                 Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
             }
-            Query::Keys { keyspace, level, from, limit } => {
-                self.scan(KeyScan { keyspace, level, from, limit }).await
-            }
+            Query::Keys(scan) => self.scan(scan).await,
             Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
             Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
             Query::Repairs => repairs::list(&self.shared),
             Query::Repair { id } => repairs::get(&self.shared, id),
             Query::BackgroundTasks => background_tasks::list(&self.shared),
             Query::Conflicts => background_tasks::conflicts(&self.shared),
-            Query::Cluster => Response::json(200, &self.cluster().await),
-            Query::Convergence | Query::Watch => Response::json(200, &self.convergence().await),
+            Query::Cluster | Query::Convergence | Query::Watch => {
+                self.shared.gather_reports().await;
+                let mut cluster = self.shared.describe_cluster();
+                if query != Query::Cluster {
+                    cluster["history"] = self.history.to_json();
+                }
+                Response::json(200, &cluster)
+            }
             Query::Node => Response::json(200, &self.shared.describe()),
             Query::Keyspaces => Response::json(200, &self.keyspaces()),
         }

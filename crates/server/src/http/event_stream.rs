@@ -73,18 +73,4 @@ impl Http {
         now["last"] = self.history.last();
         now
     }
-
-    /// The cluster after asking all nodes, with all of this node's history.
-    pub(super) async fn convergence(&self) -> Value {
-        self.shared.gather_reports().await;
-        let mut now = self.shared.describe_cluster();
-        now["history"] = self.history.to_json();
-        now
-    }
-
-    /// The cluster after asking all nodes.
-    pub(super) async fn cluster(&self) -> Value {
-        self.shared.gather_reports().await;
-        self.shared.describe_cluster()
-    }
 }

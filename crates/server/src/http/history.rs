@@ -86,10 +86,7 @@ impl Window {
             (*end, count - earlier)
         });
         let recent = Recent(added.filter(|(_, count)| *count > 0).collect());
-        if self.seconds.len() == WINDOW_COUNT {
-            self.seconds.pop_front();
-        }
-        self.seconds.push_back(now);
+        push(&mut self.seconds, WINDOW_COUNT, now);
         recent
     }
 }
@@ -196,7 +193,7 @@ fn worst(samples: &[Sample]) -> Sample {
     worst
 }
 
-fn push(ring: &mut VecDeque<Sample>, count_max: usize, sample: Sample) {
+fn push<T>(ring: &mut VecDeque<T>, count_max: usize, sample: T) {
     if ring.len() == count_max {
         ring.pop_front();
     }

@@ -1,22 +1,13 @@
 //! Lists the keys of a keyspace in pages, shard by shard.
 
 use api::{Call, CallOrder, Level, Operation, Outcome, Position, ShardOperation};
-use cells::Keyspace;
-use http::{Problem, Response, cursor, text};
+use http::{KeyScan, Problem, Response, cursor, text};
 use serde_json::json;
 
 use super::Http;
 
 /// The most shards scanned for one page, which bounds the work in a sparse keyspace.
 const SHARDS_COUNT_MAX: usize = 256;
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct KeyScan {
-    pub(super) keyspace: Keyspace,
-    pub(super) level: Level,
-    pub(super) from: (u16, Position),
-    pub(super) limit: u32,
-}
 
 impl Http {
     /// Returns a page of keys and the cursor of the next page.
@@ -30,10 +21,11 @@ impl Http {
         {
             let count_max = scan.limit - u32::try_from(found.len()).unwrap_or(scan.limit);
             match self.keys_of(&scan, shard, ShardOperation::Keys { from, count_max }).await {
-                Outcome::Keys { keys, next: rest } => {
+                Outcome::Keys { keys, next: position } => {
                     found.extend(keys);
-                    let behind = (shard + 1, Position::START);
-                    next = Some(rest.map_or(behind, |rest| (shard, rest))).filter(is_shard);
+                    let next_shard = (shard + 1, Position::START);
+                    next = Some(position.map_or(next_shard, |position| (shard, position)))
+                        .filter(is_shard);
                 }
                 Outcome::Failed(error) => return Problem::from(error).response(),
                 _ => return Problem::not_ready("the node is shutting down").response(),
