@@ -29,7 +29,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 use crate::net::socket::Socket;
-pub use client::{ClientTls, TlsStream, explain_io_error};
+pub use client::{ClientTls, Stream, connect, explain_io_error};
 use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;

@@ -1,12 +1,14 @@
 //! Which node a command talks to, and how: plainly or encrypted, as which user.
 
 use std::fmt;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use server::tls::ClientTls;
+use server::tls::{self, ClientTls, Stream};
 
 /// The node to ask.
 #[derive(Args, Clone, Debug)]
@@ -55,17 +57,15 @@ impl fmt::Debug for Credentials {
 /// A node's address, with TLS settings and credentials.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
-    /// A name, or an address without brackets.
-    pub(crate) host: String,
-    pub(crate) port: u16,
+    /// A host and a port; an IPv6 address is in brackets.
+    pub(crate) address: String,
     pub(crate) access: Arc<Access>,
 }
 
 impl NodeAddress {
     /// Returns the node to ask.
     pub(crate) fn endpoint(&self) -> anyhow::Result<Endpoint> {
-        let (host, port) = split(&self.node)?;
-        Ok(Endpoint { host, port, access: Arc::new(self.access()?) })
+        Ok(Endpoint { address: normalize(&self.node)?, access: Arc::new(self.access()?) })
     }
 
     fn access(&self) -> anyhow::Result<Access> {
@@ -89,28 +89,29 @@ impl NodeAddress {
 impl Endpoint {
     /// Returns another address with the same TLS settings and credentials.
     pub(crate) fn at(&self, address: &str) -> anyhow::Result<Self> {
-        let (host, port) = split(address)?;
-        Ok(Self { host, port, access: Arc::clone(&self.access) })
+        Ok(Self { address: normalize(address)?, access: Arc::clone(&self.access) })
+    }
+
+    /// Connects, with `timeout` for that and for every read and write.
+    pub(crate) fn connect(&self, timeout: Duration) -> io::Result<Box<dyn Stream>> {
+        tls::connect(&self.address, self.access.tls.as_ref(), timeout)
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
+        f.write_str(&self.address)
     }
 }
 
-/// Splits an address into host and port.
-fn split(address: &str) -> anyhow::Result<(String, u16)> {
+/// Checks that an address is a host and a port, and puts an IPv6 address in brackets.
+fn normalize(address: &str) -> anyhow::Result<String> {
     let wrong = || format!("`{address}` is not an address like 127.0.0.1:7001 or db1:7001");
     let (host, port) = address.rsplit_once(':').with_context(wrong)?;
-    let port = port.parse().with_context(wrong)?;
+    let port: u16 = port.parse().with_context(wrong)?;
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
     ensure!(!host.is_empty(), wrong());
-    Ok((host.into(), port))
+    Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
 #[cfg(test)]
@@ -119,19 +120,12 @@ mod tests {
 
     #[test]
     fn addresses_are_hosts_and_ports() {
-        for (text, host, port) in [
-            ("127.0.0.1:7001", "127.0.0.1", 7001),
-            ("[::1]:1", "::1", 1),
-            ("db-1.x:2", "db-1.x", 2),
-        ] {
-            assert_eq!(split(text).unwrap(), (host.to_owned(), port), "{text}");
+        for text in ["127.0.0.1:7001", "[::1]:1", "db-1.x:2"] {
+            assert_eq!(normalize(text).unwrap(), text);
         }
         for text in ["", ":1", "host", "host:", "host:70000", "[]:1"] {
-            assert!(split(text).is_err(), "{text}");
+            assert!(normalize(text).is_err(), "{text}");
         }
-        let (host, port) = split("[::1]:1").unwrap();
-        let endpoint = Endpoint { host, port, access: Arc::default() };
-        assert_eq!(endpoint.to_string(), "[::1]:1");
-        assert_eq!(endpoint.at("a:2").unwrap().to_string(), "a:2");
+        assert_eq!(normalize("::1:1").unwrap(), "[::1]:1");
     }
 }

@@ -2,23 +2,17 @@
 //!
 //! Bound: every call ends within a time; a node that does not answer is an error.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use resp::{Replies, Reply, ReplyLimits};
-use server::tls::explain_io_error;
+use server::tls::{Stream, explain_io_error};
 
 use crate::address::{Credentials, Endpoint};
 
 /// The first byte from a server that expected TLS; no RESP reply starts with it.
 const TLS_ALERT: u8 = 0x15;
-
-/// A plain or TLS stream.
-pub(crate) trait Stream: Read + Write + Send {}
-
-impl<T: Read + Write + Send> Stream for T {}
 
 /// A connection to one node.
 pub(crate) struct Client {
@@ -27,33 +21,11 @@ pub(crate) struct Client {
     replies: Replies,
 }
 
-/// Connects to a node, and encrypts the connection if that is asked for; connecting, every read
-/// and every write may take as long as `timeout`.
-pub(crate) fn connect(endpoint: &Endpoint, timeout: Duration) -> io::Result<Box<dyn Stream>> {
-    let mut last = io::Error::from(ErrorKind::NotFound);
-    for address in (endpoint.host.as_str(), endpoint.port).to_socket_addrs()? {
-        let socket = match TcpStream::connect_timeout(&address, timeout) {
-            Ok(socket) => socket,
-            Err(error) => {
-                last = error;
-                continue;
-            }
-        };
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(timeout))?;
-        socket.set_write_timeout(Some(timeout))?;
-        return Ok(match &endpoint.access.tls {
-            None => Box::new(socket),
-            Some(tls) => Box::new(tls.connect(&endpoint.host, socket)?),
-        });
-    }
-    Err(last)
-}
-
 impl Client {
     /// Connects and authenticates; `timeout` is the timeout for connecting and for each reply.
     pub(crate) fn connect(endpoint: &Endpoint, timeout: Duration) -> anyhow::Result<Self> {
-        let stream = connect(endpoint, timeout)
+        let stream = endpoint
+            .connect(timeout)
             .with_context(|| format!("no node can be reached at {endpoint}"))?;
         let replies = Replies::new(ReplyLimits::default());
         let mut client = Self { address: endpoint.to_string(), stream, replies };

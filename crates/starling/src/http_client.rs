@@ -9,7 +9,6 @@ use anyhow::{Context as _, bail};
 use serde_json::Value;
 
 use crate::address::{Credentials, Endpoint, NodeAddress};
-use crate::client::connect;
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -59,7 +58,7 @@ pub(crate) fn path_part(bytes: &[u8]) -> String {
 }
 
 fn exchange(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<(u16, Vec<u8>)> {
-    let mut socket = connect(address, TIMEOUT)?;
+    let mut socket = address.connect(TIMEOUT)?;
     // HTTP/1.0: the body ends with the connection.
     let who = match &address.access.credentials {
         Some(Credentials { user, password }) => {

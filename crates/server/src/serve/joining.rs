@@ -2,8 +2,7 @@
 //!
 //! The secret is not sent: the request carries a proof made with it.
 
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::io::{self, Read as _, Write as _};
 use std::time::Duration;
 
 use api::hexadecimal;
@@ -15,7 +14,7 @@ use wire::Roster;
 
 use crate::admin::members::{TRY_AGAIN, cluster_name, proof};
 use crate::config::Config;
-use crate::tls::{ClientTls, ClientsTls, TlsError};
+use crate::tls::{self, ClientTls, ClientsTls, TlsError};
 
 /// How long connecting and the answer may take, each.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -117,12 +116,13 @@ pub(crate) fn ask(
         None => return Err(unexpected()),
     };
     let answer: Value = serde_json::from_slice(&text).unwrap_or_default();
-    for (key, ours) in
-        [("shards", u64::from(config.shard_count)), ("replication", u64::from(config.replication))]
-    {
-        let theirs = answer[key].as_u64().ok_or_else(unexpected)?;
+    let settings = [
+        ("shards", "shard_count", u64::from(config.shard_count)),
+        ("replication", "replication", u64::from(config.replication)),
+    ];
+    for (member, key, ours) in settings {
+        let theirs = answer[member].as_u64().ok_or_else(unexpected)?;
         if theirs != ours {
-            let key = if key == "shards" { "shard_count" } else { "replication" };
             return Err(JoinError::Settings { key, theirs });
         }
     }
@@ -157,23 +157,7 @@ fn client_tls(config: &Config) -> Result<Option<ClientTls>, TlsError> {
 
 /// Sends one command; `None` if no valid reply comes.
 fn call(address: &str, tls: Option<&ClientTls>, args: &[&[u8]]) -> io::Result<Option<Reply>> {
-    let first = address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
-    let socket = TcpStream::connect_timeout(&first, TIMEOUT)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
-    socket.set_write_timeout(Some(TIMEOUT))?;
-    match tls {
-        None => exchange(socket, args),
-        Some(tls) => exchange(tls.connect(host(address), socket)?, args),
-    }
-}
-
-/// The name or the IP address in front of the port.
-fn host(address: &str) -> &str {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    host.trim_start_matches('[').trim_end_matches(']')
-}
-
-fn exchange(mut socket: impl Read + Write, args: &[&[u8]]) -> io::Result<Option<Reply>> {
+    let mut socket = tls::connect(address, tls, TIMEOUT)?;
     let mut request = Vec::new();
     resp::encode_command(&mut request, args);
     socket.write_all(&request)?;

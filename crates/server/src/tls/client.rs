@@ -1,9 +1,10 @@
-//! The blocking client side, for programs that talk to one node.
+//! The blocking client side, plain or encrypted, for programs that talk to one node.
 
-use std::io;
-use std::net::TcpStream;
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
@@ -12,12 +13,14 @@ use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use super::files::{self, Identity};
 use super::{TlsError, explain, provider};
 
-/// A connection on which everything is encrypted.
-pub type TlsStream = StreamOwned<ClientConnection, TcpStream>;
+/// A plain or TLS stream.
+pub trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
 
 /// The TLS configuration of a client.
 #[derive(Clone, Debug)]
-pub struct ClientTls(Arc<ClientConfig>);
+pub struct ClientTls(pub(super) Arc<ClientConfig>);
 
 impl ClientTls {
     /// Trusts certificates signed by `ca`. `own` is an optional client certificate and its key.
@@ -37,25 +40,35 @@ impl ClientTls {
         };
         Ok(Self(Arc::new(config)))
     }
+}
 
-    #[cfg(test)]
-    pub(super) fn config(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.0)
+/// Connects to `address`, which is a host and a port, and encrypts the connection if `tls` is
+/// given. Connecting, every read and every write may each take as long as `timeout`.
+///
+/// # Errors
+/// None of the host's addresses can be reached, or either side does not trust the other.
+pub fn connect(
+    address: &str,
+    tls: Option<&ClientTls>,
+    timeout: Duration,
+) -> io::Result<Box<dyn Stream>> {
+    let mut socket = Err(io::ErrorKind::NotFound.into());
+    for resolved in address.to_socket_addrs()? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&resolved, timeout));
     }
-
-    /// Runs the handshake with `host`. The caller sets the socket's timeouts.
-    ///
-    /// # Errors
-    /// The connection fails, or either side does not trust the other.
-    pub fn connect(&self, host: &str, mut socket: TcpStream) -> io::Result<TlsStream> {
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let mut connection =
-            ClientConnection::new(Arc::clone(&self.0), name).map_err(io::Error::other)?;
-        while connection.is_handshaking() {
-            connection.complete_io(&mut socket).map_err(explain_io_error)?;
-        }
-        Ok(StreamOwned::new(connection, socket))
+    let mut socket = socket?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))?;
+    let Some(ClientTls(config)) = tls else { return Ok(Box::new(socket)) };
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let mut connection =
+        ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
+    while connection.is_handshaking() {
+        connection.complete_io(&mut socket).map_err(explain_io_error)?;
     }
+    Ok(Box::new(StreamOwned::new(connection, socket)))
 }
 
 /// Replaces a TLS error by a readable explanation.

@@ -110,7 +110,7 @@ fn untrusted_peers_get_a_clear_error() {
     assert!(client.contains("not signed by our `tls_ca`"), "{client}");
     assert!(server.contains("not signed by its `tls_ca`"), "{server}");
     let trusting = ClientTls::new(&ours.sign("x", 2100).ca, None).unwrap();
-    let [server, client] = meet(us.peers_in(), trusting.config()).map(Result::unwrap_err);
+    let [server, client] = meet(us.peers_in(), trusting.0).map(Result::unwrap_err);
     assert!(server.contains("presented no certificate"), "{server}");
     assert!(client.contains("requires a certificate"), "{client}");
 }

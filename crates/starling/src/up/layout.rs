@@ -128,9 +128,8 @@ impl Layout {
     pub(super) fn endpoint(&self, node: u16) -> anyhow::Result<Endpoint> {
         let ca = self.certificates().join("ca.pem");
         let tls = self.is_tls.then(|| ClientTls::new(&ca, None)).transpose()?;
-        let address = self.redis(node);
         let access = Arc::new(Access { tls, credentials: None });
-        Ok(Endpoint { host: address.ip().to_string(), port: address.port(), access })
+        Ok(Endpoint { address: self.redis(node).to_string(), access })
     }
 
     /// Creates the CA if it is missing, and new node certificates.
