@@ -11,6 +11,7 @@ use ::bench::{Distribution, Keys, Mix, Plan, Results};
 use anyhow::{Context as _, bail, ensure};
 use api::Level;
 use clap::Args;
+use serde_json::json;
 
 use crate::address::{Credentials, NodeAddress};
 use crate::{Exit, output};
@@ -97,7 +98,11 @@ impl Bench {
             let (before, after) = (read_results(before)?, read_results(after)?);
             self.write_page(&[("before", &before), ("after", &after)])?;
             let compared = report::compared(&before, &after);
-            return output::line(if self.json { compared.json() } else { compared.text() });
+            return output::line(if self.json {
+                json!(compared).to_string()
+            } else {
+                compared.text()
+            });
         }
         let measured = ::bench::run(&self.plan()?)?;
         let json = serde_json::to_string_pretty(&measured)?;

@@ -128,31 +128,20 @@ impl Check {
     fn report(&self, records: &[Record]) -> anyhow::Result<Exit> {
         let verdicts = verdicts::judge(records)?;
         let Results { spread, recoveries } = visibility::measure(records);
-        let is_in_time = spread.unseen == 0 && spread.p99_ms <= within_ms(self.within);
+        let is_in_time = spread.unseen == 0 && spread.p99_ms <= self.within as f64;
         let is_kept = verdicts.iter().all(|verdict| verdict.broken == 0);
-        match self.json {
-            true => output::line(
-                json!({
-                    "operations": records.len(),
-                    "spread": spread,
-                    "within_ms": self.within,
-                    "is_in_time": is_in_time,
-                    "faults": recoveries,
-                    "guarantees": verdicts,
-                })
-                .to_string(),
-            )?,
-            false => {
-                output::line(text(records.len(), &spread, self.within, &recoveries, &verdicts))?
-            }
-        };
+        let document = json!({
+            "operations": records.len(),
+            "spread": spread,
+            "within_ms": self.within,
+            "is_in_time": is_in_time,
+            "faults": recoveries,
+            "guarantees": verdicts,
+        });
+        let text = text(records.len(), &spread, self.within, &recoveries, &verdicts);
+        output::line(if self.json { document.to_string() } else { text })?;
         Ok(if is_kept && is_in_time { Exit::Done } else { Exit::Broken })
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "a minute at most")]
-const fn within_ms(span: u64) -> f64 {
-    span as f64
 }
 
 /// The addresses of all nodes that one node knows, itself too.
@@ -185,8 +174,7 @@ fn text(
     }
     let mut table = Table::new(&["guarantee", "checked", "broken"]);
     for verdict in verdicts {
-        let cells = [json!(verdict.guarantee), json!(verdict.checked), json!(verdict.broken)];
-        table.row(cells.iter().collect::<Vec<&Value>>());
+        table.row([json!(verdict.guarantee), json!(verdict.checked), json!(verdict.broken)]);
     }
     text.push_str(&table.text());
     for example in verdicts.iter().flat_map(|verdict| &verdict.examples) {
@@ -201,15 +189,14 @@ fn faults_table(recoveries: &[Recovery]) -> String {
     let mut table = Table::new(&heads);
     for one in recoveries {
         let span = |millis: f64| json!(format!("{millis:.0} ms"));
-        let cells = [
+        table.row([
             json!(one.fault),
             json!(one.endpoint),
             span(one.lasted_ms),
             json!(one.refused_elsewhere),
             json!(one.held_up),
             span(one.healed_ms),
-        ];
-        table.row(cells.iter().collect::<Vec<&Value>>());
+        ]);
     }
     table.text()
 }

@@ -53,9 +53,9 @@ impl Config {
             Action::Default => output::line(DEFAULT_TOML.trim_end()),
             Action::Check { file, settings } => {
                 let name = || file.as_ref().map_or("it".into(), |file| file.display().to_string());
-                let said =
+                let in_file =
                     file.as_ref().map_or(Ok(Settings::default()), |one| Settings::from_file(one));
-                let config = said.and_then(|said| settings.over(said).into_config());
+                let config = in_file.and_then(|in_file| settings.over(in_file).into_config());
                 let config = config.with_context(name)?;
                 output::line(explain(&config).trim_end())
             }

@@ -59,10 +59,7 @@ impl Keyspace {
                 Map::from_iter([(name.clone(), read_map(&one)?.into())])
             }
         };
-        match self.json {
-            true => output::line(Value::from(all).to_string()),
-            false => output::line(table(&all).text()),
-        }
+        output::line(if self.json { Value::from(all).to_string() } else { table(&all).text() })
     }
 
     fn changes(&self) -> Vec<(&'static str, String)> {
@@ -95,13 +92,8 @@ fn table(all: &Map<String, Value>) -> Table {
     let mut names: Vec<&String> = all.keys().collect();
     names.sort_by_key(|name| number(name));
     for name in names {
-        let consistency = &all[name];
-        table.row([
-            &json!(name),
-            &consistency["read"],
-            &consistency["write"],
-            &consistency["staleness"],
-        ]);
+        let settings = ["read", "write", "staleness"].map(|key| &all[name][key]);
+        table.row([&json!(name)].into_iter().chain(settings));
     }
     table
 }

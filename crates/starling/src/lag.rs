@@ -29,16 +29,13 @@ const FRESH_MS: u64 = 3500;
 impl Lag {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let cluster = http_client::get(&http_client::address_of(&self.address)?, "/v1/cluster")?;
-        match self.json {
-            true => output::line(pairs(&cluster).to_string())?,
-            false => output::line(table(&cluster).text())?,
-        };
-        Ok(if is_whole(&cluster) { Exit::Done } else { Exit::Degraded })
+        output::line(if self.json { pairs(&cluster).to_string() } else { table(&cluster).text() })?;
+        Ok(if is_healthy(&cluster) { Exit::Done } else { Exit::Degraded })
     }
 }
 
 /// Whether every node answers and every link is up.
-pub(crate) fn is_whole(cluster: &Value) -> bool {
+pub(crate) fn is_healthy(cluster: &Value) -> bool {
     let rows = nodes(cluster).flat_map(|node| peers(node).map(|peer| peer[1] == "up"));
     nodes(cluster).all(is_fresh) && rows.into_iter().all(|is_up| is_up)
 }
@@ -67,8 +64,8 @@ pub(crate) fn table(cluster: &Value) -> Table {
     let titles: Vec<&str> = ["sees"].into_iter().chain(names.iter().map(String::as_str)).collect();
     let mut table = Table::new(&titles);
     for (from, name) in nodes(cluster).zip(&names) {
-        let cells: Vec<Value> = nodes(cluster).map(|to| json!(sign(from, to))).collect();
-        table.row([&json!(name)].into_iter().chain(&cells));
+        let signs = nodes(cluster).map(|to| json!(sign(from, to)));
+        table.row([json!(name)].into_iter().chain(signs));
     }
     table
 }
@@ -127,7 +124,7 @@ mod tests {
             text,
             "sees  a 1  a 2  b 3\na 1   .    =    7\na 2   =    .    x\nb 3   ?    ?    ."
         );
-        assert!(!is_whole(&cluster()));
+        assert!(!is_healthy(&cluster()));
         let pairs = pairs(&cluster());
         assert_eq!(pairs["pairs"].as_array().unwrap().len(), 4);
         assert_eq!(pairs["silent"], json!([3]));

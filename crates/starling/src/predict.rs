@@ -26,10 +26,7 @@ pub(crate) struct Predict {
 impl Predict {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let predicted = http_client::get(&http_client::address_of(&self.address)?, "/v1/predict")?;
-        match self.json {
-            true => output::line(predicted.to_string())?,
-            false => output::line(show(&predicted))?,
-        };
+        output::line(if self.json { predicted.to_string() } else { show(&predicted) })?;
         let is_there = predicted["rows"].as_array().is_some_and(|rows| !rows.is_empty());
         Ok(if is_there { Exit::Done } else { Exit::NotFound })
     }

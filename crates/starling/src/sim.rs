@@ -11,6 +11,7 @@ use api::Level;
 use clap::Args;
 use sim::{Delay, Noise, Outage, Plan, Profile, Report, Setup, Violation};
 
+use crate::clock::now;
 use crate::{Exit, output};
 use summary::Summary;
 
@@ -93,7 +94,7 @@ impl Sim {
         if let Some(seed) = self.replay {
             return self.replay(seed);
         }
-        let mut summary = Summary::new(self.describe());
+        let (mut summary, started) = (Summary::new(self.describe()), now());
         for seed in self.seeds() {
             let plan = self.plan(seed);
             let (outcome, measures) = sim::measure(&plan);
@@ -102,7 +103,7 @@ impl Sim {
             }
             summary.add(seed, &plan, outcome, measures);
         }
-        summary.finish();
+        summary.finish(started.elapsed());
         if let Some(path) = &self.html {
             let page = summary.page(&self.command_line());
             fs::write(path, page).with_context(|| format!("cannot write {}", path.display()))?;

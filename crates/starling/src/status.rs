@@ -47,7 +47,7 @@ impl Status {
             false => {
                 output::line(table(&nodes).text())?;
                 for (warning, seen_by) in warnings(&nodes) {
-                    output::line(format!("! {warning} (seen by node {seen_by})"))?;
+                    output::line(format!("! {warning} (seen by node {})", seen_by.join(", ")))?;
                 }
             }
         }
@@ -57,14 +57,11 @@ impl Status {
 }
 
 /// Each warning, with the nodes that report it.
-fn warnings(nodes: &[Value]) -> BTreeMap<String, String> {
-    let mut found: BTreeMap<String, String> = BTreeMap::new();
+fn warnings(nodes: &[Value]) -> BTreeMap<String, Vec<String>> {
+    let mut found: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for node in nodes {
-        let seen_by = node["node"].to_string();
         for warning in warnings_of(node) {
-            let said = found.entry(warning).or_default();
-            let comma = if said.is_empty() { "" } else { ", " };
-            said.push_str(&format!("{comma}{seen_by}"));
+            found.entry(warning).or_default().push(node["node"].to_string());
         }
     }
     found

@@ -1,5 +1,7 @@
 //! Text tables with aligned columns.
 
+use std::borrow::Borrow;
+
 use serde_json::Value;
 
 #[derive(Debug)]
@@ -13,13 +15,13 @@ impl Table {
     }
 
     /// Adds a row; what is absent is shown as a dash.
-    pub(crate) fn row<'a>(&mut self, cells: impl IntoIterator<Item = &'a Value>) {
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = impl Borrow<Value>>) {
         let show = |cell: &Value| match cell {
             Value::Null => "-".into(),
             Value::String(text) => text.clone(),
             other => other.to_string(),
         };
-        self.rows.push(cells.into_iter().map(show).collect());
+        self.rows.push(cells.into_iter().map(|cell| show(cell.borrow())).collect());
     }
 
     /// Returns the table with its columns aligned, without a line end behind the last row.

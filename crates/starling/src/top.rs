@@ -1,13 +1,12 @@
 //! `starling top`: the cluster in a terminal, once a second.
 
-use std::fmt::Write as _;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::address::{Endpoint, NodeAddress};
+use crate::address::NodeAddress;
 use crate::clock::sleep;
 use crate::table::Table;
 use crate::{Exit, http_client, lag, output};
@@ -34,42 +33,27 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
         let address = http_client::address_of(&self.address)?;
+        let fetch = || http_client::get(&address, "/v1/convergence");
         if self.json {
-            return output::line(http_client::get(&address, "/v1/convergence")?.to_string());
+            return output::line(fetch()?.to_string());
         }
         if self.once || !std::io::stdout().is_terminal() {
-            return output::line(screen(&http_client::get(&address, "/v1/convergence")?));
+            return output::line(screen(&fetch()?));
         }
         loop {
             // Errors are displayed and retried, since the node may come back.
-            let text = look(&address);
+            let text =
+                fetch().map_or_else(|error| format!("{error:#}\ntrying again"), |now| screen(&now));
             output::line(format!("{CLEAR}{text}"))?;
             sleep(INTERVAL);
         }
     }
 }
 
-fn look(address: &Endpoint) -> String {
-    match http_client::get(address, "/v1/convergence") {
-        Ok(now) => screen(&now),
-        Err(error) => format!("{error:#}\ntrying again"),
-    }
-}
-
 /// Renders one screen.
 fn screen(now: &Value) -> String {
-    let mut text = headline(now);
-    text.push('\n');
-    for (name, value) in latest(now) {
-        // Writing to memory cannot fail.
-        let _ = write!(text, "{name} {value}   ");
-    }
-    let parts = [nodes(now).text(), lag::table(now).text()];
-    for part in parts {
-        text.push_str("\n\n");
-        text.push_str(&part);
-    }
-    text
+    let latest: String = latest(now).map(|(name, value)| format!("{name} {value}   ")).collect();
+    format!("{}\n{latest}\n\n{}\n\n{}", headline(now), nodes(now).text(), lag::table(now).text())
 }
 
 fn headline(now: &Value) -> String {
@@ -93,17 +77,14 @@ fn headline(now: &Value) -> String {
 }
 
 /// The last second of the asked node's history, by name.
-fn latest(now: &Value) -> Vec<(String, String)> {
+fn latest(now: &Value) -> impl Iterator<Item = (&str, String)> {
     let series = now["history"]["series"].as_array().into_iter().flatten();
     let last = now["history"]["seconds"].as_array().and_then(|rows| rows.last());
-    let value = |index: usize| match last.map(|row| &row[index + 1]) {
+    let value = move |index: usize| match last.map(|row| &row[index + 1]) {
         None | Some(Value::Null) => "-".to_owned(),
         Some(value) => value.to_string(),
     };
-    series
-        .enumerate()
-        .map(|(index, name)| (name.as_str().unwrap_or_default().to_owned(), value(index)))
-        .collect()
+    series.enumerate().map(move |(index, name)| (name.as_str().unwrap_or_default(), value(index)))
 }
 
 fn nodes(now: &Value) -> Table {

@@ -32,10 +32,7 @@ impl Trace {
         let (keyspace, key) = (&self.keyspace, http_client::path_part(self.key.as_bytes()));
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/trace");
         let found = http_client::get(&http_client::address_of(&self.address)?, &path)?;
-        match self.json {
-            true => output::line(found.to_string())?,
-            false => output::line(show(&found))?,
-        };
+        output::line(if self.json { found.to_string() } else { show(&found) })?;
         let is_there = found["versions"].as_array().is_some_and(|all| !all.is_empty());
         Ok(if is_there { Exit::Done } else { Exit::NotFound })
     }

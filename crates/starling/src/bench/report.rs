@@ -1,6 +1,7 @@
 //! Benchmark results as text, and the comparison of two runs.
 
 use ::bench::{Results, Statistics};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::table::Table;
@@ -22,7 +23,7 @@ pub(super) fn row(name: &str, figures: &Statistics) -> [String; 8] {
 pub(crate) fn text(measured: &Results) -> String {
     let mut table = Table::new(&TITLES);
     for figures in &measured.figures {
-        table.row(&row(&figures.what, figures).map(|cell| json!(cell)));
+        table.row(row(&figures.what, figures).map(|cell| json!(cell)));
     }
     let mut text = format!("{}; {:.1} s\n{}", measured.plan, measured.seconds, table.text());
     if let Some(cpu) = measured.server_cpu_us {
@@ -45,21 +46,28 @@ fn span(us: f64) -> String {
 }
 
 /// Two runs side by side.
+#[derive(Serialize)]
 pub(crate) struct Compared {
-    plans: [String; 2],
+    /// The plans of the runs.
+    before: String,
+    after: String,
     rows: Vec<Row>,
 }
 
 /// One measurement in both runs.
+#[derive(Serialize)]
 struct Row {
     what: String,
     before: f64,
     after: f64,
+    ratio: Option<f64>,
 }
 
 pub(crate) fn compared(before: &Results, after: &Results) -> Compared {
     let mut rows = Vec::new();
-    let mut row = |what: String, before, after| rows.push(Row { what, before, after });
+    let mut row = |what: String, before: f64, after: f64| {
+        rows.push(Row { what, before, after, ratio: (before > 0.0).then(|| after / before) });
+    };
     for one in &before.figures {
         let Some(other) = after.figures.iter().find(|other| other.what == one.what) else {
             continue;
@@ -73,13 +81,7 @@ pub(crate) fn compared(before: &Results, after: &Results) -> Compared {
     if let Some((one, other)) = before.server_cpu_us.zip(after.server_cpu_us) {
         row("server CPU per request, us".into(), one, other);
     }
-    Compared { plans: [before.plan.clone(), after.plan.clone()], rows }
-}
-
-impl Row {
-    fn ratio(&self) -> Option<f64> {
-        (self.before > 0.0).then(|| self.after / self.before)
-    }
+    Compared { before: before.plan.clone(), after: after.plan.clone(), rows }
 }
 
 impl Compared {
@@ -87,29 +89,16 @@ impl Compared {
         let mut table = Table::new(&["", "before", "after", "after / before"]);
         for row in &self.rows {
             let number = |value: f64| json!(format!("{value:.1}"));
-            let ratio = row.ratio().map_or(Value::Null, |ratio| json!(format!("{ratio:.2}")));
-            table.row(&[json!(row.what), number(row.before), number(row.after), ratio]);
+            let ratio = row.ratio.map_or(Value::Null, |ratio| json!(format!("{ratio:.2}")));
+            table.row([json!(row.what), number(row.before), number(row.after), ratio]);
         }
-        let [before, after] = &self.plans;
+        let Self { before, after, .. } = self;
         let note = if before == after {
             before.clone()
         } else {
             format!("different loads:\n  {before}\n  {after}")
         };
         format!("{note}\n{}", table.text())
-    }
-
-    pub(crate) fn json(&self) -> String {
-        let row = |row: &Row| {
-            json!({
-                "what": row.what,
-                "before": row.before,
-                "after": row.after,
-                "ratio": row.ratio(),
-            })
-        };
-        let rows: Vec<Value> = self.rows.iter().map(row).collect();
-        json!({ "before": self.plans[0], "after": self.plans[1], "rows": rows }).to_string()
     }
 }
 
@@ -157,7 +146,6 @@ mod tests {
     fn two_runs_are_compared_by_ratio() {
         let compared = compared(&measured(50.0), &measured(100.0));
         assert!(compared.text().contains("2.00"), "{}", compared.text());
-        let json: Value = serde_json::from_str(&compared.json()).unwrap();
-        assert_eq!(json["rows"][0]["ratio"], json!(2.0));
+        assert_eq!(json!(compared)["rows"][0]["ratio"], json!(2.0));
     }
 }

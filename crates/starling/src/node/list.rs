@@ -35,10 +35,7 @@ impl List {
         let is_down = |member: &Value| member["state"] != "removed" && member["liveness"] == "down";
         let is_well = seen["at_rest"] == true && !members.iter().any(is_down);
         seen["members"] = json!(members);
-        match self.json {
-            true => output::line(seen.to_string())?,
-            false => output::line(table(&members).text())?,
-        };
+        output::line(if self.json { seen.to_string() } else { table(&members).text() })?;
         Ok(if is_well { Exit::Done } else { Exit::Degraded })
     }
 }
@@ -52,18 +49,9 @@ fn with_progress(node: &Endpoint, mut member: Value) -> Value {
 }
 
 fn table(members: &[Value]) -> Table {
-    let mut table = Table::new(&[
-        "node",
-        "state",
-        "liveness",
-        "datacenter",
-        "rack",
-        "redis",
-        "shards",
-        "transfers",
-    ]);
+    let keys = ["node", "state", "liveness", "datacenter", "rack", "redis", "shards"];
+    let mut table = Table::new(&[&keys[..], &["transfers"]].concat());
     for member in members {
-        let keys = ["node", "state", "liveness", "datacenter", "rack", "redis", "shards"];
         let moving = json!(moving(&member["progress"]));
         table.row(keys.iter().map(|key| &member[*key]).chain([&moving]));
     }

@@ -1,16 +1,17 @@
 //! The results of simulation runs as text, JSON or HTML.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use sim::{Measures, Path, Plan, Report, Violation, percentile};
 
-use crate::clock::now;
 use crate::table::Table;
 
 /// The quantiles that are shown, in thousandths.
 const SHARES: [(u32, &str); 4] = [(500, "p50"), (950, "p95"), (990, "p99"), (1000, "max")];
 
 /// The sum of runs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Summary {
     what: String,
     measures: Measures,
@@ -20,26 +21,13 @@ pub(crate) struct Summary {
     events: u64,
     node_seconds: f64,
     equal_ms: u64,
-    started: std::time::Instant,
     wall_seconds: f64,
     violations: Vec<(u64, Violation)>,
 }
 
 impl Summary {
     pub(crate) fn new(what: String) -> Self {
-        Self {
-            what,
-            measures: Measures::default(),
-            seeds: Vec::new(),
-            attempted: 0,
-            promised: 0,
-            events: 0,
-            node_seconds: 0.0,
-            equal_ms: 0,
-            started: now(),
-            wall_seconds: 0.0,
-            violations: Vec::new(),
-        }
+        Self { what, ..Self::default() }
     }
 
     pub(crate) fn add(
@@ -60,15 +48,14 @@ impl Summary {
                 let nodes = u32::try_from(plan.setup.node_count()).unwrap_or(u32::MAX);
                 self.node_seconds += f64::from(nodes) * report.span_ms as f64 / 1000.0;
             }
-            Err(violation) => {
-                self.violations.push((seed, violation));
-            }
+            Err(violation) => self.violations.push((seed, violation)),
         }
     }
 
-    pub(crate) fn finish(&mut self) {
+    /// Ends the sum of runs that took `wall_time` together.
+    pub(crate) fn finish(&mut self, wall_time: Duration) {
         self.measures.sort();
-        self.wall_seconds = now().duration_since(self.started).as_secs_f64();
+        self.wall_seconds = wall_time.as_secs_f64();
     }
 
     fn seeds_per_hour(&self) -> f64 {
@@ -130,8 +117,8 @@ impl Summary {
         let mut lines: Vec<String> =
             facts.iter().map(|(name, fact)| format!("{name:<20}{fact}")).collect();
         let broken = self.violations.iter();
-        let told = broken.map(|(seed, violation)| format!("seed {seed}: {violation}"));
-        lines.splice(2..2, told.map(|line| format!("{:<20}{line}", "")));
+        let failures = broken.map(|(seed, violation)| format!("seed {seed}: {violation}"));
+        lines.splice(2..2, failures.map(|line| format!("{:<20}{line}", "")));
         if !self.measures.failures.is_empty() {
             let mut table = Table::new(&["failed", "because"]);
             for (error, count) in &self.measures.failures {
@@ -232,13 +219,13 @@ mod tests {
             summary.add(seed, &plan, outcome.clone(), Measures::default());
             outcome = sim::run_plan(&plan);
         }
-        summary.finish();
+        summary.finish(Duration::ZERO);
         let text = summary.text();
         assert!(text.contains("FAILED at 2 of 4 seed(s)"), "{text}");
         assert!(text.contains("seed 2: a promise: what 2 saw (at 1.202 s)"), "{text}");
         assert!(text.contains("seed 4: a promise: what 4 saw (at 1.204 s)"), "{text}");
-        let told = summary.json();
-        let seeds: Vec<_> = told["violations"].as_array().into_iter().flatten().collect();
+        let document = summary.json();
+        let seeds: Vec<_> = document["violations"].as_array().into_iter().flatten().collect();
         assert_eq!(seeds.len(), 2);
         let last = json!({ "seed": 4, "promise": "a promise", "at_ms": 1_204,
                            "text": "what 4 saw" });
