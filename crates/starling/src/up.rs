@@ -1,6 +1,5 @@
 //! `starling up`: a real cluster on one machine, one process per node, with fault injection.
 
-mod control;
 mod layout;
 mod local_cluster;
 mod process;
@@ -108,7 +107,9 @@ impl Up {
             Some(Action::Kill(one)) => one.request("kill"),
             Some(Action::Pause(one)) => one.request("pause"),
             Some(Action::Resume(one)) => one.request("resume"),
-            Some(Action::Start(one)) => one.start(),
+            Some(Action::Start(OneNode { node, place })) => {
+                place.print(&place.cluster()?.start(&node)?)
+            }
             Some(Action::Cut { a, b, place }) => place.cut(&a, &b),
             Some(Action::Heal { place }) => place.heal(),
             Some(Action::Status { place }) => place.status(),
@@ -137,29 +138,21 @@ impl Up {
 
 impl OneNode {
     fn request(&self, verb: &str) -> anyhow::Result<Exit> {
-        self.place.request(&format!("{verb} {}", self.node))
-    }
-
-    fn start(&self) -> anyhow::Result<Exit> {
-        let root = absolute(&self.place.data)?;
-        let answer = control::request(&root, &format!("start {}", self.node))?;
-        control::wait_until_answering(&root, &self.node)?;
-        self.place.print(&answer)
+        self.place.print(&self.place.cluster()?.request(&format!("{verb} {}", self.node))?)
     }
 }
 
 impl Directory {
-    fn request(&self, text: &str) -> anyhow::Result<Exit> {
-        let answer = control::request(&absolute(&self.data)?, text)?;
-        self.print(&answer)
+    fn cluster(&self) -> anyhow::Result<LocalCluster> {
+        LocalCluster::open(&self.data)
     }
 
     /// Returns when both nodes have noticed.
     fn cut(&self, a: &str, b: &str) -> anyhow::Result<Exit> {
-        let root = absolute(&self.data)?;
-        let answer = control::request(&root, &format!("cut {a} {b}"))?;
+        let cluster = self.cluster()?;
+        let answer = cluster.request(&format!("cut {a} {b}"))?;
         let ends = [a, b].map(|name| name.trim_start_matches('n').to_owned());
-        control::wait_for_peers(&root, |node, peer| {
+        cluster.wait_for_peers(|node, peer| {
             let is_cut = [node, &peer["node"]].iter().all(|one| ends.contains(&one.to_string()));
             !is_cut || peer["link"] != "up"
         })?;
@@ -168,9 +161,9 @@ impl Directory {
 
     /// Returns when the nodes have converged, or after a timeout.
     fn heal(&self) -> anyhow::Result<Exit> {
-        let root = absolute(&self.data)?;
-        let answer = control::request(&root, "heal")?;
-        control::wait_for_peers(&root, |_, peer| {
+        let cluster = self.cluster()?;
+        let answer = cluster.request("heal")?;
+        cluster.wait_for_peers(|_, peer| {
             peer["link"] == "up" && peer["writes_behind"] == 0 && peer["shards_differing"] == 0
         })?;
         self.print(&answer)
@@ -184,9 +177,8 @@ impl Directory {
     }
 
     fn status(&self) -> anyhow::Result<Exit> {
-        let root = absolute(&self.data)?;
-        let layout = Layout::read(&root)?;
-        let answer = control::request(&root, "status")?;
+        let cluster = self.cluster()?;
+        let answer = cluster.request("status")?;
         if self.json {
             return output::line(answer.to_string());
         }
@@ -194,10 +186,8 @@ impl Directory {
         for node in answer["nodes"].as_array().into_iter().flatten() {
             let number = node["node"].as_u64().and_then(|number| u16::try_from(number).ok());
             let number = number.filter(|_| node["state"] == "running");
-            let endpoint = layout.as_ref().zip(number).map(|(layout, node)| layout.endpoint(node));
-            let asked = endpoint.and_then(|endpoint| status::ask(&endpoint.ok()?).ok());
-            let down = asked.map(|status| status::links_down_count(&status));
-            let down = json!(down);
+            let status = number.and_then(|node| cluster.layout.status(node).ok());
+            let down = json!(status.map(|status| status::links_down_count(&status)));
             let cells = ["node", "state", "pid", "datacenter", "redis"].map(|key| &node[key]);
             table.row(cells.into_iter().chain([&down]));
         }

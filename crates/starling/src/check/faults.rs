@@ -34,16 +34,16 @@ impl Fault {
     fn begin(self, cluster: &LocalCluster, node: u16) -> anyhow::Result<()> {
         match self {
             Self::Cut => cluster.cut_off(node),
-            Self::Pause => cluster.pause(node),
-            Self::Kill => cluster.kill(node),
+            Self::Pause => cluster.request(&format!("pause {node}")).map(drop),
+            Self::Kill => cluster.request(&format!("kill {node}")).map(drop),
         }
     }
 
     fn end(self, cluster: &LocalCluster, node: u16) -> anyhow::Result<()> {
         match self {
-            Self::Cut => cluster.heal(),
-            Self::Pause => cluster.resume(node),
-            Self::Kill => cluster.start(node),
+            Self::Cut => cluster.request("heal").map(drop),
+            Self::Pause => cluster.request(&format!("resume {node}")).map(drop),
+            Self::Kill => cluster.start(&node.to_string()).map(drop),
         }
     }
 }

@@ -9,7 +9,6 @@
 //! DIR/n1/cut            the nodes it is cut off from
 //! ```
 
-use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
@@ -23,7 +22,7 @@ use serde_json::{Value, json};
 use server::tls::ClientTls;
 
 use crate::address::{Access, Endpoint};
-use crate::cert;
+use crate::{cert, status};
 
 /// The offset of a node's HTTP port from its Redis port.
 const HTTP_PORT_OFFSET: u16 = 1000;
@@ -132,6 +131,11 @@ impl Layout {
         Ok(Endpoint { address: self.redis(node).to_string(), access })
     }
 
+    /// Fetches a node's status.
+    pub(super) fn status(&self, node: u16) -> anyhow::Result<Value> {
+        status::ask(&self.endpoint(node)?)
+    }
+
     /// Creates the CA if it is missing, and new node certificates.
     fn write_certificates(&self) -> anyhow::Result<()> {
         let directory = self.certificates();
@@ -177,24 +181,20 @@ impl Layout {
         );
         if self.is_tls {
             let certificate = |name: &str| text(&self.certificates().join(name));
-            write!(
-                config,
+            config += &format!(
                 "tls_ca = {}\ntls_certificate = {}\ntls_key = {}\n",
                 certificate("ca.pem"),
                 certificate(&format!("n{node}.pem")),
-                certificate(&format!("n{node}.key")),
-            )
-            .expect("writing to memory cannot fail");
+                certificate(&format!("n{node}.key"))
+            );
         }
         for member in self.nodes() {
             let (redis, peers, http) = (self.redis(member), self.peers(member), self.http(member));
-            write!(
-                config,
+            config += &format!(
                 "\n[[members]]\nid = {member}\ndatacenter = \"{}\"\nrack = \"r{member}\"\n\
                  redis = \"{redis}\"\npeers = \"{peers}\"\nhttp = \"{http}\"\n",
                 self.datacenter(member)
-            )
-            .expect("writing to memory cannot fail");
+            );
         }
         config
     }

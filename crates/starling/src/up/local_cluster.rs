@@ -1,26 +1,33 @@
-//! Lets other subcommands inject faults into a running local cluster.
+//! A running local cluster as other processes see it: the client of its control socket.
 
-use std::path::{Path, PathBuf};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail, ensure};
+use serde_json::Value;
 
-use super::{absolute, control, layout::Layout};
+use super::layout::Layout;
+use super::{absolute, process};
 use crate::address::Endpoint;
+use crate::clock::{now, sleep};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster that `starling up` runs in another process.
 #[derive(Debug)]
 pub(crate) struct LocalCluster {
-    root: PathBuf,
-    layout: Layout,
+    pub(super) layout: Layout,
 }
 
 impl LocalCluster {
     /// Finds the cluster that runs in a directory.
     pub(crate) fn open(data: &Path) -> anyhow::Result<Self> {
         let root = absolute(data)?;
-        control::request(&root, "status")?;
-        let layout = Layout::read(&root)?.context("the cluster's description is gone")?;
-        Ok(Self { root, layout })
+        request(&root, "status")?;
+        Ok(Self { layout: Layout::read(&root)?.context("the cluster's description is gone")? })
     }
 
     /// The endpoints of all nodes, in order of their ids.
@@ -28,39 +35,70 @@ impl LocalCluster {
         self.layout.nodes().map(|node| self.layout.endpoint(node)).collect()
     }
 
+    /// Sends a request to the supervisor, such as `kill 1`, `pause 1`, `resume 1` or `heal`.
+    pub(crate) fn request(&self, text: &str) -> anyhow::Result<Value> {
+        request(&self.layout.root, text)
+    }
+
     /// Cuts the links between a node and all others.
     pub(crate) fn cut_off(&self, node: u16) -> anyhow::Result<()> {
-        let others = self.layout.nodes().filter(|other| *other != node);
-        others.into_iter().try_for_each(|other| self.request(&format!("cut {node} {other}")))
-    }
-
-    /// Restores all links.
-    pub(crate) fn heal(&self) -> anyhow::Result<()> {
-        self.request("heal")
-    }
-
-    /// Sends `SIGSTOP` to a node.
-    pub(crate) fn pause(&self, node: u16) -> anyhow::Result<()> {
-        self.request(&format!("pause {node}"))
-    }
-
-    /// Sends `SIGCONT` to a node.
-    pub(crate) fn resume(&self, node: u16) -> anyhow::Result<()> {
-        self.request(&format!("resume {node}"))
-    }
-
-    /// Sends `SIGKILL` to a node.
-    pub(crate) fn kill(&self, node: u16) -> anyhow::Result<()> {
-        self.request(&format!("kill {node}"))
+        let mut others = self.layout.nodes().filter(|other| *other != node);
+        others.try_for_each(|other| self.request(&format!("cut {node} {other}")).map(drop))
     }
 
     /// Starts a node that is down, and waits until it answers.
-    pub(crate) fn start(&self, node: u16) -> anyhow::Result<()> {
-        self.request(&format!("start {node}"))?;
-        control::wait_until_answering(&self.root, &node.to_string())
+    pub(crate) fn start(&self, name: &str) -> anyhow::Result<Value> {
+        let answer = self.request(&format!("start {name}"))?;
+        let node: u16 = name.strip_prefix('n').unwrap_or(name).parse()?;
+        let deadline = now() + START_TIMEOUT;
+        while self.layout.status(node).is_err() {
+            let last_line = || process::last_log_line(&self.layout, node);
+            ensure!(self.running()?.contains(&node), "node {node} exited: {}", last_line());
+            ensure!(now() < deadline, "node {node} runs, but does not answer");
+            sleep(process::POLL_INTERVAL);
+        }
+        Ok(answer)
     }
 
-    fn request(&self, text: &str) -> anyhow::Result<()> {
-        control::request(&self.root, text).map(drop)
+    /// Waits until `is_settled` holds for every pair of running nodes. A timeout is not an error:
+    /// under load, some writes are always in flight.
+    pub(super) fn wait_for_peers(
+        &self,
+        is_settled: impl Fn(&Value, &Value) -> bool,
+    ) -> anyhow::Result<()> {
+        let running = self.running()?;
+        let deadline = now() + TIMEOUT;
+        let is_node_settled = |node: &u16| {
+            let status = self.layout.status(*node).unwrap_or_default();
+            let peers = status["peers"].as_array().into_iter().flatten();
+            let mut peers = peers.filter(|peer| running.iter().any(|node| peer["node"] == *node));
+            status.is_object() && peers.all(|peer| is_settled(&status["node"], peer))
+        };
+        while !running.iter().all(is_node_settled) && now() < deadline {
+            sleep(process::POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn running(&self) -> anyhow::Result<Vec<u16>> {
+        let status = self.request("status")?;
+        let nodes = status["nodes"].as_array().context("unexpected reply from the cluster")?;
+        let running = nodes.iter().filter(|node| node["state"] == "running");
+        Ok(running.filter_map(|node| node["node"].as_u64()?.try_into().ok()).collect())
+    }
+}
+
+/// Sends one request to the running cluster in `root` and returns its answer.
+fn request(root: &Path, text: &str) -> anyhow::Result<Value> {
+    let no_cluster = || format!("no cluster is running in {}", root.display());
+    let mut stream = UnixStream::connect(root.join("control")).with_context(no_cluster)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(format!("{text}\n").as_bytes())?;
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).context("the cluster does not answer")?;
+    let answer: Value = serde_json::from_str(&line).context("unexpected reply from the cluster")?;
+    match answer["error"].as_str() {
+        Some(error) => bail!("{error}"),
+        None => Ok(answer),
     }
 }

@@ -1,6 +1,7 @@
 //! One node of a local cluster as a process of this machine.
 
 use std::fs::{self, File};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -12,41 +13,41 @@ use super::layout::Layout;
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) node: u16,
+    directory: PathBuf,
     child: Option<Child>,
     is_paused: bool,
 }
 
 impl Process {
-    pub(super) const fn new(node: u16) -> Self {
-        Self { node, child: None, is_paused: false }
+    pub(super) const fn new(node: u16, directory: PathBuf) -> Self {
+        Self { node, directory, child: None, is_paused: false }
     }
 
     /// Starts the node; it stops by itself if this process is gone.
-    pub(super) fn start(&mut self, layout: &Layout) -> anyhow::Result<()> {
+    pub(super) fn start(&mut self) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "node {} is already running", self.node);
-        let directory = layout.directory(self.node);
-        let log = File::options().create(true).append(true).open(directory.join("log"))?;
+        let log = File::options().create(true).append(true).open(self.directory.join("log"))?;
         let child = Command::new(std::env::current_exe()?)
             .arg("serve")
             .args(["--parent", &std::process::id().to_string()])
             .arg("--config")
-            .arg(directory.join("starling.toml"))
+            .arg(self.directory.join("starling.toml"))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
             .with_context(|| format!("node {} cannot be started", self.node))?;
-        fs::write(directory.join("pid"), format!("{}\n", child.id()))?;
+        fs::write(self.directory.join("pid"), format!("{}\n", child.id()))?;
         self.child = Some(child);
         self.is_paused = false;
         Ok(())
     }
 
     /// Kills and reaps the process.
-    pub(super) fn kill(&mut self, layout: &Layout) -> anyhow::Result<()> {
+    pub(super) fn kill(&mut self) -> anyhow::Result<()> {
         self.child()?.kill()?;
         self.child()?.wait()?;
-        self.forget(layout);
+        self.forget();
         Ok(())
     }
 
@@ -71,9 +72,9 @@ impl Process {
     }
 
     /// Reaps the process if it has exited, and returns its status once.
-    pub(super) fn ended(&mut self, layout: &Layout) -> Option<String> {
+    pub(super) fn ended(&mut self) -> Option<String> {
         let status = self.child.as_mut()?.try_wait().ok()??;
-        self.forget(layout);
+        self.forget();
         Some(status.to_string())
     }
 
@@ -89,11 +90,11 @@ impl Process {
         self.child.as_ref().map(Child::id)
     }
 
-    fn forget(&mut self, layout: &Layout) {
+    fn forget(&mut self) {
         self.child = None;
         self.is_paused = false;
         // Only operators read the pid file, and a stale one does no harm beyond this run.
-        let _ = fs::remove_file(layout.directory(self.node).join("pid"));
+        let _ = fs::remove_file(self.directory.join("pid"));
     }
 
     fn signal(&mut self, signal: Signal) -> anyhow::Result<()> {

@@ -33,7 +33,8 @@ pub(super) struct Supervisor {
 
 impl Supervisor {
     pub(super) fn new(layout: Layout) -> anyhow::Result<Self> {
-        let processes = layout.nodes().map(Process::new).collect();
+        let processes =
+            layout.nodes().map(|node| Process::new(node, layout.directory(node))).collect();
         let interrupted = signal(SignalKind::interrupt())?;
         let terminated = signal(SignalKind::terminate())?;
         Ok(Self { layout, processes, interrupted, terminated })
@@ -65,7 +66,7 @@ impl Supervisor {
         // Not earlier: a run that is refused must leave the files of a running cluster alone.
         self.layout.write()?;
         for process in &mut self.processes {
-            process.start(&self.layout)?;
+            process.start()?;
         }
         if !self.wait_until_ready().await? {
             return Ok(());
@@ -79,7 +80,7 @@ impl Supervisor {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             for process in &mut self.processes {
-                if process.ended(&self.layout).is_some() {
+                if process.ended().is_some() {
                     let node = process.node;
                     bail!("node {node} did not start: {}", last_log_line(&self.layout, node));
                 }
@@ -100,7 +101,7 @@ impl Supervisor {
                 // Signals first: Ctrl-C also stops the nodes, which must not be reported as
                 // crashes.
                 biased;
-                () = stop_requested(&mut self.interrupted, &mut self.terminated) => return Ok(()),
+                () = self.stop_requested() => return Ok(()),
                 Ok((stream, _)) = control.accept() => self.serve_control(stream).await,
                 () = tokio::time::sleep(POLL_INTERVAL) => self.report_exits(),
             }
@@ -109,7 +110,7 @@ impl Supervisor {
 
     fn report_exits(&mut self) {
         for process in &mut self.processes {
-            if let Some(how) = process.ended(&self.layout) {
+            if let Some(how) = process.ended() {
                 let (node, root) = (process.node, self.layout.root.display());
                 output::note(&format!(
                     "node {node} died ({how}); its log is {root}/n{node}/log; `starling up start \
@@ -141,14 +142,8 @@ impl Supervisor {
             ["status"] => return Ok(self.status()),
             ["heal"] => self.heal()?,
             ["cut", a, b] => self.cut(a, b)?,
-            ["kill", node] => {
-                let layout = self.layout.clone();
-                self.process(node)?.kill(&layout)?;
-            }
-            ["start", node] => {
-                let layout = self.layout.clone();
-                self.process(node)?.start(&layout)?;
-            }
+            ["kill", node] => self.process(node)?.kill()?,
+            ["start", node] => self.process(node)?.start()?,
             ["pause", node] => self.process(node)?.pause()?,
             ["resume", node] => self.process(node)?.resume()?,
             _ => bail!("`{request}` is not a valid request"),
@@ -205,32 +200,25 @@ impl Supervisor {
         }
         let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {
-            let is_running = |process: &mut Process| {
-                process.pid().is_some() && process.ended(&self.layout).is_none()
-            };
-            if self.processes.iter_mut().filter_map(|one| is_running(one).then_some(())).count()
-                == 0
-            {
+            self.processes
+                .retain_mut(|process| process.pid().is_some() && process.ended().is_none());
+            if self.processes.is_empty() {
                 return Ok(());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         for process in &mut self.processes {
             // This fails for a process that has exited.
-            let _ = process.kill(&self.layout);
+            let _ = process.kill();
         }
         bail!("not every node stopped in {} seconds; the rest was killed", STOP_TIMEOUT.as_secs())
     }
 
     async fn stop_requested(&mut self) {
-        stop_requested(&mut self.interrupted, &mut self.terminated).await;
-    }
-}
-
-async fn stop_requested(interrupted: &mut Signal, terminated: &mut Signal) {
-    tokio::select! {
-        _ = interrupted.recv() => {}
-        _ = terminated.recv() => {}
+        tokio::select! {
+            _ = self.interrupted.recv() => {}
+            _ = self.terminated.recv() => {}
+        }
     }
 }
 
@@ -253,8 +241,7 @@ fn listen(layout: &Layout) -> anyhow::Result<UnixListener> {
 
 /// Whether a node answers and has links to all others.
 fn is_ready(layout: &Layout, node: u16) -> bool {
-    let status = layout.endpoint(node).and_then(|endpoint| status::ask(&endpoint));
-    status.is_ok_and(|status| status::links_down_count(&status) == 0)
+    layout.status(node).is_ok_and(|status| status::links_down_count(&status) == 0)
 }
 
 fn check_free(address: SocketAddr) -> anyhow::Result<()> {
