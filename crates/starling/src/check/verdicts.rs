@@ -4,7 +4,7 @@
 //! larger is the newer, and no order has to be guessed. A history in which that is not so is
 //! refused rather than judged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use serde::Serialize;
@@ -46,7 +46,7 @@ pub(crate) fn judge(records: &[Record]) -> anyhow::Result<Vec<Verdict>> {
     let by_process = by_process(records);
     Ok(vec![
         read_your_writes(&by_process),
-        monotonic_reads(&by_process),
+        monotonic_reads(&by_process, records),
         reads_see_written_values(records, &writers),
         counters(records),
     ])
@@ -104,11 +104,17 @@ fn read_your_writes(processes: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
     verdict
 }
 
-fn monotonic_reads(processes: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
+/// A counter that is also decremented is left out: a smaller value of it need not be older.
+fn monotonic_reads(processes: &BTreeMap<&str, Vec<&Record>>, all: &[Record]) -> Verdict {
+    let decrements =
+        all.iter().filter(|one| one.op == Op::Add && one.value.is_some_and(|by| by < 0));
+    let decremented: BTreeSet<&String> = decrements.map(|one| &one.key).collect();
     let mut verdict = Verdict::new("monotonic reads");
     for (process, records) in processes {
         let mut newest: BTreeMap<&str, Option<i64>> = BTreeMap::new();
-        for record in records.iter().filter(|record| record.op == Op::Read) {
+        for record in
+            records.iter().filter(|one| one.op == Op::Read && !decremented.contains(&one.key))
+        {
             let before = newest.entry(&record.key).or_default();
             let seen = record.value;
             verdict.check(seen >= *before, || {
@@ -141,18 +147,19 @@ fn reads_see_written_values(records: &[Record], writers: &BTreeMap<&str, Vec<&Re
 /// At every endpoint, a counter's final value must equal the sum of its additions.
 fn counters(records: &[Record]) -> Verdict {
     let mut verdict = Verdict::new("exact counters");
-    let mut sums: BTreeMap<&str, (i64, i64, u64)> = BTreeMap::new();
+    let mut sums: BTreeMap<&str, (i64, i64, i64, u64)> = BTreeMap::new();
     for record in records.iter().filter(|record| record.op == Op::Add) {
-        let (sure, possible, end) = sums.entry(&record.key).or_default();
+        let (sure, below, above, end) = sums.entry(&record.key).or_default();
         let by = record.value.unwrap_or_default();
         match record.outcome {
             Outcome::Ok => *sure += by,
-            Outcome::Unknown => *possible += by,
+            Outcome::Unknown if by < 0 => *below -= by,
+            Outcome::Unknown => *above += by,
             Outcome::Failed => {}
         }
         *end = record.end_us.max(*end);
     }
-    for (key, (sure, possible, end)) in sums {
+    for (key, (sure, below, above, end)) in sums {
         let after = records.iter().filter(|one| {
             one.op == Op::Read
                 && one.key == key
@@ -161,14 +168,14 @@ fn counters(records: &[Record]) -> Verdict {
         });
         let mut last: BTreeMap<&str, &Record> = BTreeMap::new();
         for read in after {
-            let held = last.entry(&read.endpoint).or_insert(read);
-            if read.start_us > held.start_us {
-                *held = read;
+            let latest = last.entry(&read.endpoint).or_insert(read);
+            if read.start_us > latest.start_us {
+                *latest = read;
             }
         }
         for (endpoint, read) in last {
             let seen = read.value.unwrap_or_default();
-            verdict.check((sure..=sure + possible).contains(&seen), || {
+            verdict.check((sure - below..=sure + above).contains(&seen), || {
                 format!("{endpoint} shows {seen} in {key}, but {sure} were added")
             });
         }
@@ -226,6 +233,17 @@ mod tests {
         for (seen, is_fine) in [(0, true), (3, true), (4, false)] {
             let read = record("b", Op::Read, "n", Some(seen), 5);
             assert_eq!(broken(&[unknown.clone(), read]).is_empty(), is_fine, "{seen}");
+        }
+    }
+
+    #[test]
+    fn a_counter_may_decrease() {
+        let add = |by, outcome, at| Record { outcome, ..record("a", Op::Add, "n", Some(by), at) };
+        let count = |seen, at| record("b", Op::Read, "n", Some(seen), at);
+        for (seen, is_fine) in [(1, false), (2, true), (5, true), (6, false)] {
+            let history =
+                [add(5, Outcome::Ok, 0), count(5, 2), add(-3, Outcome::Unknown, 4), count(seen, 6)];
+            assert_eq!(broken(&history).is_empty(), is_fine, "{seen}");
         }
     }
 
