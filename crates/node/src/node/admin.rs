@@ -75,13 +75,6 @@ impl Node<dyn Store> {
         self.cx.health(shard)
     }
 
-    /// Returns the time up to which this replica has every owner's writes; 0 if that is unknown for
-    /// some owner.
-    #[must_use]
-    pub fn complete_until(&self, now: Instant, shard: u16) -> Millis {
-        self.cx.complete_until(now, shard)
-    }
-
     /// Whether the node has just started, and does not serve yet.
     #[must_use]
     pub const fn is_starting(&self) -> bool {
