@@ -11,17 +11,17 @@ mod invalidations;
 mod open_calls;
 mod parsing;
 mod peer_messages;
-mod progress;
+mod queries;
 mod replies;
 mod signal;
 mod state;
 mod transactions;
 pub(crate) mod view;
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt;
-use std::rc::{Rc, Weak};
+use std::net::IpAddr;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,38 +35,27 @@ use tokio::sync::Notify;
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::clock;
-use crate::config::Config;
-use crate::log::Log;
-use crate::metadata::Metadata;
+use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::shared::Shared;
-use crate::tls::Tls;
-use crate::turns::inbox::Inbox;
 use connection::Client;
 use held_replies::HeldReplies;
 use open_calls::{OpenCall, OpenCalls, Span};
-use progress::BlockingChange;
 use replies::Ticket;
 use transactions::TransactionQueue;
 
 pub(crate) use held_replies::Served;
 pub(crate) use peer_messages::{PEER_MESSAGE_TAG, PeerMessage};
 
-/// The pause after `accept` has failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The clients of one node.
 pub(crate) struct Clients {
-    inbox: Rc<Inbox>,
-    log: Log,
+    pub(crate) shared: Rc<Shared>,
     clients_count_max: usize,
-    request_size_max: usize,
-    shared: Rc<Shared>,
     view: RefCell<Rc<ClusterView>>,
     /// What all connections share.
     hub: Rc<ClientHub>,
@@ -84,39 +73,19 @@ pub(crate) struct Clients {
     /// A pool of input buffers.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
-    metadata: Rc<Metadata>,
-    tls: Option<Rc<Tls>>,
     /// Connections that are in their TLS handshake.
     handshakes: EvictableConnections,
-    /// Set after construction, because it depends on the `Shared`.
-    peer_queries: OnceCell<Weak<PeerQueries>>,
-}
-
-impl fmt::Debug for Clients {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Clients").field("count", &self.connected.borrow().len()).finish()
-    }
 }
 
 impl Clients {
-    pub(crate) fn new(
-        config: &Config,
-        inbox: Rc<Inbox>,
-        view: ClusterView,
-        shared: Rc<Shared>,
-        metadata: Rc<Metadata>,
-        (clients_count_max, tls): (usize, Option<Rc<Tls>>),
-    ) -> Self {
-        let hub = ClientHub::new(metadata.default_consistency());
-        for (name, value) in &config.redis_parameters {
+    pub(crate) fn new(shared: Rc<Shared>, view: ClusterView, clients_count_max: usize) -> Self {
+        let hub = ClientHub::new(shared.metadata.default_consistency());
+        for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
         Self {
-            inbox,
-            log: Log::new(config.log),
-            clients_count_max,
-            request_size_max: config.request_size_max,
             shared,
+            clients_count_max,
             view: RefCell::new(Rc::new(view)),
             hub: Rc::new(hub),
             connected: RefCell::default(),
@@ -130,36 +99,16 @@ impl Clients {
             subscriptions: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::default(),
-            metadata,
-            tls,
             handshakes: EvictableConnections::default(),
-            peer_queries: OnceCell::new(),
         }
-    }
-
-    fn peer_queries(&self) -> Option<Rc<PeerQueries>> {
-        self.peer_queries.get().and_then(Weak::upgrade)
-    }
-
-    pub(crate) fn hub(&self) -> Rc<ClientHub> {
-        Rc::clone(&self.hub)
-    }
-
-    /// Completes construction.
-    pub(crate) fn set_peer_queries(&self, peer_queries: &Rc<PeerQueries>) {
-        self.peer_queries.get_or_init(|| Rc::downgrade(peer_queries));
     }
 
     /// Accepts clients for ever.
     pub(crate) async fn listen(self: Rc<Self>, listener: TcpListener) {
         loop {
-            match listener.accept().await {
-                Ok((socket, _)) => self.admit(socket),
-                Err(error) => {
-                    self.log.warn(format_args!("cannot accept a client: {error}"));
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let (socket, address) =
+                net::accept(&listener, self.shared.config.log, "a client").await;
+            self.admit(socket, address);
         }
     }
 
@@ -187,19 +136,19 @@ impl Clients {
         }
         for Reply { request, outcome, is_sloppy } in outcomes {
             let open_call = self.open_calls.borrow_mut().take(request);
-            if let Some(OpenCall { client, ticket, call, fed, events, work }) = open_call {
+            if let Some(OpenCall { client, ticket, call, ready_keys, events, work }) = open_call {
                 if is_sloppy {
                     client.note_sloppy();
                 }
                 let happened = events.iter().filter(|event| event.has_happened(&outcome));
                 happened.for_each(|event| self.hub.publish_event(event));
                 if !matches!(outcome, Outcome::Failed(_)) {
-                    fed.iter().for_each(|key| self.feed(key));
+                    ready_keys.iter().for_each(|key| self.feed(key));
                 }
-                if let Some((ticket, calls)) = client.answer(ticket, call, (outcome, work)) {
+                if let Some((ticket, calls)) = client.answer(ticket, call, outcome, work) {
                     self.ask(&client, ticket, calls, clock::steady());
                 }
-                self.track_blocking(&client);
+                client.track_blocking(self);
                 // The outcomes of one client's commands mostly follow each other.
                 if touched.last().is_none_or(|last| last.id != client.id) {
                     touched.push(client);
@@ -226,7 +175,10 @@ impl Clients {
         };
         if timeout(limit, gone).await.is_err() {
             let count = self.connected.borrow().len();
-            self.log.warn(format_args!("{count} client(s) did not read their replies in time"));
+            self.shared
+                .config
+                .log
+                .warn(format_args!("{count} client(s) did not read their replies in time"));
         }
     }
 
@@ -267,7 +219,7 @@ impl Clients {
             ClientAction::Unblock(id, how) => {
                 let client = client(id)?;
                 client.unblock(how);
-                self.track_blocking(&client);
+                client.track_blocking(self);
                 Some(client)
             }
             ClientAction::Close(id) => {
@@ -313,22 +265,6 @@ impl Clients {
             wanted.reached.set(reached);
             if reached >= wanted.count {
                 self.hub.unblock(client.id);
-            }
-        }
-    }
-
-    /// Updates the hub when a client blocks or unblocks.
-    pub(crate) fn track_blocking(&self, client: &Rc<Client>) {
-        match client.update_blocking() {
-            BlockingChange::Same => {}
-            BlockingChange::Began(keys, since) => {
-                self.hub.wait(client.id, &keys, since);
-                self.announce(client);
-            }
-            BlockingChange::Retry => self.hub.retry(client.id),
-            BlockingChange::Ended => {
-                self.hub.stop_waiting(client.id);
-                client.state.borrow_mut().end_wait(self);
             }
         }
     }
@@ -388,15 +324,11 @@ impl Clients {
         Rc::clone(&self.view.borrow())
     }
 
-    pub(crate) fn shared(&self) -> Rc<Shared> {
-        Rc::clone(&self.shared)
-    }
-
     pub(crate) fn count(&self) -> usize {
         self.connected.borrow().len()
     }
 
-    fn admit(self: &Rc<Self>, socket: TcpStream) {
+    fn admit(self: &Rc<Self>, socket: TcpStream, address: IpAddr) {
         let is_full = self.count() + self.handshakes.count() >= self.clients_count_max;
         if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
             // A rejected client gets one error, if it can be sent without blocking.
@@ -407,12 +339,9 @@ impl Clients {
             // The client has already disconnected.
             return;
         }
-        let clients = Rc::clone(self);
-        match self.tls.as_ref().and_then(|tls| tls.clients()) {
-            None => clients.begin(socket.into()),
-            Some(config) => {
-                drop(spawn_local(async move { clients.handshake(socket, config).await }));
-            }
+        match self.shared.tls.as_ref().and_then(|tls| tls.clients()) {
+            None => self.begin(socket.into()),
+            Some(config) => drop(spawn_local(Rc::clone(self).handshake(socket, address, config))),
         }
     }
 
@@ -424,9 +353,13 @@ impl Clients {
     }
 
     /// Runs the TLS handshake, then serves the client.
-    async fn handshake(self: Rc<Self>, socket: TcpStream, config: Arc<ServerConfig>) {
-        let Ok(address) = socket.peer_addr() else { return };
-        let registration = self.handshakes.enter(address.ip());
+    async fn handshake(
+        self: Rc<Self>,
+        socket: TcpStream,
+        address: IpAddr,
+        config: Arc<ServerConfig>,
+    ) {
+        let registration = self.handshakes.enter(address);
         let established = tokio::select! {
             result = timeout(HANDSHAKE_TIMEOUT, Socket::accept(socket, Some(config))) => result,
             () = registration.evicted() => return,
@@ -435,9 +368,9 @@ impl Clients {
         match established {
             Ok(Ok(socket)) => self.begin(socket),
             Ok(Err(error)) => {
-                self.log.debug(format_args!("a client was rejected: {error}"));
+                self.shared.config.log.debug(format_args!("a client was rejected: {error}"));
             }
-            Err(_) => self.log.debug("a client was rejected: it sent no request"),
+            Err(_) => self.shared.config.log.debug("a client was rejected: it sent no request"),
         }
     }
 
@@ -445,21 +378,18 @@ impl Clients {
         let id = ClientId(self.last_id.get() + 1);
         self.last_id.set(id.0);
         // `Client::new` fails if the client has already disconnected.
-        let (hub, guard) = (Rc::clone(&self.hub), self.metadata.accounts.guard());
-        let certified = self.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-        let client = Client::new(id, socket, hub, (guard, certified), self.request_size_max);
-        let Ok(client) = client.map(Rc::new) else { return };
+        let Ok(client) = Client::new(id, socket, self).map(Rc::new) else { return };
         self.connected.borrow_mut().insert(id, Rc::clone(&client));
         let clients = Rc::clone(self);
         spawn_local(async move {
             if let Err(error) = client.run(&clients).await {
-                clients.log.debug(format_args!("client {} left: {error}", id.0));
+                clients.shared.config.log.debug(format_args!("client {} left: {error}", id.0));
             }
             // Commands that were received before the disconnect still run.
             clients.take_queued(&client);
             clients.connected.borrow_mut().remove(&id);
             clients.hub.leave(id);
-            clients.shared.end_session(client.session());
+            clients.shared.node.borrow_mut().end_session(client.session());
             clients.left.notify_one();
         });
     }
@@ -470,13 +400,13 @@ impl Clients {
         let publishes_events = self.hub.publishes_events();
         let mut open_calls = self.open_calls.borrow_mut();
         for (index, call) in calls.into_iter().enumerate() {
-            let fed = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
+            let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
             let events = if publishes_events { redis::events_of(&call) } else { Vec::new() };
             let client = Rc::clone(client);
             let work = Span::default();
             let request =
-                open_calls.put(OpenCall { client, ticket, call: index, fed, events, work });
-            self.inbox.push_at(arrived, Event::Called { request, call });
+                open_calls.put(OpenCall { client, ticket, call: index, ready_keys, events, work });
+            self.shared.inbox.push_at(arrived, Event::Called { request, call });
         }
     }
 }

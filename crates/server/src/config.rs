@@ -27,7 +27,7 @@ pub use explain::explain;
 pub use member::{Address, Member};
 pub use settings::Settings;
 
-use crate::log::Logging;
+use crate::log::Log;
 use crate::tls::{ClientsTls, TlsConfig};
 
 /// The defaults, commented: what `starling config default` prints.
@@ -91,7 +91,7 @@ pub struct Config {
     /// A file with the ids of nodes whose links are cut, to simulate partitions.
     pub simulated_cuts: Option<PathBuf>,
     /// The log level and format.
-    pub log: Logging,
+    pub log: Log,
 }
 
 /// Where a node listens.
@@ -117,29 +117,22 @@ pub enum Flush {
 }
 
 impl Config {
+    /// Returns a node's entry in the member list.
+    #[must_use]
+    pub fn member(&self, id: NodeId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id() == id)
+    }
+
     /// Returns this node's entry in the member list.
     #[must_use]
     pub fn own(&self) -> &Member {
-        let own = self.members.iter().find(|member| member.id() == self.me);
-        own.expect("checked when the configuration was parsed")
-    }
-
-    /// Returns where this node listens for clients.
-    #[must_use]
-    pub const fn redis_address(&self) -> SocketAddr {
-        self.listen.redis
+        self.member(self.me).expect("checked when the configuration was parsed")
     }
 
     /// Returns the key that contexts and session tokens are hashed with, derived from the secret.
     #[must_use]
     pub fn context_key(&self) -> ContextKey {
         ContextKey::new(xxh3_128(self.secret.as_bytes()).to_le_bytes())
-    }
-
-    /// Returns where this node listens for HTTP, if it does.
-    #[must_use]
-    pub const fn http_address(&self) -> Option<SocketAddr> {
-        self.listen.http
     }
 
     /// Whether only this machine reaches the node.
@@ -153,12 +146,6 @@ impl Config {
     #[must_use]
     pub fn clients_tls(&self) -> ClientsTls {
         self.tls.as_ref().map_or(ClientsTls::Off, |tls| tls.clients)
-    }
-
-    /// Returns where this node listens for peers.
-    #[must_use]
-    pub const fn peer_address(&self) -> SocketAddr {
-        self.listen.peers
     }
 }
 

@@ -12,10 +12,9 @@
 
 mod accounts;
 mod keyspaces;
-mod passwords;
+pub(crate) mod passwords;
 
 use std::cell::{Cell, RefCell};
-use std::fmt;
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -25,15 +24,14 @@ use std::time::Duration;
 
 use api::{Call, CallOrder, KeyspaceConsistency, Level, Operation, Outcome};
 use cells::Keyspace;
-use redis::Query;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::log::Log;
+use crate::shared::Shared;
 use crate::turns::caller::Caller;
-pub(crate) use accounts::Accounts;
+use accounts::Accounts;
 use keyspaces::Keyspaces;
 
 /// The reload interval, and the shorter one before the first success.
@@ -42,21 +40,10 @@ const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 /// The timeout for notifying peers of a change. They also poll.
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The result of a request.
-pub(crate) enum Answer {
-    /// Whether the password is the user's.
-    Login(bool),
-    /// `OK`.
-    Done,
-    Count(i64),
-    Text(String),
-    Refused(String),
-}
-
 /// All records, and their change notifications.
 pub(crate) struct Metadata {
     pub(crate) accounts: Accounts,
-    keyspaces: Keyspaces,
+    pub(crate) keyspaces: Keyspaces,
     /// Whether the records have been loaded from the cluster since startup.
     is_loaded: Cell<bool>,
     /// Signals that another node has changed a record.
@@ -65,18 +52,11 @@ pub(crate) struct Metadata {
     changed_here: Rc<Notify>,
 }
 
-impl fmt::Debug for Metadata {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Records").finish_non_exhaustive()
-    }
-}
-
 impl Metadata {
     /// Loads the local copies; [`Self::keep_reloading`] reloads them from the cluster.
     pub(crate) fn new(config: &Config, caller: &Rc<Caller>) -> Self {
         let changed_here = Rc::new(Notify::new());
-        let record =
-            |name| Record::new(name, config, (Rc::clone(caller), Rc::clone(&changed_here)));
+        let record = |name| Record::new(name, config, Rc::clone(caller), Rc::clone(&changed_here));
         Self {
             accounts: Accounts::new(config, record("users")),
             keyspaces: Keyspaces::new(record("keyspaces")),
@@ -95,19 +75,8 @@ impl Metadata {
         self.keyspaces.default_consistency()
     }
 
-    /// Runs a request about users or keyspace settings.
-    pub(crate) async fn answer(&self, query: Query) -> Answer {
-        match query {
-            Query::ChangeConsistency { keyspace, changes } => {
-                let done = self.keyspaces.change(keyspace, &changes).await;
-                done.map_or_else(Answer::Refused, |()| Answer::Done)
-            }
-            query => self.accounts.answer(query).await,
-        }
-    }
-
     /// Reloads the records periodically and when notified, for ever.
-    pub(crate) async fn keep_reloading(self: Rc<Self>) {
+    pub(crate) async fn keep_reloading(&self) {
         let mut interval = INTERVAL_FIRST;
         loop {
             // A failed reload is retried in the next round.
@@ -125,10 +94,10 @@ impl Metadata {
     }
 
     /// Notifies the peers after each local change, for ever.
-    pub(crate) async fn notify_peers(self: Rc<Self>, peer_queries: Rc<PeerQueries>) {
+    pub(crate) async fn notify_peers(&self, shared: &Shared) {
         loop {
             self.changed_here.notified().await;
-            peer_queries.ask(&serde_json::json!({ "what": "records" }), NOTIFY_TIMEOUT).await;
+            shared.ask_peers(&serde_json::json!({ "what": "records" }), NOTIFY_TIMEOUT).await;
             // Coalesces a burst of changes.
             sleep(Duration::from_millis(10)).await;
         }
@@ -150,17 +119,12 @@ struct Record {
 
 impl Record {
     /// Loads the copy in the data directory.
-    fn new(
-        name: &'static str,
-        config: &Config,
-        (caller, changed): (Rc<Caller>, Rc<Notify>),
-    ) -> Self {
+    fn new(name: &'static str, config: &Config, caller: Rc<Caller>, changed: Rc<Notify>) -> Self {
         let path = config.data.join(name);
         let text = fs::read_to_string(&path).unwrap_or_default();
         let pairs = text.lines().filter_map(|line| line.split_once(' '));
         let known = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let log = Log::new(config.log);
-        Self { name, caller, path, log, known: RefCell::new(known), changed }
+        Self { name, caller, path, log: config.log, known: RefCell::new(known), changed }
     }
 
     fn known(&self) -> Pairs {

@@ -30,12 +30,13 @@ use wire::{Message, Reason};
 
 use crate::config::{Address, Config};
 use crate::log::Log;
+use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::tls::Tls;
 use crate::turns::inbox::Inbox;
 use backoff::Backoff;
-use handshake::{Established, HandshakeError, Handshaker, Side};
+use handshake::{Established, Framed, HandshakeError, Handshaker, Side};
 use link::Link;
 
 /// The timeout of connecting and the handshake together.
@@ -50,11 +51,8 @@ const DIAL_BACK_DELAY: Duration = Duration::from_millis(400);
 const PROBE_DELAYS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(5), Duration::from_millis(20)];
 const PROBE_TIMEOUT: Duration = Duration::from_millis(50);
-/// The pause after `accept` has failed.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The links of one node.
-#[derive(Debug)]
 pub(crate) struct Peers {
     handshaker: Handshaker,
     me: NodeId,
@@ -91,27 +89,20 @@ struct Peer {
     is_dialled: bool,
 }
 
-/// The state of a link, for status reports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LinkReport {
-    pub(crate) is_up: bool,
-    pub(crate) is_cut: bool,
-    pub(crate) dropped_count: u64,
-}
-
 impl Peers {
     pub(crate) fn new(
         config: &Config,
         incarnation: Incarnation,
         inbox: Rc<Inbox>,
-        (users, tls): (Rc<redis::Guard>, Option<Rc<Tls>>),
+        users: Rc<redis::Guard>,
+        tls: Option<Rc<Tls>>,
     ) -> Self {
         let own = config.own();
         let peers = Self {
             handshaker: Handshaker::new(config, incarnation),
             me: config.me,
             inbox,
-            log: Log::new(config.log),
+            log: config.log,
             far_delay: Duration::from_millis(config.simulated_latency_ms),
             datacenter: own.datacenter.clone(),
             queue_size_max: config.peer_queue_size_max,
@@ -142,8 +133,7 @@ impl Peers {
         if let Some(path) = config.simulated_cuts.clone() {
             spawn_local(cuts::watch(path, Rc::clone(self)));
         }
-        let peers = Rc::clone(self);
-        spawn_local(async move { peers.listen(listener).await });
+        spawn_local(Rc::clone(self).listen(listener));
     }
 
     /// Updates the peers from the node's member list.
@@ -204,7 +194,7 @@ impl Peers {
         Rc::clone(&known.link)
     }
 
-    fn link(&self, id: NodeId) -> Option<Rc<Link>> {
+    pub(crate) fn link(&self, id: NodeId) -> Option<Rc<Link>> {
         Some(Rc::clone(&self.known.borrow().get(&id)?.link))
     }
 
@@ -223,12 +213,6 @@ impl Peers {
         }
     }
 
-    pub(crate) fn report(&self, peer: NodeId) -> Option<LinkReport> {
-        let link = self.link(peer)?;
-        let (is_up, is_cut) = (link.is_up(), link.is_cut());
-        Some(LinkReport { is_up, is_cut, dropped_count: link.dropped_count() })
-    }
-
     /// Keeps reconnecting to one peer for as long as [`Self::connects_to`] holds.
     async fn dial(&self, id: NodeId, link: &Link) {
         let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
@@ -244,10 +228,10 @@ impl Peers {
             let connected =
                 if link.is_up() { None } else { Some(self.connect(id, &address).await) };
             match connected {
-                Some(Ok(established)) => {
+                Some(Ok((_, framed))) => {
                     backoff.reset();
                     logged_reasons.clear();
-                    self.use_link(link, established).await;
+                    self.use_link(link, framed).await;
                 }
                 Some(Err(error)) if !link.is_up() => {
                     if error.is_refused_connection() {
@@ -298,23 +282,15 @@ impl Peers {
     /// Accepts peers, for ever.
     async fn listen(self: Rc<Self>, listener: TcpListener) {
         loop {
-            match listener.accept().await {
-                Ok((socket, address)) => {
-                    if self.evictable.count() >= HANDSHAKES_COUNT_MAX {
-                        self.evictable.evict_one();
-                    }
-                    let peers = Rc::clone(&self);
-                    spawn_local(async move { peers.admit(socket, address.ip()).await });
-                }
-                Err(error) => {
-                    self.log.warn(format_args!("cannot accept a peer: {error}"));
-                    sleep(ACCEPT_PAUSE).await;
-                }
+            let (socket, address) = net::accept(&listener, self.log, "a peer").await;
+            if self.evictable.count() >= HANDSHAKES_COUNT_MAX {
+                self.evictable.evict_one();
             }
+            spawn_local(Rc::clone(&self).admit(socket, address));
         }
     }
 
-    async fn admit(&self, socket: TcpStream, address: IpAddr) {
+    async fn admit(self: Rc<Self>, socket: TcpStream, address: IpAddr) {
         let registration = self.evictable.enter(address);
         let established = tokio::select! {
             established = timeout(HANDSHAKE_TIMEOUT, self.accept(socket)) => established,
@@ -322,10 +298,7 @@ impl Peers {
         };
         drop(registration);
         match established.unwrap_or_else(|_| Err(timed_out())) {
-            Ok(established) => {
-                let link = self.link_with(established.node);
-                self.use_link(&link, established).await;
-            }
+            Ok((node, framed)) => self.use_link(&self.link_with(node), framed).await,
             Err(error) => self.note_refusal(&error),
         }
     }
@@ -398,10 +371,10 @@ impl Peers {
         }
     }
 
-    async fn use_link(&self, link: &Link, established: Established) {
+    async fn use_link(&self, link: &Link, framed: Framed) {
         let peer = link.peer.0;
         self.log.info(format_args!("link to node {peer} is up"));
-        let end = link.run(established, &self.inbox).await;
+        let end = link.run(framed, &self.inbox).await;
         self.log.info(format_args!("link to node {peer} is down: {end}"));
         self.probe(link).await;
     }

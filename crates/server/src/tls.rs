@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
@@ -28,7 +29,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 use crate::net::socket::Socket;
-pub use client::{ClientTls, TlsStream, explain_io_error};
+pub use client::{ClientTls, Stream, connect, explain_io_error};
 use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;
@@ -66,19 +67,11 @@ pub enum ClientsTls {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file cannot be read or parsed.
+    /// A file cannot be read or parsed, or no peer would accept the certificate in it.
     #[error("`{key}` is {path}: {what}")]
     File {
         /// Which setting names it.
         key: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        what: String,
-    },
-    /// No peer would accept the certificate.
-    #[error("`tls_certificate` is {path}: {what}")]
-    Unusable {
         /// The file.
         path: PathBuf,
         /// What is wrong.
@@ -163,7 +156,7 @@ impl Current {
         let roots = Arc::new(files::roots("tls_ca", &config.ca)?);
         let identity = Identity::read(&config.certificate, &config.key)?;
         let leaf = identity.chain.first().expect("an identity has a certificate");
-        let unusable = |what: String| TlsError::Unusable { path: config.certificate.clone(), what };
+        let unusable = |what: String| files::invalid("tls_certificate", &config.certificate, what);
         verifier::check_own(&roots, &identity.chain, now_seconds).map_err(unusable)?;
         let expires = Subject::of(leaf).map_or(u64::MAX, |subject| subject.expires);
         Ok(Self {
@@ -179,6 +172,13 @@ impl Current {
 /// The one provider of cryptography.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// Unpredictable bytes.
+pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
+    let mut bytes = [0; SIZE];
+    SystemRandom::new().fill(&mut bytes).expect("the system has randomness");
+    bytes
 }
 
 fn peers_in(roots: &Arc<RootCertStore>, own: &Identity) -> Result<ServerConfig, TlsError> {

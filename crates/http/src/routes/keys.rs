@@ -1,16 +1,16 @@
 //! The keys of a keyspace, page by page.
 
-use api::Position;
+use api::{Level, Position};
+use cells::Keyspace;
 use serde_json::json;
 
-use super::collections::document;
 use crate::parameter::{self, KEYSPACE, Location, Parameter, READ_LEVEL, invalid_value, parse};
 use crate::problem::{
     BAD_PARAMETER, BUSY, NO_OWNER, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, NOT_READY, Problem,
     TOO_STALE, UNANSWERED,
 };
 use crate::request::Method;
-use crate::route::{ResponseSpec, Route, RoutedRequest};
+use crate::route::{ResponseSpec, Route, RoutedRequest, document};
 use crate::{Query, Step};
 
 /// The most keys of one page.
@@ -54,6 +54,19 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     run: scan,
 }];
 
+/// A request for a page of keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyScan {
+    /// In which keyspace.
+    pub keyspace: Keyspace,
+    /// The read level for each shard.
+    pub level: Level,
+    /// The shard and the position to begin at.
+    pub from: (u16, Position),
+    /// How many at most.
+    pub limit: u32,
+}
+
 fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let keyspace = parameter::keyspace(routed)?;
     let level = parameter::read_level(routed, routed.default_consistency.of(keyspace))?;
@@ -72,7 +85,7 @@ fn scan(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         }
         None => LIMIT,
     };
-    Ok(Step::Query(Query::Keys { keyspace, level, from, limit }))
+    Ok(Step::Query(Query::Keys(KeyScan { keyspace, level, from, limit })))
 }
 
 /// Encodes a scan position as a cursor.
@@ -98,8 +111,8 @@ mod tests {
             let at = (place_of.0, Position::new(place_of.1).unwrap());
             assert_eq!(parse_cursor(cursor(at).as_bytes()), Some(at));
         }
-        for invalid_value in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
-            assert_eq!(parse_cursor(invalid_value.as_bytes()), None, "{invalid_value}");
+        for invalid in ["", "-", "0", "1-", "g-0", "10000-0", "0-1000000000000", "0-0-0"] {
+            assert_eq!(parse_cursor(invalid.as_bytes()), None, "{invalid}");
         }
     }
 }

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use http::float;
 use node::Histogram;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::metrics::float;
 use crate::admin::status::PeerReport;
 use crate::clock;
 use crate::shared::Shared;
@@ -86,10 +86,7 @@ impl Window {
             (*end, count - earlier)
         });
         let recent = Recent(added.filter(|(_, count)| *count > 0).collect());
-        if self.seconds.len() == WINDOW_COUNT {
-            self.seconds.pop_front();
-        }
-        self.seconds.push_back(now);
+        push(&mut self.seconds, WINDOW_COUNT, now);
         recent
     }
 }
@@ -143,7 +140,7 @@ fn row(sample: &Sample) -> Value {
 
 impl Rings {
     fn sample(&mut self, shared: &Shared) {
-        let (seen, reports) = (shared.introspect(), shared.reports());
+        let (seen, reports) = (shared.introspect(), shared.peer_reports());
         let sum = |number: fn(&PeerReport) -> u64| float(reports.iter().map(number).sum());
         let delivered = seen.status.delivered;
         let delivered = delivered.by_write + delivered.by_hint + delivered.by_exchange;
@@ -196,7 +193,7 @@ fn worst(samples: &[Sample]) -> Sample {
     worst
 }
 
-fn push(ring: &mut VecDeque<Sample>, count_max: usize, sample: Sample) {
+fn push<T>(ring: &mut VecDeque<T>, count_max: usize, sample: T) {
     if ring.len() == count_max {
         ring.pop_front();
     }

@@ -9,7 +9,6 @@
 //! DIR/n1/cut            the nodes it is cut off from
 //! ```
 
-use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
@@ -23,7 +22,7 @@ use serde_json::{Value, json};
 use server::tls::ClientTls;
 
 use crate::address::{Access, Endpoint};
-use crate::cert;
+use crate::{cert, status};
 
 /// The offset of a node's HTTP port from its Redis port.
 const HTTP_PORT_OFFSET: u16 = 1000;
@@ -128,9 +127,13 @@ impl Layout {
     pub(super) fn endpoint(&self, node: u16) -> anyhow::Result<Endpoint> {
         let ca = self.certificates().join("ca.pem");
         let tls = self.is_tls.then(|| ClientTls::new(&ca, None)).transpose()?;
-        let address = self.redis(node);
         let access = Arc::new(Access { tls, credentials: None });
-        Ok(Endpoint { host: address.ip().to_string(), port: address.port(), access })
+        Ok(Endpoint { address: self.redis(node).to_string(), access })
+    }
+
+    /// Fetches a node's status.
+    pub(super) fn status(&self, node: u16) -> anyhow::Result<Value> {
+        status::ask(&self.endpoint(node)?)
     }
 
     /// Creates the CA if it is missing, and new node certificates.
@@ -178,24 +181,20 @@ impl Layout {
         );
         if self.is_tls {
             let certificate = |name: &str| text(&self.certificates().join(name));
-            write!(
-                config,
+            config += &format!(
                 "tls_ca = {}\ntls_certificate = {}\ntls_key = {}\n",
                 certificate("ca.pem"),
                 certificate(&format!("n{node}.pem")),
-                certificate(&format!("n{node}.key")),
-            )
-            .expect("writing to memory cannot fail");
+                certificate(&format!("n{node}.key"))
+            );
         }
         for member in self.nodes() {
             let (redis, peers, http) = (self.redis(member), self.peers(member), self.http(member));
-            write!(
-                config,
+            config += &format!(
                 "\n[[members]]\nid = {member}\ndatacenter = \"{}\"\nrack = \"r{member}\"\n\
                  redis = \"{redis}\"\npeers = \"{peers}\"\nhttp = \"{http}\"\n",
                 self.datacenter(member)
-            )
-            .expect("writing to memory cannot fail");
+            );
         }
         config
     }
@@ -240,9 +239,9 @@ mod tests {
             .and_then(Settings::into_config)
             .unwrap();
         assert_eq!(config.members.len(), 5);
-        assert_eq!(config.redis_address().to_string(), "127.0.0.1:7004");
-        assert_eq!(config.peer_address().to_string(), "127.0.0.1:9004");
-        assert_eq!(config.http_address().unwrap().to_string(), "127.0.0.1:8004");
+        assert_eq!(config.listen.redis.to_string(), "127.0.0.1:7004");
+        assert_eq!(config.listen.peers.to_string(), "127.0.0.1:9004");
+        assert_eq!(config.listen.http.unwrap().to_string(), "127.0.0.1:8004");
         assert_eq!(config.own().datacenter, "dc2");
         assert_eq!(config.simulated_latency_ms, 80);
         assert!(config.data.starts_with(root.path().join("n4")));
