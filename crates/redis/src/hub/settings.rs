@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::EventClasses;
+use crate::reply::integer;
 
 /// The parameters, one a line.
 const TEXT: &str = include_str!("../settings.txt");
@@ -148,10 +149,10 @@ impl Settings {
         Some(self.changed.get(name).map_or(setting.default, String::as_str))
     }
 
-    /// Returns a numeric parameter. Panics for any other name.
+    /// Returns a numeric parameter, saturating. Panics for any other name.
     pub(crate) fn number(&self, name: &'static str) -> i64 {
-        let value = self.get(name).and_then(|value| value.parse().ok());
-        value.expect("the parameter is in the table, and a number")
+        let value = self.get(name).and_then(|value| value.parse::<i128>().ok());
+        integer(value.expect("the parameter is in the table, and a number"))
     }
 }
 

@@ -128,4 +128,12 @@ mod tests {
         set("maxmemory", "0");
         assert_eq!(hub.eviction(), None);
     }
+
+    /// Sizes are unsigned, and reading one of 64 bits used to panic.
+    #[test]
+    fn the_largest_memory_limit_can_be_read() {
+        let hub = ClientHub::default();
+        hub.set("maxmemory", &u64::MAX.to_string()).expect("Redis takes it too");
+        assert_eq!(hub.eviction(), None);
+    }
 }
