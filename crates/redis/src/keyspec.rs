@@ -87,11 +87,7 @@ impl Keys {
                 (self.first + 1, count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0))
             }
             Span::Streams => {
-                let mut at = 1;
-                while let Some(option) = args.get(at).filter(|word| !is_keyword(word, "streams")) {
-                    at += 2 + usize::from(is_keyword(option, "group"))
-                        - usize::from(is_keyword(option, "noack"));
-                }
+                let at = stream_options(args).last().unwrap_or(1);
                 (at + 1, args.len().saturating_sub(at + 1) / 2)
             }
             Span::AfterKeyword(word) => {
@@ -101,6 +97,16 @@ impl Keys {
         };
         args.iter().skip(first).step_by(self.step()).take(count_max).copied()
     }
+}
+
+/// The indexes of the options of `XREAD` or `XREADGROUP`. The last is where `STREAMS` belongs.
+pub(crate) fn stream_options(args: &[&[u8]]) -> impl Iterator<Item = usize> {
+    std::iter::successors(Some(1), |at| match args.get(*at)? {
+        option if is_keyword(option, "streams") => None,
+        option if is_keyword(option, "noack") => Some(at + 1),
+        option if is_keyword(option, "group") => Some(at + 3),
+        _ => Some(at + 2),
+    })
 }
 
 pub(crate) fn legacy(specs: &Specs) -> Legacy {

@@ -13,6 +13,7 @@ use super::script_forwarding::arguments;
 use super::scripts::{RunOptions, ScriptRef};
 use crate::args::is_keyword;
 use crate::command::{Command, Flag};
+use crate::keyspec::stream_options;
 use crate::refusal::Refusal;
 use crate::session::{Database, Session};
 use crate::slot::shard_of;
@@ -206,7 +207,7 @@ impl RunningScript {
         if has(Flag::NoScript) {
             return Err(Refusal::text(NOT_ALLOWED));
         }
-        let mut options = args.iter().take_while(|word| !is_keyword(word, "streams"));
+        let mut options = stream_options(args).filter_map(|at| args.get(at));
         if command.name.starts_with("xread") && options.any(|word| is_keyword(word, "block")) {
             let after = " command is not allowed with BLOCK option from scripts";
             return Err(Refusal::quoting("ERR ", args[0], after));
