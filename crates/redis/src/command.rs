@@ -102,36 +102,32 @@ pub(crate) enum Category {
     Scripting,
 }
 
-impl Command {
-    pub(crate) const fn new(
-        group: Group,
-        name: &'static str,
-        arity: i32,
-        since: &'static str,
-        summary: &'static str,
-    ) -> Self {
-        Self {
-            container: None,
-            name,
-            arity,
-            group,
-            flags: &[],
-            categories: &[],
-            keys: [None; 3],
-            tips: &[],
-            since,
-            summary,
-            run: None,
-            subcommands: &[],
-        }
+/// Starts a row. Its group and container are filled in by [`crate::table`].
+pub(crate) const fn row(
+    name: &'static str,
+    arity: i32,
+    since: &'static str,
+    summary: &'static str,
+) -> Command {
+    Command {
+        container: None,
+        name,
+        arity,
+        group: Group::Generic,
+        flags: &[],
+        categories: &[],
+        keys: [None; 3],
+        tips: &[],
+        since,
+        summary,
+        run: None,
+        subcommands: &[],
     }
+}
 
+impl Command {
     pub(crate) const fn run(self, run: Run) -> Self {
         Self { run: Some(run), ..self }
-    }
-
-    pub(crate) const fn within(self, container: &'static str) -> Self {
-        Self { container: Some(container), ..self }
     }
 
     pub(crate) const fn flags(self, flags: &'static [Flag]) -> Self {
@@ -186,6 +182,11 @@ impl Command {
         self.keys.iter().flatten()
     }
 
+    /// The row itself, then those of its subcommands.
+    pub(crate) fn with_subcommands(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.subcommands)
+    }
+
     /// Returns all categories, in the order of [`Category`].
     pub(crate) fn all_categories(&self) -> Vec<Category> {
         Category::ALL.into_iter().filter(|category| self.is_in(*category)).collect()
@@ -198,6 +199,7 @@ impl Command {
             Category::Write => has(Flag::Write),
             Category::Read => has(Flag::Readonly),
             Category::Admin | Category::Dangerous => has(Flag::Admin),
+            Category::Blocking => has(Flag::Blocking),
             Category::Fast => has(Flag::Fast),
             Category::Slow => !has(Flag::Fast),
             // A container does not get its group's category; its subcommands do.

@@ -2,13 +2,15 @@
 
 use std::sync::LazyLock;
 
-use crate::command::Command;
+use crate::command::{Command, Group};
 use crate::families::FAMILIES;
 use crate::refusal::Refusal;
 
 /// Every command, by name.
-static TABLE: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
-    let mut table: Vec<_> = FAMILIES.iter().copied().flatten().collect();
+static TABLE: LazyLock<Vec<Command>> = LazyLock::new(|| {
+    let rows =
+        FAMILIES.iter().flat_map(|(group, rows)| rows.iter().map(|row| in_group(row, *group)));
+    let mut table: Vec<_> = rows.collect();
     table.sort_unstable_by_key(|command| command.name);
     table
 });
@@ -16,7 +18,7 @@ static TABLE: LazyLock<Vec<&'static Command>> = LazyLock::new(|| {
 /// A hash table over [`bucket_of`]. Most buckets hold at most one command.
 static BUCKETS: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
     let mut buckets = vec![Vec::new(); BUCKETS_COUNT];
-    TABLE.iter().for_each(|command| buckets[bucket_of(command.name.as_bytes())].push(*command));
+    TABLE.iter().for_each(|command| buckets[bucket_of(command.name.as_bytes())].push(command));
     buckets
 });
 
@@ -30,8 +32,13 @@ const ABSENT: &str = include_str!("absent.txt");
 const QUOTED_SIZE_MAX: usize = 128;
 
 /// Returns every command, in the order of their names.
-pub(crate) fn commands() -> &'static [&'static Command] {
+pub(crate) fn commands() -> &'static [Command] {
     &TABLE
+}
+
+/// Returns every command, each followed by its subcommands.
+pub(crate) fn rows() -> impl Iterator<Item = &'static Command> {
+    TABLE.iter().flat_map(Command::with_subcommands)
 }
 
 /// Finds a command by its name, ignoring case.
@@ -72,6 +79,13 @@ pub(crate) fn find(args: &[&[u8]]) -> Result<&'static Command, Refusal> {
         }
         _ => Ok(found),
     }
+}
+
+/// Completes a row and its subcommands with what follows from their place in the table.
+fn in_group(row: &Command, group: Group) -> Command {
+    let subcommand = |one: &Command| Command { group, container: Some(row.name), ..*one };
+    let subcommands = Vec::leak(row.subcommands.iter().map(subcommand).collect());
+    Command { group, subcommands, ..*row }
 }
 
 fn absent() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -4,8 +4,8 @@
 //! This module validates the arguments first.
 
 use crate::args::{is_keyword, parse_count};
-use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, Group};
-use crate::families::command_info::help_row;
+use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, row};
+use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
@@ -18,31 +18,30 @@ const BITS_MAX: u64 = 4096;
 /// The default count of `ACL LOG`.
 const ENTRIES_COUNT: u64 = 10;
 
-const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    Command::new(Group::Server, name, arity, "6.0.0", summary).within("acl").flags(ADMIN)
+const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Command {
+    row(name, arity, "6.0.0", summary).flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] =
-    &[Command::new(Group::Server, "acl", -2, "6.0.0", "A container for access control commands")
-        .subcommands(&[
-            row("cat", -2, "List the categories of commands, or the commands of one")
-                .flags(ANYTIME_NO_SCRIPT)
-                .run(cat),
-            row("deluser", -3, "Delete users and revoke their connections' permissions")
-                .run(deluser),
-            row("dryrun", -4, "Check whether a user may run a command, without running it")
-                .run(dryrun),
-            row("genpass", -2, "Make a random password").flags(ANYTIME_NO_SCRIPT).run(genpass),
-            row("getuser", 3, "Get what a user may do").run(getuser),
-            row("list", 2, "List all users with their rules").run(list),
-            row("log", -2, "List recent denials, or reset the log").run(log),
-            row("setuser", -3, "Make a user, or change what one may do").run(setuser),
-            row("users", 2, "List the names of all users").run(users),
-            row("whoami", 2, "Get the name of the connection's user")
-                .flags(ANYTIME_NO_SCRIPT)
-                .run(whoami),
-            help_row(Group::Server, "acl"),
-        ])];
+    &[row("acl", -2, "6.0.0", "A container for access control commands").subcommands(&[
+        subcommand("cat", -2, "List the categories of commands, or the commands of one")
+            .flags(ANYTIME_NO_SCRIPT)
+            .run(cat),
+        subcommand("deluser", -3, "Delete users and revoke their connections' permissions")
+            .run(deluser),
+        subcommand("dryrun", -4, "Check whether a user may run a command, without running it")
+            .run(dryrun),
+        subcommand("genpass", -2, "Make a random password").flags(ANYTIME_NO_SCRIPT).run(genpass),
+        subcommand("getuser", 3, "Get what a user may do").run(getuser),
+        subcommand("list", 2, "List all users with their rules").run(list),
+        subcommand("log", -2, "List recent denials, or reset the log").run(log),
+        subcommand("setuser", -3, "Make a user, or change what one may do").run(setuser),
+        subcommand("users", 2, "List the names of all users").run(users),
+        subcommand("whoami", 2, "Get the name of the connection's user")
+            .flags(ANYTIME_NO_SCRIPT)
+            .run(whoami),
+        HELP,
+    ])];
 
 fn whoami(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let name = request.session.user().unwrap_or_default().to_owned();

@@ -3,10 +3,10 @@
 use api::{BitOverflow, Field, FieldStep, Operation, Outcome, Sign, StringOperation};
 use resp::Writer;
 
-use super::bits::{BITS_COUNT_MAX, row};
+use super::bits::BITS_COUNT_MAX;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW, READ_FAST};
+use crate::command::{Command, GROW, READ_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::request::Request;

@@ -6,7 +6,7 @@ use resp::Writer;
 use super::string_edits::call;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW, Group, READ, READ_FAST};
+use crate::command::{Command, GROW, READ, READ_FAST, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -15,15 +15,6 @@ use crate::request::Request;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
 pub(crate) const BITS_COUNT_MAX: u64 = 1 << 32;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Bitmap, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("setbit", 4, "2.2.0", "Sets or clears the bit at offset in the string value stored at key")

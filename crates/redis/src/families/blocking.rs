@@ -14,7 +14,7 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{counted_keys, is_keyword, parse_float, parse_timeout_ms};
-use crate::command::{Category, Command, Flag, Group};
+use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then, Wait, unexpected_outcome};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::{BlockedKey, ClientAction, ClientHub, Wakes};
@@ -29,78 +29,47 @@ const POP_SOME: &[Flag] = &[Flag::Write, Flag::Blocking];
 const MOVE: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking];
 const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 
-const fn row(
-    group: Group,
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(group, name, arity, since, summary).categories(&[Category::Blocking])
-}
+/// The keys of the commands that take keys and then a timeout.
+const KEYS_BEFORE_TIMEOUT: Keys = Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS };
 
-/// A row of the commands that take keys and then a timeout.
-const fn of_keys(command: Command, flags: &'static [Flag]) -> Command {
-    command.flags(flags).keys(Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS })
-}
-
-pub(crate) const COMMANDS: &[Command] = &[
-    of_keys(
-        row(Group::List, "blpop", -3, "2.0.0", "Take the first element of a list, or wait for one"),
-        POP,
-    )
-    .run(blpop),
-    of_keys(
-        row(Group::List, "brpop", -3, "2.0.0", "Take the last element of a list, or wait for one"),
-        POP,
-    )
-    .run(brpop),
-    of_keys(
-        row(
-            Group::SortedSet,
-            "bzpopmin",
-            -3,
-            "5.0.0",
-            "Take the member with the lowest score, or wait for one",
-        ),
-        POP_FAST,
-    )
-    .run(bzpopmin),
-    of_keys(
-        row(
-            Group::SortedSet,
-            "bzpopmax",
-            -3,
-            "5.0.0",
-            "Take the member with the highest score, or wait for one",
-        ),
-        POP_FAST,
-    )
-    .run(bzpopmax),
-    row(Group::List, "blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
+pub(crate) const LIST_COMMANDS: &[Command] = &[
+    row("blpop", -3, "2.0.0", "Take the first element of a list, or wait for one")
+        .flags(POP)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(blpop),
+    row("brpop", -3, "2.0.0", "Take the last element of a list, or wait for one")
+        .flags(POP)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(brpop),
+    row("blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
         .flags(POP_SOME)
         .keys(Keys::counted(2, POP_ACCESS))
         .run(pop_lists),
-    row(Group::SortedSet, "bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
-        .flags(POP_SOME)
-        .keys(Keys::counted(2, POP_ACCESS))
-        .run(pop_zsets),
-    row(Group::List, "blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
+    row("blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
         .flags(MOVE)
         .key(POP_ACCESS)
         .keys(Keys::one(2, &["RW", "insert"]))
         .run(blmove),
-    row(
-        Group::List,
-        "brpoplpush",
-        4,
-        "2.2.0",
-        "Move the last element to another list, or wait for one",
-    )
-    .flags(MOVE)
-    .key(POP_ACCESS)
-    .keys(Keys::one(2, &["RW", "insert"]))
-    .run(brpoplpush),
+    row("brpoplpush", 4, "2.2.0", "Move the last element to another list, or wait for one")
+        .flags(MOVE)
+        .key(POP_ACCESS)
+        .keys(Keys::one(2, &["RW", "insert"]))
+        .run(brpoplpush),
+];
+
+pub(crate) const ZSET_COMMANDS: &[Command] = &[
+    row("bzpopmin", -3, "5.0.0", "Take the member with the lowest score, or wait for one")
+        .flags(POP_FAST)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(bzpopmin),
+    row("bzpopmax", -3, "5.0.0", "Take the member with the highest score, or wait for one")
+        .flags(POP_FAST)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(bzpopmax),
+    row("bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
+        .flags(POP_SOME)
+        .keys(Keys::counted(2, POP_ACCESS))
+        .run(pop_zsets),
 ];
 
 /// The kind of pop, which determines the reply.

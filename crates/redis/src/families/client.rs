@@ -6,8 +6,8 @@ use std::rc::Rc;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer, parse_timeout_ms};
 use crate::client_info::ClientInfo;
-use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, Group};
-use crate::families::command_info::help_row;
+use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, row};
+use crate::families::command_info::HELP;
 use crate::families::tracking;
 use crate::hub::client_list::client_line;
 use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
@@ -16,62 +16,70 @@ use crate::reply::integer;
 use crate::request::Request;
 use crate::session::{ClientId, ReplyMode};
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Connection, name, arity, since, summary)
-        .within("client")
-        .flags(ANYTIME_NO_SCRIPT)
+    row(name, arity, since, summary).flags(ANYTIME_NO_SCRIPT)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[Command::new(
-    Group::Connection,
-    "client",
-    -2,
-    "2.4.0",
-    "A container for client connection commands",
-)
-.subcommands(&[
-    row("caching", 3, "6.0.0", "Set whether the keys of the next command are tracked")
-        .run(tracking::caching),
-    row("getname", 2, "2.6.9", "Get the current connection name").run(get_name),
-    row("getredir", 2, "6.0.0", "Get the connection that invalidations are sent to")
-        .run(tracking::get_redirect),
-    row("id", 2, "5.0.0", "Returns the client ID for the current connection").run(id),
-    row("info", 2, "6.2.0", "Returns information about the current client connection.")
-        .tips(&["nondeterministic_output"])
-        .run(info),
-    row("kill", -3, "2.4.0", "Kill the connection of a client").flags(ADMIN).run(kill),
-    row("list", -2, "2.4.0", "Get the list of client connections")
-        .flags(ADMIN)
-        .tips(&["nondeterministic_output"])
-        .run(list),
-    row("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
-        .flags(ADMIN)
+pub(crate) const COMMANDS: &[Command] =
+    &[row("client", -2, "2.4.0", "A container for client connection commands").subcommands(&[
+        subcommand("caching", 3, "6.0.0", "Set whether the keys of the next command are tracked")
+            .run(tracking::caching),
+        subcommand("getname", 2, "2.6.9", "Get the current connection name").run(get_name),
+        subcommand("getredir", 2, "6.0.0", "Get the connection that invalidations are sent to")
+            .run(tracking::get_redirect),
+        subcommand("id", 2, "5.0.0", "Returns the client ID for the current connection").run(id),
+        subcommand("info", 2, "6.2.0", "Returns information about the current client connection.")
+            .tips(&["nondeterministic_output"])
+            .run(info),
+        subcommand("kill", -3, "2.4.0", "Kill the connection of a client").flags(ADMIN).run(kill),
+        subcommand("list", -2, "2.4.0", "Get the list of client connections")
+            .flags(ADMIN)
+            .tips(&["nondeterministic_output"])
+            .run(list),
+        subcommand("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
+            .flags(ADMIN)
+            .run(accept_on_or_off),
+        subcommand(
+            "no-touch",
+            3,
+            "7.2.0",
+            "Control whether commands alter the access times of keys",
+        )
         .run(accept_on_or_off),
-    row("no-touch", 3, "7.2.0", "Control whether commands alter the access times of keys")
-        .run(accept_on_or_off),
-    row("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
-        .flags(ADMIN)
-        .run(pause),
-    row("reply", 3, "3.2.0", "Instruct the server whether to reply to commands").run(reply),
-    row("setinfo", 4, "7.2.0", "Set client or connection specific info").run(set_info),
-    row("setname", 3, "2.6.9", "Set the current connection name").run(set_name),
-    row("tracking", -3, "6.0.0", "Enable or disable server assisted client side caching support")
+        subcommand("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
+            .flags(ADMIN)
+            .run(pause),
+        subcommand("reply", 3, "3.2.0", "Instruct the server whether to reply to commands")
+            .run(reply),
+        subcommand("setinfo", 4, "7.2.0", "Set client or connection specific info").run(set_info),
+        subcommand("setname", 3, "2.6.9", "Set the current connection name").run(set_name),
+        subcommand(
+            "tracking",
+            -3,
+            "6.0.0",
+            "Enable or disable server assisted client side caching support",
+        )
         .run(tracking::tracking),
-    row("trackinginfo", 2, "6.2.0", "Return information about server assisted client side caching")
+        subcommand(
+            "trackinginfo",
+            2,
+            "6.2.0",
+            "Return information about server assisted client side caching",
+        )
         .run(tracking::info),
-    row("unblock", -3, "5.0.0", "Unblock a client blocked in a blocking command")
-        .flags(ADMIN)
-        .run(unblock),
-    row("unpause", 2, "6.2.0", "Resume processing of clients that were paused")
-        .flags(ADMIN)
-        .run(unpause),
-    help_row(Group::Connection, "client"),
-])];
+        subcommand("unblock", -3, "5.0.0", "Unblock a client blocked in a blocking command")
+            .flags(ADMIN)
+            .run(unblock),
+        subcommand("unpause", 2, "6.2.0", "Resume processing of clients that were paused")
+            .flags(ADMIN)
+            .run(unpause),
+        HELP,
+    ])];
 
 fn get_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     match request.session.info.name.borrow().as_slice() {

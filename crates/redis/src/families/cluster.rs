@@ -11,52 +11,57 @@ use resp::Writer;
 
 use crate::Step;
 use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
-use crate::command::{ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::families::command_info::help_row;
-use crate::families::keyspace::{COUNT_KEYS_IN_SLOT, GET_KEYS_IN_SLOT};
+use crate::command::{ANYTIME_FAST, Category, Command, Flag, row};
+use crate::families::command_info::HELP;
+use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::slot::{SLOT_COUNT, Slot};
 
 const STALE: &[Flag] = &[Flag::Stale];
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Cluster, name, arity, since, summary)
-}
-
-const fn part(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    row(name, arity, since, summary).within("cluster").flags(STALE)
+    row(name, arity, since, summary).flags(STALE)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("cluster", -2, "3.0.0", "A container for cluster commands").subcommands(&[
-        COUNT_KEYS_IN_SLOT,
-        GET_KEYS_IN_SLOT,
-        part("info", 2, "3.0.0", "Provides info about Redis Cluster node state")
+        subcommand(
+            "countkeysinslot",
+            3,
+            "3.0.0",
+            "Return the number of local keys in the specified hash slot",
+        )
+        .run(count_keys_in_slot),
+        subcommand(
+            "getkeysinslot",
+            4,
+            "3.0.0",
+            "Return local key names in the specified hash slot",
+        )
+        .tips(&["nondeterministic_output"])
+        .run(get_keys_in_slot),
+        subcommand("info", 2, "3.0.0", "Provides info about Redis Cluster node state")
             .tips(&["nondeterministic_output"])
             .run(info),
-        part("keyslot", 3, "3.0.0", "Returns the hash slot of the specified key").run(key_slot),
-        part("myid", 2, "3.0.0", "Return the node id").run(my_id),
-        part("nodes", 2, "3.0.0", "Get Cluster config for the node")
+        subcommand("keyslot", 3, "3.0.0", "Returns the hash slot of the specified key")
+            .run(key_slot),
+        subcommand("myid", 2, "3.0.0", "Return the node id").run(my_id),
+        subcommand("nodes", 2, "3.0.0", "Get Cluster config for the node")
             .tips(&["nondeterministic_output"])
             .run(nodes),
-        part("shards", 2, "7.0.0", "Get array of cluster slots to node mappings")
+        subcommand("shards", 2, "7.0.0", "Get array of cluster slots to node mappings")
             .tips(&["nondeterministic_output"])
             .run(shards),
-        part("slots", 2, "3.0.0", "Get array of Cluster slot to node mappings")
+        subcommand("slots", 2, "3.0.0", "Get array of Cluster slot to node mappings")
             .tips(&["nondeterministic_output"])
             .run(slots),
-        help_row(Group::Cluster, "cluster"),
+        HELP,
     ]),
     row("readonly", 1, "3.0.0", "Enables read queries for a connection to a cluster replica node")
         .flags(ANYTIME_FAST)

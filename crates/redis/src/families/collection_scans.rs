@@ -11,7 +11,7 @@ use api::{Operation, Outcome, Paged};
 use resp::{DoubleText, Writer};
 
 use crate::Step;
-use crate::command::{Command, Group, READ};
+use crate::command::{Command, READ, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::keyspace::{ScanOptions, parse_cursor};
 use crate::glob;
@@ -24,34 +24,11 @@ const PAGE_COUNT_MIN: u64 = 128;
 /// The maximum page size, also used when searching for a cursor's element.
 const PAGE_COUNT_MAX: u64 = 8192;
 
-const fn row(group: Group, name: &'static str, summary: &'static str) -> Command {
-    Command::new(group, name, -3, "2.8.0", summary)
+pub(super) const fn scan_row(name: &'static str, summary: &'static str) -> Command {
+    row(name, -3, "2.8.0", summary)
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output"])
-}
-
-pub(crate) const COMMANDS: &[Command] = &[
-    row(Group::Set, "sscan", "Incrementally iterate Set elements").run(sscan),
-    row(Group::Hash, "hscan", "Incrementally iterate hash fields and associated values").run(hscan),
-    row(
-        Group::SortedSet,
-        "zscan",
-        "Incrementally iterate sorted sets elements and associated scores",
-    )
-    .run(zscan),
-];
-
-fn sscan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scan(request, Paged::Set)
-}
-
-fn hscan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scan(request, Paged::Map)
-}
-
-fn zscan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scan(request, Paged::Zset)
 }
 
 /// A scan of one collection.
@@ -63,7 +40,7 @@ struct Scan {
     hub: Rc<ClientHub>,
 }
 
-fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal> {
+pub(super) fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal> {
     let [_, key, cursor, args @ ..] = request.args else {
         return Err(Refusal::Arity);
     };

@@ -3,53 +3,49 @@
 use resp::{Aggregate, Writer};
 
 use crate::args::is_keyword;
-use crate::command::{ANYTIME, Category, Command, Group};
+use crate::command::{ANYTIME, Category, Command, row};
 use crate::keyspec::{Keys, Legacy, Span, legacy};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
 use crate::{Step, glob, table};
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary)
-        .within("command")
-        .flags(ANYTIME)
-        .categories(&[Category::Connection])
+    row(name, arity, since, summary).flags(ANYTIME).categories(&[Category::Connection])
 }
 
-/// A container's row for `HELP`.
-pub(crate) const fn help_row(group: Group, container: &'static str) -> Command {
-    Command::new(group, "help", 2, "5.0.0", "Show helpful text about the different subcommands")
-        .within(container)
+/// The `HELP` subcommand of every container.
+pub(crate) const HELP: Command =
+    row("help", 2, "5.0.0", "Show helpful text about the different subcommands")
         .flags(ANYTIME)
-        .run(help)
-}
+        .run(help);
 
 pub(crate) const COMMANDS: &[Command] =
-    &[Command::new(Group::Server, "command", -1, "2.8.13", "Get array of Redis command details")
+    &[row("command", -1, "2.8.13", "Get array of Redis command details")
         .flags(ANYTIME)
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"])
         .run(info_all)
         .subcommands(&[
-            row("count", 2, "2.8.13", "Get total number of Redis commands").run(count),
-            row("docs", -2, "7.0.0", "Get array of specific Redis command documentation")
+            subcommand("count", 2, "2.8.13", "Get total number of Redis commands").run(count),
+            subcommand("docs", -2, "7.0.0", "Get array of specific Redis command documentation")
                 .tips(&["nondeterministic_output_order"])
                 .run(docs),
-            row("getkeys", -4, "2.8.13", "Extract keys given a full Redis command").run(get_keys),
-            row(
+            subcommand("getkeys", -4, "2.8.13", "Extract keys given a full Redis command")
+                .run(get_keys),
+            subcommand(
                 "getkeysandflags",
                 -4,
                 "7.0.0",
                 "Extract keys and access flags given a full Redis command",
             )
             .run(get_keys_and_flags),
-            row(
+            subcommand(
                 "info",
                 -2,
                 "2.8.13",
@@ -57,10 +53,10 @@ pub(crate) const COMMANDS: &[Command] =
             )
             .tips(&["nondeterministic_output_order"])
             .run(info),
-            row("list", -2, "7.0.0", "Get an array of Redis command names")
+            subcommand("list", -2, "7.0.0", "Get an array of Redis command names")
                 .tips(&["nondeterministic_output_order"])
                 .run(list),
-            help_row(Group::Server, "command").categories(&[Category::Connection]),
+            HELP.categories(&[Category::Connection]),
         ])];
 
 fn info_all(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -179,7 +175,7 @@ fn count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let names = request.command_names()?;
     let commands: Vec<_> = match names {
-        [] => table::commands().to_vec(),
+        [] => table::commands().iter().collect(),
         names => names.iter().filter_map(|name| table::by_full_name(name)).collect(),
     };
     request.writer.map(commands.len());
@@ -216,8 +212,7 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let filter = Filter::parse(words)?;
     let deferred = request.writer.defer(Aggregate::Array);
     let mut count = 0;
-    let all = table::commands().iter().flat_map(|one| std::iter::once(*one).chain(one.subcommands));
-    for command in all.filter(|command| filter.takes(command)) {
+    for command in table::rows().filter(|command| filter.takes(command)) {
         request.writer.bulk(command.full_name().as_bytes());
         count += 1;
     }

@@ -3,39 +3,39 @@
 use api::KEYSPACE_COUNT;
 
 use crate::args::is_keyword;
-use crate::command::{ADMIN, Command, Group};
-use crate::families::command_info::help_row;
+use crate::command::{ADMIN, Command, row};
+use crate::families::command_info::HELP;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::{Step, glob};
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within("config").flags(ADMIN)
+    row(name, arity, since, summary).flags(ADMIN)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[Command::new(
-    Group::Server,
-    "config",
-    -2,
-    "2.0.0",
-    "A container for server configuration commands",
-)
-.subcommands(&[
-    row("get", -3, "2.0.0", "Get the values of configuration parameters").run(get),
-    row("resetstat", 2, "2.0.0", "Reset the stats returned by INFO").run(reset_statistics),
-    row("rewrite", 2, "2.8.0", "Rewrite the configuration file with the in memory configuration")
+pub(crate) const COMMANDS: &[Command] =
+    &[row("config", -2, "2.0.0", "A container for server configuration commands").subcommands(&[
+        subcommand("get", -3, "2.0.0", "Get the values of configuration parameters").run(get),
+        subcommand("resetstat", 2, "2.0.0", "Reset the stats returned by INFO")
+            .run(reset_statistics),
+        subcommand(
+            "rewrite",
+            2,
+            "2.8.0",
+            "Rewrite the configuration file with the in memory configuration",
+        )
         .run(rewrite),
-    row("set", -4, "2.0.0", "Set configuration parameters to the given values")
-        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .run(set),
-    help_row(Group::Server, "config"),
-])];
+        subcommand("set", -4, "2.0.0", "Set configuration parameters to the given values")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .run(set),
+        HELP,
+    ])];
 
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, patterns @ ..] = request.args else {

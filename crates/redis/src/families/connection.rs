@@ -7,7 +7,7 @@ use api::KEYSPACE_COUNT;
 use resp::Protocol;
 
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{ANYTIME_FAST, Command, Flag, Group};
+use crate::command::{ANYTIME_FAST, Command, Flag, row};
 use crate::families::client::check_name;
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -18,15 +18,6 @@ use crate::{Query, Secret, Step};
 
 const HANDSHAKE: &[Flag] =
     &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::NoAuth, Flag::AllowBusy];
-
-const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Connection, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("ping", -1, "1.0.0", "Ping the server")

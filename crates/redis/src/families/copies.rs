@@ -6,10 +6,9 @@
 
 use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
 
-use super::keys::row;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW, WRITE, WRITE_FAST};
+use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;

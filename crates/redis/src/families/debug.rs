@@ -7,7 +7,7 @@ use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
 
 use crate::args::{is_keyword, parse_float};
-use crate::command::{ADMIN, Command, Group};
+use crate::command::{ADMIN, Command, row};
 use crate::continuation::{Next, Then, Wait, unexpected_outcome};
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
@@ -21,9 +21,7 @@ use crate::{Step, dump};
 const SLEEP_SECONDS_MAX: f64 = 3600.0;
 
 pub(crate) const COMMANDS: &[Command] =
-    &[Command::new(Group::Server, "debug", -2, "1.0.0", "A container for debugging commands")
-        .flags(ADMIN)
-        .run(debug)];
+    &[row("debug", -2, "1.0.0", "A container for debugging commands").flags(ADMIN).run(debug)];
 
 /// Subcommands that are accepted and ignored.
 const WITHOUT_EFFECT: [&str; 6] =

@@ -10,9 +10,8 @@
 use api::{Batch, Outcome};
 use causality::Millis;
 
-use super::keys::row;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Category, Command, GROW, READ};
+use crate::command::{Category, Command, GROW, READ, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::expiry::TimeFormat;
 use crate::families::copies::first_failure;

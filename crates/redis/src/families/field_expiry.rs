@@ -5,7 +5,7 @@ use causality::Millis;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW_FAST, Group, READ_FAST, Run, WRITE_FAST};
+use crate::command::{Command, GROW_FAST, READ_FAST, Run, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::expiry::{TimeFormat, Unit};
 use crate::refusal::Refusal;
@@ -19,13 +19,11 @@ const NO_FIELDS: Refusal =
     Refusal::text("ERR Mandatory argument FIELDS is missing or not at the right position");
 
 const fn writing(name: &'static str, arity: i32, summary: &'static str, run: Run) -> Command {
-    let row = Command::new(Group::Hash, name, arity, "7.4.0", summary);
-    row.flags(WRITE_FAST).key(&["RW", "update"]).run(run)
+    row(name, arity, "7.4.0", summary).flags(WRITE_FAST).key(&["RW", "update"]).run(run)
 }
 
 const fn reading(name: &'static str, summary: &'static str, run: Run) -> Command {
-    let row = Command::new(Group::Hash, name, -5, "7.4.0", summary);
-    row.flags(READ_FAST).key(&["RO", "access"]).run(run)
+    row(name, -5, "7.4.0", summary).flags(READ_FAST).key(&["RO", "access"]).run(run)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -58,15 +56,15 @@ pub(crate) const COMMANDS: &[Command] = &[
         "Get the Unix time in milliseconds at which fields expire",
         |request| read_expiries(request, TimeFormat::UNIX_MILLIS),
     ),
-    Command::new(Group::Hash, "hgetdel", -5, "8.0.0", "Get fields and remove them")
+    row("hgetdel", -5, "8.0.0", "Get fields and remove them")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
         .run(hgetdel),
-    Command::new(Group::Hash, "hgetex", -5, "8.0.0", "Get fields and change their expiry")
+    row("hgetex", -5, "8.0.0", "Get fields and change their expiry")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "update"])
         .run(hgetex),
-    Command::new(Group::Hash, "hsetex", -6, "8.0.0", "Set fields with an expiry")
+    row("hsetex", -6, "8.0.0", "Set fields with an expiry")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
         .run(hsetex),

@@ -11,23 +11,20 @@ use crate::atomic::{
     FUNCTIONS, Manage, RunOptions, ScriptCommand, ScriptRef, ScriptStore, Scripts, refused,
     send_script,
 };
-use crate::command::{Category, Command, Flag, Group};
-use crate::families::command_info::help_row;
+use crate::command::{Command, Flag, row};
+use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
 use crate::{Query, Step, dump, glob};
 
-const fn row(name: &'static str, arity: i32, about: &'static str) -> Command {
-    Command::new(Group::Scripting, name, arity, "7.0.0", about)
-        .within("function")
-        .flags(&[Flag::NoScript])
-        .categories(&[Category::Scripting])
+const fn subcommand(name: &'static str, arity: i32, about: &'static str) -> Command {
+    row(name, arity, "7.0.0", about).flags(&[Flag::NoScript])
 }
 
 /// A row of the subcommands that change libraries.
 const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Command {
-    row(name, arity, about)
+    subcommand(name, arity, about)
         .flags(&[Flag::Write, Flag::NoScript])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
 }
@@ -35,35 +32,33 @@ const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Com
 pub(crate) const COMMANDS: &[Command] = &[
     running_row("fcall", "7.0.0", "Invoke a function").run(|request| call(request, false)),
     reading_row("fcall_ro", "Invoke a read-only function").run(|request| call(request, true)),
-    Command::new(Group::Scripting, "function", -2, "7.0.0", "A container for function commands")
-        .subcommands(&[
-            writing_row("delete", 3, "Delete a function by name")
-                .run(|request| manage(request, delete)),
-            row("dump", 2, "Dump all functions into a serialized binary payload")
-                .run(|request| manage(request, dump)),
-            writing_row("flush", -2, "Deleting all functions").run(flush),
-            help_row(Group::Scripting, "function"),
-            row("kill", 2, "Kill the function currently in execution.")
-                .flags(&[Flag::NoScript, Flag::AllowBusy])
-                .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-                .run(|_| Ok(Step::Query(Query::KillScript { is_function: true }))),
-            row("list", -2, "List information about all the functions")
-                .run(|request| manage(request, list)),
-            writing_row(
-                "load",
-                -3,
-                "Create a function with the given arguments (name, code, \
-                        description)",
-            )
+    row("function", -2, "7.0.0", "A container for function commands").subcommands(&[
+        writing_row("delete", 3, "Delete a function by name")
+            .run(|request| manage(request, delete)),
+        subcommand("dump", 2, "Dump all functions into a serialized binary payload")
+            .run(|request| manage(request, dump)),
+        writing_row("flush", -2, "Deleting all functions").run(flush),
+        HELP,
+        subcommand("kill", 2, "Kill the function currently in execution.")
+            .flags(&[Flag::NoScript, Flag::AllowBusy])
+            .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
+            .run(|_| Ok(Step::Query(Query::KillScript { is_function: true }))),
+        subcommand("list", -2, "List information about all the functions")
+            .run(|request| manage(request, list)),
+        writing_row(
+            "load",
+            -3,
+            "Create a function with the given arguments (name, code, description)",
+        )
+        .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
+        .run(|request| manage(request, load)),
+        writing_row("restore", -3, "Restore all the functions on the given payload")
             .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-            .run(|request| manage(request, load)),
-            writing_row("restore", -3, "Restore all the functions on the given payload")
-                .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-                .run(|request| manage(request, restore)),
-            row("stats", 2, "Return information about the function currently running")
-                .flags(&[Flag::NoScript, Flag::AllowBusy])
-                .run(statistics),
-        ]),
+            .run(|request| manage(request, restore)),
+        subcommand("stats", 2, "Return information about the function currently running")
+            .flags(&[Flag::NoScript, Flag::AllowBusy])
+            .run(statistics),
+    ]),
 ];
 
 fn call(request: &mut Request<'_, '_>, is_readonly: bool) -> Result<Step, Refusal> {

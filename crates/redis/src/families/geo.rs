@@ -9,21 +9,12 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_float};
-use crate::command::{Command, GROW, Group, READ};
+use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Point, STEP_MAX};
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Geo, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row(

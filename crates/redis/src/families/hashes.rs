@@ -1,30 +1,25 @@
 //! Hashes: fields with a value each, and counters in fields.
 
-use api::{Amount, Operation, Outcome, Pick};
+use api::{Amount, Operation, Outcome, Paged, Pick};
 use resp::{Protocol, Writer};
 
+use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{
     check_doubled, distinct, is_keyword, pairs, parse_amount, parse_float, parse_integer,
 };
-use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
+use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 
-const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Hash, name, arity, since, summary)
-}
-
 /// A row of the commands that return a whole hash.
-const fn whole(command: Command) -> Command {
-    command.flags(READ).key(&["RO", "access"]).tips(&["nondeterministic_output_order"])
+const fn reading_all(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 2, since, summary)
+        .flags(READ)
+        .key(&["RO", "access"])
+        .tips(&["nondeterministic_output_order"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -40,7 +35,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(READ_FAST)
         .key(&["RO", "access"])
         .run(hmget),
-    whole(row("hgetall", 2, "2.0.0", "Get all the fields and values in a hash")).run(hgetall),
+    reading_all("hgetall", "2.0.0", "Get all the fields and values in a hash").run(hgetall),
     row("hdel", -3, "2.0.0", "Delete one or more hash fields")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
@@ -53,8 +48,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(READ_FAST)
         .key(&["RO"])
         .run(hexists),
-    whole(row("hkeys", 2, "2.0.0", "Get all the fields in a hash")).run(hkeys),
-    whole(row("hvals", 2, "2.0.0", "Get all the values in a hash")).run(hvals),
+    reading_all("hkeys", "2.0.0", "Get all the fields in a hash").run(hkeys),
+    reading_all("hvals", "2.0.0", "Get all the values in a hash").run(hvals),
     row("hincrby", 4, "2.0.0", "Increment the integer value of a hash field by the given number")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
@@ -85,6 +80,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output"])
         .run(hrandfield),
+    scan_row("hscan", "Incrementally iterate hash fields and associated values")
+        .run(|request| scan(request, Paged::Map)),
 ];
 
 fn hset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -4,21 +4,12 @@ use api::{Operation, Outcome};
 use cells::types::sketch::Sketch;
 
 use crate::Step;
-use crate::command::{Command, GROW, GROW_FAST, Group, READ};
+use crate::command::{Command, GROW, GROW_FAST, READ, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-
-const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::HyperLogLog, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("pfadd", -2, "2.8.9", "Adds the specified elements to the specified HyperLogLog")

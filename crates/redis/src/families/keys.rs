@@ -4,76 +4,76 @@ use api::{Comparison, Operation, Presence};
 
 use crate::Step;
 use crate::args::{distinct_slices, is_keyword, parse_integer};
-use crate::command::{Command, Flag, Group, READ_FAST, WRITE, WRITE_FAST};
+use crate::command::{Command, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
-use crate::keyspec::{Keys, Span};
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Generic, name, arity, since, summary)
-}
-
 /// A row of the commands that take any number of keys and return a sum.
-const fn sum(command: Command, flags: &'static [Flag], access: &'static [&'static str]) -> Command {
-    command
-        .flags(flags)
-        .keys(Keys { first: 1, span: Span::Rest { step: 1 }, access })
-        .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+const fn summing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -2, since, summary).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
 }
 
 /// A row of the commands that set an expiry.
-const fn expiring(command: Command) -> Command {
-    command.flags(WRITE_FAST).key(&["RW", "update"])
+const fn expiring(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -3, since, summary).flags(WRITE_FAST).key(&["RW", "update"])
 }
 
 /// A row of the commands that return an expiry.
-const fn reading(command: Command) -> Command {
-    command.flags(READ_FAST).key(&["RO", "access"])
+const fn reading(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 2, since, summary).flags(READ_FAST).key(&["RO", "access"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    sum(row("del", -2, "1.0.0", "Delete a key"), WRITE, &["RM", "delete"]).run(del),
-    sum(row("unlink", -2, "4.0.0", "Delete a key; the same as DEL"), WRITE_FAST, &["RM", "delete"])
+    summing("del", "1.0.0", "Delete a key")
+        .flags(WRITE)
+        .keys(Keys::rest(1, &["RM", "delete"]))
         .run(del),
-    sum(row("exists", -2, "1.0.0", "Determine if a key exists"), READ_FAST, &["RO"]).run(exists),
+    summing("unlink", "4.0.0", "Delete a key; the same as DEL")
+        .flags(WRITE_FAST)
+        .keys(Keys::rest(1, &["RM", "delete"]))
+        .run(del),
+    summing("exists", "1.0.0", "Determine if a key exists")
+        .flags(READ_FAST)
+        .keys(Keys::rest(1, &["RO"]))
+        .run(exists),
+    // It only counts the keys: access times are not tracked.
+    summing(
+        "touch",
+        "3.2.1",
+        "Alters the last access time of a key(s). Returns the number of existing keys specified.",
+    )
+    .flags(READ_FAST)
+    .keys(Keys::rest(1, &["RO"]))
+    .run(exists),
     row("type", 2, "1.0.0", "Determine the type stored at key")
         .flags(READ_FAST)
         .key(&["RO"])
         .run(type_of),
-    expiring(row("expire", -3, "1.0.0", "Set a key's time to live in seconds")).run(expire),
-    expiring(row("pexpire", -3, "2.6.0", "Set a key's time to live in milliseconds")).run(pexpire),
-    expiring(row("expireat", -3, "1.2.0", "Set the expiration for a key as a UNIX timestamp"))
-        .run(expireat),
-    expiring(row(
+    expiring("expire", "1.0.0", "Set a key's time to live in seconds").run(expire),
+    expiring("pexpire", "2.6.0", "Set a key's time to live in milliseconds").run(pexpire),
+    expiring("expireat", "1.2.0", "Set the expiration for a key as a UNIX timestamp").run(expireat),
+    expiring(
         "pexpireat",
-        -3,
         "2.6.0",
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
-    ))
+    )
     .run(pexpireat),
-    reading(row("ttl", 2, "1.0.0", "Get the time to live for a key in seconds"))
+    reading("ttl", "1.0.0", "Get the time to live for a key in seconds")
         .tips(&["nondeterministic_output"])
         .run(ttl),
-    reading(row("pttl", 2, "2.6.0", "Get the time to live for a key in milliseconds"))
+    reading("pttl", "2.6.0", "Get the time to live for a key in milliseconds")
         .tips(&["nondeterministic_output"])
         .run(pttl),
-    reading(row("expiretime", 2, "7.0.0", "Get the expiration Unix timestamp for a key"))
-        .run(expiretime),
-    reading(row(
-        "pexpiretime",
-        2,
-        "7.0.0",
-        "Get the expiration Unix timestamp for a key in milliseconds",
-    ))
-    .run(pexpiretime),
-    expiring(row("persist", 2, "2.2.0", "Remove the expiration from a key")).run(persist),
+    reading("expiretime", "7.0.0", "Get the expiration Unix timestamp for a key").run(expiretime),
+    reading("pexpiretime", "7.0.0", "Get the expiration Unix timestamp for a key in milliseconds")
+        .run(pexpiretime),
+    row("persist", 2, "2.2.0", "Remove the expiration from a key")
+        .flags(WRITE_FAST)
+        .key(&["RW", "update"])
+        .run(persist),
 ];
 
 fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

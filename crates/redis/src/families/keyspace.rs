@@ -9,7 +9,7 @@ use cells::Keyspace;
 use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Category, Command, Flag, Group, READ, READ_FAST, WRITE};
+use crate::command::{Category, Command, READ, READ_FAST, WRITE, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::scan_positions::{
     FullScan, ROUND_SHARDS_MAX, ScanPosition, ShardRequest, TypedKey, page,
@@ -26,71 +26,39 @@ const PAGE_COUNT_MAX: u32 = 1024;
 /// The limit on keys in one reply; `SCAN` can return more over several calls.
 const REPLY_KEYS_MAX: usize = 1 << 20;
 
-const fn row(
-    group: Group,
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(group, name, arity, since, summary)
-}
-
 pub(crate) const COMMANDS: &[Command] = &[
-    row(Group::Generic, "scan", -2, "2.8.0", "Incrementally iterate the keys space")
+    row("scan", -2, "2.8.0", "Incrementally iterate the keys space")
         .flags(READ)
         .tips(&["nondeterministic_output", "request_policy:special"])
         .run(scan),
-    row(Group::Generic, "keys", 2, "1.0.0", "Find all keys matching the given pattern")
+    row("keys", 2, "1.0.0", "Find all keys matching the given pattern")
         .flags(READ)
         .categories(&[Category::Dangerous])
         .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
         .run(keys),
-    row(Group::Generic, "randomkey", 1, "1.0.0", "Return a random key from the keyspace")
+    row("randomkey", 1, "1.0.0", "Return a random key from the keyspace")
         .flags(READ)
         .tips(&["request_policy:all_shards", "nondeterministic_output"])
         .run(random_key),
-    row(Group::Server, "dbsize", 1, "1.0.0", "Return the number of keys in the selected database")
+];
+
+pub(crate) const SERVER_COMMANDS: &[Command] = &[
+    row("dbsize", 1, "1.0.0", "Return the number of keys in the selected database")
         .flags(READ_FAST)
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
         .run(database_size),
-    row(Group::Server, "flushdb", -1, "1.0.0", "Remove all keys from the current database")
+    row("flushdb", -1, "1.0.0", "Remove all keys from the current database")
         .flags(WRITE)
         .categories(&[Category::Keyspace, Category::Dangerous])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .run(flush_database),
-    row(Group::Server, "flushall", -1, "1.0.0", "Remove all keys from all databases")
+    row("flushall", -1, "1.0.0", "Remove all keys from all databases")
         .flags(WRITE)
         .categories(&[Category::Keyspace, Category::Dangerous])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .run(flush_all),
 ];
-
-/// The subcommands of `CLUSTER` that look at the keys of a slot.
-pub(crate) const COUNT_KEYS_IN_SLOT: Command = row(
-    Group::Cluster,
-    "countkeysinslot",
-    3,
-    "3.0.0",
-    "Return the number of local keys in the specified hash slot",
-)
-.within("cluster")
-.flags(&[Flag::Stale])
-.run(count_keys_in_slot);
-
-/// See [`COUNT_KEYS_IN_SLOT`].
-pub(crate) const GET_KEYS_IN_SLOT: Command = row(
-    Group::Cluster,
-    "getkeysinslot",
-    4,
-    "3.0.0",
-    "Return local key names in the specified hash slot",
-)
-.within("cluster")
-.flags(&[Flag::Stale])
-.tips(&["nondeterministic_output"])
-.run(get_keys_in_slot);
 
 /// A key filter.
 type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
@@ -289,14 +257,14 @@ fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.run_round(operations, then)
 }
 
-fn count_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+pub(super) fn count_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, slot] = request.args else {
         return Err(Refusal::Arity);
     };
     in_slot(request, slot, usize::MAX, write_count)
 }
 
-fn get_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+pub(super) fn get_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [_, _, slot, count] = request.args else {
         return Err(Refusal::Arity);
     };

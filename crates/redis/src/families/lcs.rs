@@ -3,10 +3,9 @@
 use api::{CallError, Operation, Outcome};
 use resp::{Aggregate, Writer};
 
-use super::strings::row;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, READ};
+use crate::command::{Command, READ, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;

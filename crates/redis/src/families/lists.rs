@@ -7,20 +7,11 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_count, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
+use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::List, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("lpush", -3, "1.0.0", "Prepend one or multiple elements to a list")

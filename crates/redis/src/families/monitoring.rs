@@ -6,10 +6,10 @@ use std::rc::Rc;
 
 use crate::args::is_keyword;
 use crate::clock::Now;
-use crate::command::{ADMIN, Command, Group};
+use crate::command::{ADMIN, Command, row};
 use crate::command_timer::has_secret;
 use crate::continuation::Then;
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::hub::{ClientAction, Push};
 use crate::refusal::Refusal;
 use crate::reply::integer;
@@ -20,41 +20,33 @@ use crate::{Step, table};
 /// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;
 
-const fn row(
-    container: &'static str,
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within(container).flags(ADMIN)
+    row(name, arity, since, summary).flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new(Group::Server, "monitor", 1, "1.0.0", "Listen for all requests in real time")
-        .flags(ADMIN)
-        .run(monitor),
-    Command::new(Group::Server, "slowlog", -2, "2.2.12", "A container for slow log commands")
-        .subcommands(&[
-            row("slowlog", "get", -2, "2.2.12", "Get the slow log's entries").run(slow_entries),
-            row("slowlog", "len", 2, "2.2.12", "Get the slow log's length").run(slow_count),
-            row("slowlog", "reset", 2, "2.2.12", "Clear all entries from the slow log")
-                .run(slow_reset),
-            help_row(Group::Server, "slowlog"),
-        ]),
-    Command::new(Group::Server, "latency", -2, "2.8.13", "A container for latency diagnostics")
-        .subcommands(&[
-            row("latency", "doctor", 2, "2.8.13", "Return a human-readable latency report")
-                .run(doctor),
-            row("latency", "histogram", -2, "7.0.0", "Return how long commands took, in buckets")
-                .run(histogram),
-            row("latency", "history", 3, "2.8.13", "Return samples for the event").run(history),
-            row("latency", "latest", 2, "2.8.13", "Return the latest samples for all events")
-                .run(latest),
-            row("latency", "reset", -2, "2.8.13", "Reset latency data for one or more events")
-                .run(reset_events),
-            help_row(Group::Server, "latency"),
-        ]),
+    row("monitor", 1, "1.0.0", "Listen for all requests in real time").flags(ADMIN).run(monitor),
+    row("slowlog", -2, "2.2.12", "A container for slow log commands").subcommands(&[
+        subcommand("get", -2, "2.2.12", "Get the slow log's entries").run(slow_entries),
+        subcommand("len", 2, "2.2.12", "Get the slow log's length").run(slow_count),
+        subcommand("reset", 2, "2.2.12", "Clear all entries from the slow log").run(slow_reset),
+        HELP,
+    ]),
+    row("latency", -2, "2.8.13", "A container for latency diagnostics").subcommands(&[
+        subcommand("doctor", 2, "2.8.13", "Return a human-readable latency report").run(doctor),
+        subcommand("histogram", -2, "7.0.0", "Return how long commands took, in buckets")
+            .run(histogram),
+        subcommand("history", 3, "2.8.13", "Return samples for the event").run(history),
+        subcommand("latest", 2, "2.8.13", "Return the latest samples for all events").run(latest),
+        subcommand("reset", -2, "2.8.13", "Reset latency data for one or more events")
+            .run(reset_events),
+        HELP,
+    ]),
 ];
 
 fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -212,7 +204,7 @@ fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if !names.is_empty() {
         let found = names.iter().filter_map(|name| table::by_full_name(name));
         // A container's name includes its subcommands.
-        let found = found.flat_map(|command| std::iter::once(command).chain(command.subcommands));
+        let found = found.flat_map(Command::with_subcommands);
         let measured = |command| Some((command, statistics.measured_of(command)?));
         commands = found.filter_map(measured).collect();
     }

@@ -1,4 +1,4 @@
-//! `TOUCH`, `OBJECT`, `MEMORY`: how keys are stored.
+//! `OBJECT` and `MEMORY`: how keys are stored.
 //!
 //! Encodings are those that Redis would choose for a key of this type and size, since programs look
 //! at them; they do not reflect Starling's storage. `OBJECT` reports neither idle time nor access
@@ -11,13 +11,13 @@ use api::{Batch, CallError, ListOperation, Operation, Outcome, Paged, ZsetOperat
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, Group, READ, READ_FAST};
+use crate::command::{Command, READ, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::hub::ClientHub;
-use crate::keyspec::{Keys, Span};
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer, write_failure};
+use crate::reply::{integer, write_failure};
 use crate::request::Request;
 use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
@@ -32,65 +32,37 @@ const SAMPLES_COUNT: u64 = 32;
 const SAMPLES_COUNT_MAX: u64 = 1024;
 
 const fn object_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Generic, name, 3, since, summary)
-        .within("object")
+    row(name, 3, since, summary)
         .flags(READ)
         .keys(Keys::one(2, &["RO"]))
         .tips(&["nondeterministic_output"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
-    Command::new(
-        Group::Generic,
-        "touch",
-        -2,
-        "3.2.1",
-        "Alters the last access time of a key(s). Returns the number of existing keys specified.",
-    )
-    .flags(READ_FAST)
-    .keys(Keys { first: 1, span: Span::Rest { step: 1 }, access: &["RO"] })
-    .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-    .run(touch),
-    Command::new(Group::Generic, "object", -2, "2.2.3", "A container for object introspection")
-        .subcommands(&[
-            object_row("encoding", "2.2.3", "Inspect the internal encoding of a Redis object")
-                .run(encoding),
-            object_row("freq", "4.0.0", "Get the logarithmic access frequency counter").run(freq),
-            object_row("idletime", "2.2.3", "Get the time since a Redis object was last accessed")
-                .run(idle_time),
-            object_row("refcount", "2.2.3", "Get the number of references to the value of the key")
-                .run(reference_count),
-            help_row(Group::Generic, "object"),
-        ]),
-    Command::new(Group::Server, "memory", -2, "4.0.0", "A container for memory diagnostics")
-        .subcommands(&[
-            Command::new(
-                Group::Server,
-                "malloc-stats",
-                2,
-                "4.0.0",
-                "Report that allocator statistics are unavailable",
-            )
-            .within("memory")
-            .run(allocator_statistics),
-            Command::new(Group::Server, "stats", 2, "4.0.0", "Return details about memory usage")
-                .within("memory")
-                .tips(&["nondeterministic_output", "request_policy:all_shards"])
-                .run(statistics),
-            Command::new(Group::Server, "usage", -3, "4.0.0", "Estimate the memory usage of a key")
-                .within("memory")
-                .flags(READ)
-                .keys(Keys::one(2, &["RO"]))
-                .run(usage),
-            help_row(Group::Server, "memory"),
-        ]),
-];
+pub(crate) const COMMANDS: &[Command] =
+    &[row("object", -2, "2.2.3", "A container for object introspection").subcommands(&[
+        object_row("encoding", "2.2.3", "Inspect the internal encoding of a Redis object")
+            .run(encoding),
+        object_row("freq", "4.0.0", "Get the logarithmic access frequency counter").run(freq),
+        object_row("idletime", "2.2.3", "Get the time since a Redis object was last accessed")
+            .run(idle_time),
+        object_row("refcount", "2.2.3", "Get the number of references to the value of the key")
+            .run(reference_count),
+        HELP,
+    ])];
 
-/// Only counts the keys: access times are not tracked.
-fn touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args.iter().skip(1);
-    request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
-}
+pub(crate) const SERVER_COMMANDS: &[Command] =
+    &[row("memory", -2, "4.0.0", "A container for memory diagnostics").subcommands(&[
+        row("malloc-stats", 2, "4.0.0", "Report that allocator statistics are unavailable")
+            .run(allocator_statistics),
+        row("stats", 2, "4.0.0", "Return details about memory usage")
+            .tips(&["nondeterministic_output", "request_policy:all_shards"])
+            .run(statistics),
+        row("usage", -3, "4.0.0", "Estimate the memory usage of a key")
+            .flags(READ)
+            .keys(Keys::one(2, &["RO"]))
+            .run(usage),
+        HELP,
+    ])];
 
 /// A key's type and size.
 struct KeySummary {

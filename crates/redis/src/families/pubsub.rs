@@ -7,9 +7,9 @@ use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::command::{Category, Command, Flag, Group};
+use crate::command::{Command, Flag, row};
 use crate::continuation::Then;
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::hub::{ClientAction, Kind, Publication};
 use crate::refusal::Refusal;
 use crate::reply::integer;
@@ -23,25 +23,13 @@ const INSPECTING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale];
 /// The limit on subscriptions per connection.
 const COUNT_MAX: usize = 65_536;
 
-const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::PubSub, name, arity, since, summary)
-}
-
 const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    row(name, arity, since, summary)
-        .within("pubsub")
-        .flags(INSPECTING)
-        .categories(&[Category::PubSub])
+    row(name, arity, since, summary).flags(INSPECTING)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -75,7 +63,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         subcommand("shardchannels", -2, "7.0.0", "List active shard channels").run(shard_channels),
         subcommand("shardnumsub", -2, "7.0.0", "Get the count of subscribers for shard channels")
             .run(shard_counts),
-        help_row(Group::PubSub, "pubsub"),
+        HELP,
     ]),
 ];
 

@@ -9,8 +9,8 @@ use crate::args::is_keyword;
 use crate::atomic::{
     RunOptions, SCRIPTS, ScriptCommand, ScriptRef, ScriptStore, Scripts, send_script,
 };
-use crate::command::{Category, Command, Flag, Group};
-use crate::families::command_info::help_row;
+use crate::command::{Command, Flag, row};
+use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -25,22 +25,20 @@ pub(super) const fn running_row(
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Scripting, name, -3, since, summary)
-        .flags(RUNNING)
-        .keys(Keys::counted(2, &["RW", "access", "update"]))
+    row(name, -3, since, summary).flags(RUNNING).keys(Keys::counted(2, &["RW", "access", "update"]))
 }
 
 pub(super) const fn reading_row(name: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Scripting, name, -3, "7.0.0", summary)
-        .flags(READING)
-        .keys(Keys::counted(2, &["RO", "access"]))
+    row(name, -3, "7.0.0", summary).flags(READING).keys(Keys::counted(2, &["RO", "access"]))
 }
 
-const fn row(name: &'static str, arity: i32, since: &'static str, about: &'static str) -> Command {
-    Command::new(Group::Scripting, name, arity, since, about)
-        .within("script")
-        .flags(&[Flag::NoScript])
-        .categories(&[Category::Scripting])
+const fn subcommand(
+    name: &'static str,
+    arity: i32,
+    since: &'static str,
+    about: &'static str,
+) -> Command {
+    row(name, arity, since, about).flags(&[Flag::NoScript])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -52,27 +50,20 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(|request| run(request, ScriptRef::Sha, false)),
     reading_row("evalsha_ro", "Execute a read-only Lua script server side")
         .run(|request| run(request, ScriptRef::Sha, true)),
-    Command::new(
-        Group::Scripting,
-        "script",
-        -2,
-        "2.6.0",
-        "A container for Lua scripts management commands",
-    )
-    .subcommands(&[
-        row("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
-        row("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
+    row("script", -2, "2.6.0", "A container for Lua scripts management commands").subcommands(&[
+        subcommand("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
+        subcommand("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
             .run(|request| manage(request, exists)),
-        row("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
+        subcommand("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .run(flush),
-        help_row(Group::Scripting, "script"),
-        row("kill", 2, "2.6.0", "Kill the script currently in execution.")
+        HELP,
+        subcommand("kill", 2, "2.6.0", "Kill the script currently in execution.")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .run(|_| Ok(Step::Query(Query::KillScript { is_function: false }))),
-        row("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
+        subcommand("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .run(|request| manage(request, load)),
     ]),

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use crate::Step;
 use crate::args::is_keyword;
 use crate::cluster_view::NodeName;
-use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, Group};
+use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, row};
 use crate::hub::command_stats::CommandStats;
 use crate::hub::{CpuTime, ExpirySample, Kind};
 use crate::refusal::Refusal;
@@ -15,47 +15,27 @@ use crate::request::Request;
 use crate::session::login::REDIS_VERSION;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new(
-        Group::Server,
-        "info",
-        -1,
-        "1.0.0",
-        "Get information and statistics about the server",
-    )
-    .flags(ANYTIME)
-    .categories(&[Category::Dangerous])
-    .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
-    .run(info),
-    Command::new(Group::Server, "role", 1, "2.8.12", "Return that the node takes reads and writes")
+    row("info", -1, "1.0.0", "Get information and statistics about the server")
+        .flags(ANYTIME)
+        .categories(&[Category::Dangerous])
+        .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
+        .run(info),
+    row("role", 1, "2.8.12", "Return that the node takes reads and writes")
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
         .run(role),
-    Command::new(
-        Group::Server,
-        "save",
-        1,
-        "1.0.0",
-        "Do nothing: writes are persisted continuously",
-    )
-    .flags(&[Flag::Admin, Flag::NoScript, Flag::NoMulti])
-    .run(save),
-    Command::new(
-        Group::Server,
-        "bgsave",
-        -1,
-        "1.0.0",
-        "Do nothing: writes are persisted continuously",
-    )
-    .flags(&[Flag::Admin, Flag::NoScript])
-    .run(save_later),
-    Command::new(Group::Server, "lastsave", 1, "1.0.0", "Return the current time")
+    row("save", 1, "1.0.0", "Do nothing: writes are persisted continuously")
+        .flags(&[Flag::Admin, Flag::NoScript, Flag::NoMulti])
+        .run(save),
+    row("bgsave", -1, "1.0.0", "Do nothing: writes are persisted continuously")
+        .flags(&[Flag::Admin, Flag::NoScript])
+        .run(save_later),
+    row("lastsave", 1, "1.0.0", "Return the current time")
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
         .run(last_save),
-    Command::new(Group::Server, "lolwut", -1, "5.0.0", "Display the version")
-        .flags(ANYTIME_FAST)
-        .run(version),
-    Command::new(Group::Server, "time", 1, "2.6.0", "Return the current server time")
+    row("lolwut", -1, "5.0.0", "Display the version").flags(ANYTIME_FAST).run(version),
+    row("time", 1, "2.6.0", "Return the current server time")
         .flags(ANYTIME_FAST)
         .tips(&["nondeterministic_output"])
         .run(time),

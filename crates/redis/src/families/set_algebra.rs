@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use api::{Operation, Outcome};
 
-use super::sets::row;
 use crate::Step;
 use crate::args::{counted_keys, is_keyword};
-use crate::command::{Command, GROW, READ};
+use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Operations, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -22,22 +21,25 @@ enum Algebra {
 }
 
 /// A row of the commands that return a set.
-const fn answering(command: Command) -> Command {
-    command
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -2, since, summary)
         .flags(READ)
         .keys(Keys::rest(1, &["RO", "access"]))
         .tips(&["nondeterministic_output_order"])
 }
 
 /// A row of the commands that store a set.
-const fn storing(command: Command) -> Command {
-    command.flags(GROW).key(&["OW", "update"]).keys(Keys::rest(2, &["RO", "access"]))
+const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -3, since, summary)
+        .flags(GROW)
+        .key(&["OW", "update"])
+        .keys(Keys::rest(2, &["RO", "access"]))
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering(row("sinter", -2, "1.0.0", "Intersect multiple sets")).run(sinter),
-    answering(row("sunion", -2, "1.0.0", "Add multiple sets")).run(sunion),
-    answering(row("sdiff", -2, "1.0.0", "Subtract multiple sets")).run(sdiff),
+    answering("sinter", "1.0.0", "Intersect multiple sets").run(sinter),
+    answering("sunion", "1.0.0", "Add multiple sets").run(sunion),
+    answering("sdiff", "1.0.0", "Subtract multiple sets").run(sdiff),
     row(
         "sintercard",
         -3,
@@ -47,27 +49,12 @@ pub(crate) const COMMANDS: &[Command] = &[
     .flags(READ)
     .keys(Keys::counted(1, &["RO", "access"]))
     .run(sintercard),
-    storing(row(
-        "sinterstore",
-        -3,
-        "1.0.0",
-        "Intersect multiple sets and store the resulting set in a key",
-    ))
-    .run(sinterstore),
-    storing(row(
-        "sunionstore",
-        -3,
-        "1.0.0",
-        "Add multiple sets and store the resulting set in a key",
-    ))
-    .run(sunionstore),
-    storing(row(
-        "sdiffstore",
-        -3,
-        "1.0.0",
-        "Subtract multiple sets and store the resulting set in a key",
-    ))
-    .run(sdiffstore),
+    storing("sinterstore", "1.0.0", "Intersect multiple sets and store the resulting set in a key")
+        .run(sinterstore),
+    storing("sunionstore", "1.0.0", "Add multiple sets and store the resulting set in a key")
+        .run(sunionstore),
+    storing("sdiffstore", "1.0.0", "Subtract multiple sets and store the resulting set in a key")
+        .run(sdiffstore),
 ];
 
 impl Algebra {

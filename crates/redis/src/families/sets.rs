@@ -1,25 +1,17 @@
 //! Set commands, except for union, intersection and difference.
 
-use api::{Amount, Operation, Outcome, Pick};
+use api::{Amount, Operation, Outcome, Paged, Pick};
 use resp::Writer;
 
+use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{distinct, parse_amount, parse_count};
-use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
+use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Set, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("sadd", -3, "1.0.0", "Add one or more members to a set")
@@ -67,6 +59,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         .key(&["RW", "access", "delete"])
         .keys(Keys::one(2, &["RW", "insert"]))
         .run(smove),
+    scan_row("sscan", "Incrementally iterate Set elements")
+        .run(|request| scan(request, Paged::Set)),
 ];
 
 fn sadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

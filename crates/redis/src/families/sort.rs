@@ -10,7 +10,7 @@ use cells::types::AnswerSize;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_float, parse_float_leniently, parse_integer};
-use crate::command::{Category, Command, Flag, Group};
+use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{Next, Operations, Then, unexpected_outcome};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
@@ -27,18 +27,16 @@ const LOOKUP_SIZE: usize = 64;
 const CATEGORIES: &[Category] =
     &[Category::Set, Category::SortedSet, Category::List, Category::Dangerous];
 
-const fn row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Generic, name, -2, since, summary)
-        .categories(CATEGORIES)
-        .key(&["RO", "access"])
+const fn sort_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -2, since, summary).categories(CATEGORIES).key(&["RO", "access"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
+    sort_row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
         .flags(&[Flag::Write, Flag::DenyOom])
         .keys(Keys { first: 2, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
         .run(sort),
-    row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
+    sort_row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
         .flags(&[Flag::Readonly])
         .run(sort_ro),
 ];

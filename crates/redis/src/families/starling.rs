@@ -6,72 +6,94 @@ use api::{
 };
 
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{ANYTIME_FAST, Command, Flag, Group, READ, WRITE};
-use crate::families::command_info::help_row;
-use crate::keyspec::{Keys, Span};
+use crate::command::{ANYTIME_FAST, Command, Flag, READ, WRITE, row};
+use crate::families::command_info::HELP;
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 use crate::{Query, Step};
 
-const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    Command::new(Group::Starling, name, arity, "0.1.0", summary).within("starling")
+const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Command {
+    row(name, arity, "0.1.0", summary)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[Command::new(
-    Group::Starling,
-    "starling",
-    -2,
-    "0.1.0",
-    "A container for Starling-specific commands",
-)
-.subcommands(&[
-    row("await", 4, "Wait until all acknowledged writes have reached every owner, or a timeout")
+pub(crate) const COMMANDS: &[Command] =
+    &[row("starling", -2, "0.1.0", "A container for Starling-specific commands").subcommands(&[
+        subcommand(
+            "await",
+            4,
+            "Wait until all acknowledged writes have reached every owner, or a timeout",
+        )
         .flags(&[Flag::Loading, Flag::Stale])
         .run(wait),
-    row("keyspace", -2, "Get or set the default consistency settings of a keyspace")
-        .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
-        .run(keyspace),
-    row("last", 2, "Get the number of replies that involved fallback nodes since the last call")
+        subcommand("keyspace", -2, "Get or set the default consistency settings of a keyspace")
+            .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
+            .run(keyspace),
+        subcommand(
+            "last",
+            2,
+            "Get the number of replies that involved fallback nodes since the last call",
+        )
         .flags(ANYTIME_FAST)
         .run(last),
-    row("level", -2, "Get or set how many owners take part in this connection's reads and writes")
+        subcommand(
+            "level",
+            -2,
+            "Get or set how many owners take part in this connection's reads and writes",
+        )
         .flags(ANYTIME_FAST)
         .run(level),
-    row("node", -3, "List or change the members of the cluster")
-        .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
-        .run(node),
-    row(
-        "order",
-        -2,
-        "Get or set which owner executes this connection's calls: `primary` or `near`",
-    )
-    .flags(ANYTIME_FAST)
-    .run(setting),
-    row("resolve", -4, "Write over the versions of a string that a context names, or remove them")
+        subcommand("node", -3, "List or change the members of the cluster")
+            .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
+            .run(node),
+        subcommand(
+            "order",
+            -2,
+            "Get or set which owner executes this connection's calls: `primary` or `near`",
+        )
+        .flags(ANYTIME_FAST)
+        .run(setting),
+        subcommand(
+            "resolve",
+            -4,
+            "Write over the versions of a string that a context names, or remove them",
+        )
         .flags(WRITE)
-        .keys(Keys { first: 2, span: Span::One, access: &["RW", "access", "update"] })
+        .keys(Keys::one(2, &["RW", "access", "update"]))
         .run(resolve),
-    row("siblings", 3, "Get a string with every live version, and the context that names them")
+        subcommand(
+            "siblings",
+            3,
+            "Get a string with every live version, and the context that names them",
+        )
         .flags(READ)
-        .keys(Keys { first: 2, span: Span::One, access: &["RO", "access"] })
+        .keys(Keys::one(2, &["RO", "access"]))
         .run(siblings),
-    row("staleness", -2, "Get or set how stale reads of this connection may be: ms, or `off`")
+        subcommand(
+            "staleness",
+            -2,
+            "Get or set how stale reads of this connection may be: ms, or `off`",
+        )
         .flags(ANYTIME_FAST)
         .run(setting),
-    row("status", 2, "Get the node's status as JSON").flags(ANYTIME_FAST).run(status),
-    row("streams", -2, "Get or set what XREAD gives this connection: `complete` or `fast`")
+        subcommand("status", 2, "Get the node's status as JSON").flags(ANYTIME_FAST).run(status),
+        subcommand(
+            "streams",
+            -2,
+            "Get or set what XREAD gives this connection: `complete` or `fast`",
+        )
         .flags(ANYTIME_FAST)
         .run(setting),
-    row("token", -2, "Get this session's token, or adopt that of another session")
-        .flags(ANYTIME_FAST)
-        .run(token),
-    row("trace", 3, "Get every version of a key and the owners that hold it, as JSON")
-        .flags(READ)
-        .keys(Keys { first: 2, span: Span::One, access: &["RO", "access"] })
-        .run(trace),
-    help_row(Group::Starling, "starling"),
-])];
+        subcommand("token", -2, "Get this session's token, or adopt that of another session")
+            .flags(ANYTIME_FAST)
+            .run(token),
+        subcommand("trace", 3, "Get every version of a key and the owners that hold it, as JSON")
+            .flags(READ)
+            .keys(Keys::one(2, &["RO", "access"]))
+            .run(trace),
+        HELP,
+    ])];
 
 fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args = request.args.get(2..).unwrap_or_default();

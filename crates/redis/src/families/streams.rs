@@ -10,7 +10,7 @@ use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
+use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
@@ -24,36 +24,39 @@ const STEPS_COUNT: u64 = 100;
 /// The step when `stream-node-max-entries` is 0.
 const STEP: u64 = 100;
 
-const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    Command::new(Group::Stream, name, arity, "5.0.0", summary)
-}
-
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xadd", -5, "Append an entry to a stream")
+    row("xadd", -5, "5.0.0", "Append an entry to a stream")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
         .tips(&["nondeterministic_output"])
         .run(xadd),
-    row("xdel", -3, "Delete entries of a stream")
+    row("xdel", -3, "5.0.0", "Delete entries of a stream")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
         .run(xdel),
-    row("xlen", 2, "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(|request| {
-        request.call(request.only_arg()?, StreamOperation::Length.into(), ReplyShape::Sum)
-    }),
-    row("xrange", -4, "Get the entries of a stream between two ids")
+    row("xlen", 2, "5.0.0", "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(
+        |request| {
+            request.call(request.only_arg()?, StreamOperation::Length.into(), ReplyShape::Sum)
+        },
+    ),
+    row("xrange", -4, "5.0.0", "Get the entries of a stream between two ids")
         .flags(READ)
         .key(&["RO", "access"])
         .run(xrange),
-    row("xrevrange", -4, "Get the entries of a stream between two ids, the last one first")
-        .flags(READ)
-        .key(&["RO", "access"])
-        .run(xrange),
-    row("xsetid", -3, "Set the last id of a stream")
+    row(
+        "xrevrange",
+        -4,
+        "5.0.0",
+        "Get the entries of a stream between two ids, the last one first",
+    )
+    .flags(READ)
+    .key(&["RO", "access"])
+    .run(xrange),
+    row("xsetid", -3, "5.0.0", "Set the last id of a stream")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
         .run(xsetid),
-    row("xtrim", -4, "Remove the oldest entries of a stream")
+    row("xtrim", -4, "5.0.0", "Remove the oldest entries of a stream")
         .flags(WRITE)
         .key(&["RW", "delete"])
         .tips(&["nondeterministic_output"])

@@ -2,10 +2,9 @@
 
 use api::{Lifetime, Operation, SetCondition, StringOperation};
 
-use super::strings::row;
 use crate::Step;
 use crate::args::{is_keyword, pairs, parse_float, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST};
+use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;

@@ -4,22 +4,13 @@ use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
 
 use crate::Step;
 use crate::args::{Pair, is_keyword, pairs, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, Group, READ_FAST, WRITE_FAST};
+use crate::command::{Command, GROW, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Next, Then};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::String, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("get", 2, "1.0.0", "Get the value of a key")
@@ -60,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(decrby),
     row("mget", -2, "1.0.0", "Get the values of all the given keys")
         .flags(READ_FAST)
-        .keys(Keys { first: 1, span: Span::Rest { step: 1 }, access: &["RO", "access"] })
+        .keys(Keys::rest(1, &["RO", "access"]))
         .tips(&["request_policy:multi_shard"])
         .run(mget),
     row("mset", -3, "1.0.1", "Set multiple keys to multiple values")

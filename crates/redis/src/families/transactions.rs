@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use api::{Check, Operation, Outcome};
 
-use crate::command::{Category, Command, Flag, Group};
+use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::transaction_batches::{Planned, Run};
 use crate::keyspec::Keys;
@@ -23,24 +23,22 @@ const WATCHED_MAX: usize = 1 << 12;
 
 const FLAGS: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy];
 
-const fn row(
+const fn transaction_row(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Transactions, name, arity, since, summary)
-        .flags(FLAGS)
-        .categories(&[Category::Transaction])
+    row(name, arity, since, summary).flags(FLAGS)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
-    row("exec", 1, "1.2.0", "Execute all commands issued after MULTI")
+    transaction_row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
+    transaction_row("exec", 1, "1.2.0", "Execute all commands issued after MULTI")
         .flags(&[Flag::NoScript, Flag::Loading, Flag::Stale])
         .run(exec),
-    row("discard", 1, "2.0.0", "Discard all commands issued after MULTI").run(discard),
-    row(
+    transaction_row("discard", 1, "2.0.0", "Discard all commands issued after MULTI").run(discard),
+    transaction_row(
         "watch",
         -2,
         "2.2.0",
@@ -48,7 +46,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .keys(Keys::rest(1, &["RO"]))
     .run(watch),
-    row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
+    transaction_row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
 ];
 
 /// Whether a command runs immediately even inside `MULTI`.

@@ -11,29 +11,34 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{parse_integer, parse_timeout_ms};
-use crate::command::{Category, Command, Flag, Group};
+use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
 
-const fn row(
+const fn wait_row(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Generic, name, arity, since, summary)
+    row(name, arity, since, summary)
         .flags(&[Flag::NoScript])
         .categories(&[Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("wait", 3, "3.0.0", "Wait until other owners have what this connection has written")
+    wait_row("wait", 3, "3.0.0", "Wait until other owners have what this connection has written")
         .run(wait),
-    row("waitaof", 4, "7.2.0", "Wait until owners have what this connection has written on disk")
-        .run(wait_for_disks),
+    wait_row(
+        "waitaof",
+        4,
+        "7.2.0",
+        "Wait until owners have what this connection has written on disk",
+    )
+    .run(wait_for_disks),
 ];
 
 /// Writes the reply, given the number of owners that acknowledged.

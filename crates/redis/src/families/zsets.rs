@@ -5,26 +5,19 @@ pub(crate) mod pops;
 pub(crate) mod ranges;
 
 use api::{
-    Comparison, Counted, Operation, Order, Outcome, Presence, Score, ScoreRule, ZsetOperation,
+    Comparison, Counted, Operation, Order, Outcome, Paged, Presence, Score, ScoreRule,
+    ZsetOperation,
 };
 use resp::{Protocol, Writer};
 
+use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{distinct, is_keyword, parse_float};
-use crate::command::{Command, GROW_FAST, Group, READ_FAST, WRITE_FAST};
+use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::SortedSet, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row(
@@ -69,6 +62,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     .flags(READ_FAST)
     .key(&["RO", "access"])
     .run(zrevrank),
+    scan_row("zscan", "Incrementally iterate sorted sets elements and associated scores")
+        .run(|request| scan(request, Paged::Zset)),
 ];
 
 /// Runs one sorted set operation.

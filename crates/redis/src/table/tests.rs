@@ -3,32 +3,22 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::command::{Flag, Group};
+use crate::command::Flag;
 use crate::keyspec::Span;
-
-fn all() -> impl Iterator<Item = &'static Command> {
-    commands().iter().flat_map(|command| std::iter::once(*command).chain(command.subcommands))
-}
 
 #[test]
 fn names_are_lowercase_and_unique() {
-    let names: BTreeSet<_> = all().map(Command::full_name).collect();
-    assert_eq!(names.len(), all().count());
-    for command in all() {
+    let names: BTreeSet<_> = rows().map(Command::full_name).collect();
+    assert_eq!(names.len(), rows().count());
+    for command in rows() {
         assert_eq!(command.name, command.name.to_ascii_lowercase());
         assert!(!command.summary.is_empty());
-    }
-    for command in commands() {
-        assert_eq!(command.container, None, "{}", command.name);
-        for subcommand in command.subcommands {
-            assert_eq!(subcommand.container, Some(command.name), "{}", subcommand.name);
-        }
     }
 }
 
 #[test]
 fn every_row_is_found_by_its_name_in_any_case() {
-    for command in all() {
+    for command in rows() {
         let name = command.full_name().to_uppercase();
         let found = by_full_name(name.as_bytes()).map(Command::full_name);
         assert_eq!(found, Some(command.full_name()));
@@ -41,7 +31,7 @@ fn every_row_is_found_by_its_name_in_any_case() {
 
 #[test]
 fn every_row_has_a_handler_or_subcommands() {
-    for command in all() {
+    for command in rows() {
         assert!(command.run.is_some() || !command.subcommands.is_empty(), "{}", command.name);
     }
 }
@@ -51,7 +41,7 @@ const OF_ALL_KEYS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "random
 
 #[test]
 fn rows_are_consistent() {
-    for command in all() {
+    for command in rows() {
         let name = command.full_name();
         let has = |flag| command.flags.contains(&flag);
         assert!(!(has(Flag::Write) && has(Flag::Readonly)), "{name}");
@@ -120,7 +110,7 @@ fn every_command_is_documented() {
     let document = include_str!("../../../../docs/redis.md");
     let groups: BTreeSet<_> = commands().iter().map(|command| command.group.name()).collect();
     let row = |group: &str| {
-        let of_group = all().filter(|one| one.group.name() == group && one.run.is_some());
+        let of_group = rows().filter(|one| one.group.name() == group && one.run.is_some());
         let name = |one: &Command| one.full_name().to_uppercase().replace('|', " ");
         let names: Vec<_> = of_group.map(name).collect();
         format!("| {group} | {} |\n", names.join(", "))

@@ -271,11 +271,8 @@ fn is_stored_form(stored: &str) -> bool {
 
 /// The names of all commands of a category, containers left out.
 pub(crate) fn names_of_commands(category: Category) -> Vec<String> {
-    let all = table::commands().iter().flat_map(|command| {
-        let own = command.run.is_some().then_some(*command);
-        own.into_iter().chain(command.subcommands)
-    });
-    all.filter(|command| command.is_in(category)).map(Command::full_name).collect()
+    let runnable = table::rows().filter(|command| command.run.is_some());
+    runnable.filter(|command| command.is_in(category)).map(Command::full_name).collect()
 }
 
 #[cfg(test)]

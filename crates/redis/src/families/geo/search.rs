@@ -5,10 +5,10 @@ use resp::Writer;
 
 use super::hash::{Cell, Point};
 use super::shape::Shape;
-use super::{parse_point, parse_unit, row, score_of, write_distance, write_point};
+use super::{parse_point, parse_unit, score_of, write_distance, write_point};
 use crate::Step;
 use crate::args::{is_keyword, parse_float, parse_integer};
-use crate::command::{Command, GROW, READ};
+use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::zsets::ranges::replace;
 use crate::keyspec::{Keys, Span};

@@ -4,9 +4,8 @@ use api::{CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use cells::Keyspace;
 use resp::Writer;
 
-use super::row;
 use crate::args::is_keyword;
-use crate::command::{Command, GROW, WRITE};
+use crate::command::{Command, GROW, WRITE, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;

@@ -10,12 +10,11 @@ use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
     write_plain,
 };
-use super::row;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, Flag, GROW, Group, WRITE, WRITE_FAST};
+use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
 use crate::continuation::unexpected_outcome;
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
@@ -25,46 +24,46 @@ use crate::request::Request;
 const CLAIMED_COUNT: u64 = 100;
 const CLAIMED_COUNT_MAX: i64 = i64::MAX / 16;
 
-const fn of_group(
-    row: Command,
-    flags: &'static [Flag],
-    access: &'static [&'static str],
-) -> Command {
-    row.within("xgroup").flags(flags).keys(Keys::one(2, access))
-}
-
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xgroup", -2, "A container for consumer group commands").subcommands(&[
-        of_group(row("create", -5, "Create a consumer group"), GROW, &["RW", "insert"]).run(create),
-        of_group(row("createconsumer", 5, "Add a consumer to a group"), GROW, &["RW", "insert"])
+    row("xgroup", -2, "5.0.0", "A container for consumer group commands").subcommands(&[
+        row("create", -5, "5.0.0", "Create a consumer group")
+            .flags(GROW)
+            .keys(Keys::one(2, &["RW", "insert"]))
+            .run(create),
+        row("createconsumer", 5, "5.0.0", "Add a consumer to a group")
+            .flags(GROW)
+            .keys(Keys::one(2, &["RW", "insert"]))
             .run(|request| {
                 manage(request, StreamOperation::CreateConsumer(consumer(&request.args[3..])))
             }),
-        of_group(row("delconsumer", 5, "Remove a consumer of a group"), WRITE, &["RW", "delete"])
+        row("delconsumer", 5, "5.0.0", "Remove a consumer of a group")
+            .flags(WRITE)
+            .keys(Keys::one(2, &["RW", "delete"]))
             .run(|request| {
                 manage(request, StreamOperation::RemoveConsumer(consumer(&request.args[3..])))
             }),
-        of_group(row("destroy", 4, "Remove a consumer group"), WRITE, &["RW", "delete"]).run(
-            |request| manage(request, StreamOperation::DestroyGroup(request.args[3].to_vec())),
-        ),
-        help_row(Group::Stream, "xgroup"),
-        of_group(
-            row("setid", -5, "Set the last delivered id of a consumer group"),
-            WRITE,
-            &["RW", "update"],
-        )
-        .run(create),
+        row("destroy", 4, "5.0.0", "Remove a consumer group")
+            .flags(WRITE)
+            .keys(Keys::one(2, &["RW", "delete"]))
+            .run(|request| {
+                manage(request, StreamOperation::DestroyGroup(request.args[3].to_vec()))
+            }),
+        HELP,
+        row("setid", -5, "5.0.0", "Set the last delivered id of a consumer group")
+            .flags(WRITE)
+            .keys(Keys::one(2, &["RW", "update"]))
+            .run(create),
     ]),
-    row("xack", -4, "Acknowledge pending entries")
+    row("xack", -4, "5.0.0", "Acknowledge pending entries")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
         .run(xack),
-    row("xclaim", -6, "Give pending entries to another consumer")
+    row("xclaim", -6, "5.0.0", "Give pending entries to another consumer")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
         .tips(&["nondeterministic_output"])
         .run(xclaim),
-    Command::new(Group::Stream, "xautoclaim", -6, "6.2.0", "Claim the entries that have been idle")
+    row("xautoclaim", -6, "6.2.0", "Claim the entries that have been idle")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
         .tips(&["nondeterministic_output"])

@@ -9,12 +9,11 @@ use resp::Writer;
 use super::format::{
     Missing, of_stream, parse_range, write_count, write_entries, write_entry, write_id,
 };
-use super::row;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, Group, READ};
+use crate::command::{Command, READ, row};
 use crate::continuation::{Then, unexpected_outcome};
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -23,17 +22,17 @@ use crate::request::Request;
 const LISTED_COUNT: u64 = 10;
 
 const fn of_info(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    row(name, arity, summary).within("xinfo").flags(READ).keys(Keys::one(2, &["RO", "access"]))
+    row(name, arity, "5.0.0", summary).flags(READ).keys(Keys::one(2, &["RO", "access"]))
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xinfo", -2, "A container for stream introspection commands").subcommands(&[
+    row("xinfo", -2, "5.0.0", "A container for stream introspection commands").subcommands(&[
         of_info("consumers", 4, "List the consumers of a group").run(consumers),
         of_info("groups", 3, "List the consumer groups of a stream").run(groups),
-        help_row(Group::Stream, "xinfo"),
+        HELP,
         of_info("stream", -3, "Describe a stream").run(stream),
     ]),
-    row("xpending", -3, "List the entries that were delivered and not acknowledged")
+    row("xpending", -3, "5.0.0", "List the entries that were delivered and not acknowledged")
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output"])

@@ -19,10 +19,9 @@ use api::{Call, CallError, CallOrder, Level, Outcome};
 use resp::{Protocol, Writer};
 
 use super::format::{Missing, of_stream, parse_id, write_entries};
-use super::row;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Category, Command, Flag};
+use crate::command::{Command, Flag, row};
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
@@ -33,16 +32,19 @@ use crate::request::Request;
 const LIMIT_MAX: u64 = 100_000;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xread", -4, "Get the entries of streams after given ids, or wait for some")
+    row("xread", -4, "5.0.0", "Get the entries of streams after given ids, or wait for some")
         .flags(&[Flag::Readonly, Flag::Blocking])
-        .categories(&[Category::Blocking])
         .keys(Keys { first: 1, span: Span::Streams, access: &["RO", "access"] })
         .run(read),
-    row("xreadgroup", -7, "Get entries of streams as a consumer of a group, or wait for some")
-        .flags(&[Flag::Write, Flag::Blocking])
-        .categories(&[Category::Blocking])
-        .keys(Keys { first: 4, span: Span::Streams, access: &["RW", "access", "update"] })
-        .run(read),
+    row(
+        "xreadgroup",
+        -7,
+        "5.0.0",
+        "Get entries of streams as a consumer of a group, or wait for some",
+    )
+    .flags(&[Flag::Write, Flag::Blocking])
+    .keys(Keys { first: 4, span: Span::Streams, access: &["RW", "access", "update"] })
+    .run(read),
 ];
 
 /// The state of a read across its rounds and retries.

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use api::{Operation, Outcome, Score, ZsetOperation};
 
 use super::ranges::replace;
-use super::{Shown, row, write_members};
+use super::{Shown, write_members};
 use crate::Step;
 use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
-use crate::command::{Command, GROW, READ};
+use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Operations, Then, unexpected_outcome};
 use crate::families::set_algebra::{parse_limit, read_inputs};
 use crate::keyspec::Keys;
@@ -18,46 +18,45 @@ use crate::reply::integer;
 use crate::request::Request;
 
 /// A row of the commands that return their result.
-const fn answering(command: Command) -> Command {
-    command.flags(READ).keys(Keys::counted(1, &["RO", "access"]))
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -3, since, summary).flags(READ).keys(Keys::counted(1, &["RO", "access"]))
 }
 
 /// A row of the commands that store their result.
-const fn storing(command: Command) -> Command {
-    command.flags(GROW).key(&["OW", "update"]).keys(Keys::counted(2, &["RO", "access"]))
+const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -4, since, summary)
+        .flags(GROW)
+        .key(&["OW", "update"])
+        .keys(Keys::counted(2, &["RO", "access"]))
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering(row("zunion", -3, "6.2.0", "Add multiple sorted sets")).run(zunion),
-    answering(row("zinter", -3, "6.2.0", "Intersect multiple sorted sets")).run(zinter),
-    answering(row("zdiff", -3, "6.2.0", "Subtract multiple sorted sets")).run(zdiff),
-    answering(row(
+    answering("zunion", "6.2.0", "Add multiple sorted sets").run(zunion),
+    answering("zinter", "6.2.0", "Intersect multiple sorted sets").run(zinter),
+    answering("zdiff", "6.2.0", "Subtract multiple sorted sets").run(zdiff),
+    answering(
         "zintercard",
-        -3,
         "7.0.0",
         "Intersect multiple sorted sets and return the cardinality of the result",
-    ))
+    )
     .run(zintercard),
-    storing(row(
+    storing(
         "zunionstore",
-        -4,
         "2.0.0",
         "Add multiple sorted sets and store the resulting sorted set in a new key",
-    ))
+    )
     .run(zunionstore),
-    storing(row(
+    storing(
         "zinterstore",
-        -4,
         "2.0.0",
         "Intersect multiple sorted sets and store the resulting sorted set in a new key",
-    ))
+    )
     .run(zinterstore),
-    storing(row(
+    storing(
         "zdiffstore",
-        -4,
         "6.2.0",
         "Subtract multiple sorted sets and store the resulting sorted set in a new key",
-    ))
+    )
     .run(zdiffstore),
 ];
 

@@ -3,10 +3,10 @@
 use api::{Amount, Order, Outcome, Pick, ZsetOperation};
 use resp::Writer;
 
-use super::{Shown, call, row, write_scored};
+use super::{Shown, call, write_scored};
 use crate::Step;
 use crate::args::{check_doubled, is_keyword, parse_amount, parse_count};
-use crate::command::{Command, READ, WRITE, WRITE_FAST};
+use crate::command::{Command, READ, WRITE, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;

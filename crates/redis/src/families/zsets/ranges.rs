@@ -2,10 +2,10 @@
 
 use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
 
-use super::{Shown, call, row, write_scored};
+use super::{Shown, call, write_scored};
 use crate::Step;
 use crate::args::{is_keyword, parse_float_leniently, parse_integer};
-use crate::command::{Command, GROW, READ, READ_FAST, WRITE};
+use crate::command::{Command, GROW, READ, READ_FAST, WRITE, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -13,91 +13,77 @@ use crate::reply::ReplyShape;
 use crate::request::Request;
 
 /// A row of the commands that return a range.
-const fn answering(command: Command) -> Command {
-    command.flags(READ).key(&["RO", "access"])
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -4, since, summary).flags(READ).key(&["RO", "access"])
 }
 
 /// A row of the commands that count a range.
-const fn counting(command: Command) -> Command {
-    command.flags(READ_FAST).key(&["RO", "access"])
+const fn counting(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 4, since, summary).flags(READ_FAST).key(&["RO", "access"])
 }
 
 /// A row of the commands that remove a range.
-const fn removing(command: Command) -> Command {
-    command.flags(WRITE).key(&["RW", "delete"])
+const fn removing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 4, since, summary).flags(WRITE).key(&["RW", "delete"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering(row("zrange", -4, "1.2.0", "Return a range of members in a sorted set")).run(zrange),
-    answering(row(
+    answering("zrange", "1.2.0", "Return a range of members in a sorted set").run(zrange),
+    answering(
         "zrevrange",
-        -4,
         "1.2.0",
         "Return a range of members in a sorted set, by index, with scores ordered from high to low",
-    ))
+    )
     .run(zrevrange),
-    answering(row(
-        "zrangebyscore",
-        -4,
-        "1.0.5",
-        "Return a range of members in a sorted set, by score",
-    ))
-    .run(zrangebyscore),
-    answering(row(
+    answering("zrangebyscore", "1.0.5", "Return a range of members in a sorted set, by score")
+        .run(zrangebyscore),
+    answering(
         "zrevrangebyscore",
-        -4,
         "2.2.0",
         "Return a range of members in a sorted set, by score, with scores ordered from high to low",
-    ))
+    )
     .run(zrevrangebyscore),
-    answering(row(
+    answering(
         "zrangebylex",
-        -4,
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range",
-    ))
+    )
     .run(zrangebylex),
-    answering(row(
+    answering(
         "zrevrangebylex",
-        -4,
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range, from higher to lower",
-    ))
+    )
     .run(zrevrangebylex),
-    counting(row(
+    counting(
         "zcount",
-        4,
         "2.0.0",
         "Count the members in a sorted set with scores within the given values",
-    ))
+    )
     .run(zcount),
-    counting(row(
+    counting(
         "zlexcount",
-        4,
         "2.8.9",
         "Count the members in a sorted set between a given lexicographical range",
-    ))
+    )
     .run(zlexcount),
-    removing(row(
+    removing(
         "zremrangebyrank",
-        4,
         "2.0.0",
         "Remove all members in a sorted set within the given indexes",
-    ))
+    )
     .run(zremrangebyrank),
-    removing(row(
+    removing(
         "zremrangebyscore",
-        4,
         "1.2.0",
         "Remove all members in a sorted set within the given scores",
-    ))
+    )
     .run(zremrangebyscore),
-    removing(row(
+    removing(
         "zremrangebylex",
-        4,
         "2.8.9",
         "Remove all members in a sorted set between the given lexicographical range",
-    ))
+    )
     .run(zremrangebylex),
     row("zrangestore", -5, "6.2.0", "Store a range of members from sorted set into another key")
         .flags(GROW)
