@@ -77,7 +77,7 @@ impl<'t> Request<'t, '_> {
     /// Returns the command names after a subcommand. Their number is limited to bound the reply.
     pub(crate) fn command_names(&self) -> Result<&'t [&'t [u8]], Refusal> {
         const COUNT_MAX: usize = 1024;
-        let names = self.args.get(2..).filter(|names| names.len() <= COUNT_MAX);
+        let names = Some(self.args_after_name()).filter(|names| names.len() <= COUNT_MAX);
         names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
     }
 
@@ -112,12 +112,25 @@ impl<'t> Request<'t, '_> {
         }
     }
 
-    /// Returns the one argument, or the one after a subcommand's name.
-    pub(crate) fn only_arg(&self) -> Result<&'t [u8], Refusal> {
-        match (self.command.container, self.args) {
-            (None, [_, only]) | (Some(_), [_, _, only]) => Ok(only),
-            _ => Err(Refusal::Arity),
-        }
+    /// The arguments after the name of the command, and of the subcommand if it is one.
+    pub(crate) fn args_after_name(&self) -> &'t [&'t [u8]] {
+        &self.args[1 + usize::from(self.command.container.is_some())..]
+    }
+
+    /// The `N` arguments that the command's arity guarantees, and any further ones.
+    pub(crate) fn split_args<const N: usize>(&self) -> ([&'t [u8]; N], &'t [&'t [u8]]) {
+        let split = self.args_after_name().split_first_chunk();
+        split.map(|(fixed, more)| (*fixed, more)).expect("the arity is checked")
+    }
+
+    /// The arguments of a command that takes exactly `N`.
+    pub(crate) fn fixed_args<const N: usize>(&self) -> [&'t [u8]; N] {
+        self.args_after_name().try_into().expect("the arity is checked")
+    }
+
+    /// The first argument, usually the key.
+    pub(crate) fn first_arg(&self) -> &'t [u8] {
+        self.args_after_name()[0]
     }
 
     /// Redis's error for a subcommand with invalid arguments.

@@ -66,7 +66,7 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let name = text(request.only_arg()?)?;
+    let name = text(request.first_arg())?;
     let users = request.session.guard.users();
     let writer = &mut *request.writer;
     let Some(user) = users.get(name) else {
@@ -100,7 +100,7 @@ fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, name, words @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([name], words) = request.split_args();
     let name = text(name)?;
     if !is_name(name) {
         return Err(Refusal::text("ERR Usernames can't contain spaces or null characters"));
@@ -121,7 +121,7 @@ fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names = request.args.get(2..).unwrap_or_default();
+    let names = request.args_after_name();
     let names = names.iter().map(|name| text(name).map(str::to_owned));
     let names = names.collect::<Result<Vec<_>, _>>()?;
     if names.iter().any(|name| name == crate::DEFAULT_USER) {
@@ -131,7 +131,7 @@ fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names: Vec<String> = match request.args.get(2..).unwrap_or_default() {
+    let names: Vec<String> = match request.args_after_name() {
         [] => Category::ALL.into_iter().map(|category| category.name().to_owned()).collect(),
         [name] => {
             let found = Category::find(&String::from_utf8_lossy(name).to_ascii_lowercase());
@@ -150,7 +150,7 @@ fn genpass(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
          number up to 4096",
     );
-    let bits = match request.args.get(2..).unwrap_or_default() {
+    let bits = match request.args_after_name() {
         [] => BITS,
         [bits] => parse_count(bits).map_err(|_| range.clone())?,
         _ => return Err(Refusal::Arity),
@@ -163,7 +163,7 @@ fn genpass(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, name, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([name], args) = request.split_args();
     let users = request.session.guard.users();
     let name = text(name)?;
     let user = users.get(name);
@@ -183,7 +183,7 @@ fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn log(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let count = match request.args.get(2..).unwrap_or_default() {
+    let count = match request.args_after_name() {
         [] => ENTRIES_COUNT,
         [word] if is_keyword(word, "reset") => {
             request.session.guard.log.borrow_mut().clear();

@@ -28,11 +28,11 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn bitfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, parse_steps(request.args.get(2..).unwrap_or_default())?)
+    call(request, parse_steps(&request.args[2..])?)
 }
 
 fn bitfield_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let steps = parse_steps(request.args.get(2..).unwrap_or_default())?;
+    let steps = parse_steps(&request.args[2..])?;
     if !steps.iter().all(|step| matches!(step, FieldStep::Get(_))) {
         return Err(Refusal::text("ERR BITFIELD_RO only supports the GET subcommand"));
     }
@@ -40,11 +40,8 @@ fn bitfield_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn call(request: &mut Request<'_, '_>, steps: Vec<FieldStep>) -> Result<Step, Refusal> {
-    let [_, key, ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
     let operation = Operation::String(StringOperation::BitFields { steps });
-    request.call_then(key, operation, Then::write(write_fields))
+    request.call_then(request.first_arg(), operation, Then::write(write_fields))
 }
 
 fn write_fields(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {

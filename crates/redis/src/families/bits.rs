@@ -63,18 +63,14 @@ fn parse_unit(word: &[u8]) -> Result<BitUnit, Refusal> {
 }
 
 fn setbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset, bit] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, offset, bit] = request.fixed_args();
     let offset = parse_offset(offset)?;
     let bit = parse_bit(bit, Refusal::text("ERR bit is not an integer or out of range"))?;
     call(request, key, StringOperation::SetBit { offset, bit }, ReplyShape::Integer)
 }
 
 fn getbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, offset] = request.fixed_args();
     let offset = parse_offset(offset)?;
     call(request, key, StringOperation::GetBit { offset }, ReplyShape::Integer)
 }
@@ -96,9 +92,7 @@ fn bitcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn bitpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, bit, places @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, bit], places) = request.split_args();
     if resp::parse_integer(bit).is_none() {
         return Err(Refusal::NotAnInteger);
     }
@@ -125,9 +119,7 @@ enum Join {
 }
 
 fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, word, target, sources @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([word, target], sources) = request.split_args();
     let join = match () {
         () if is_keyword(word, "and") => Join::And,
         () if is_keyword(word, "or") => Join::Or,

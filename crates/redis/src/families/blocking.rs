@@ -245,9 +245,7 @@ impl Pop {
 }
 
 fn pop_of_keys(request: &Request<'_, '_>, kind: PopKind) -> Result<Step, Refusal> {
-    let [_, keys @ .., seconds] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let (seconds, keys) = request.args_after_name().split_last().expect("the arity is checked");
     Pop::start(request, keys, kind, Some(Blocking::parse(request, seconds)?))
 }
 
@@ -285,12 +283,11 @@ fn pop_counted(
     request: &Request<'_, '_>,
     parse: impl FnOnce(&[u8], u64) -> Result<PopKind, Refusal>,
 ) -> Result<Step, Refusal> {
-    let (blocking, args) = match request.args {
-        [_, seconds, args @ ..] if request.command.flags.contains(&Flag::Blocking) => {
+    let (blocking, args) = match request.args_after_name() {
+        [seconds, args @ ..] if request.command.flags.contains(&Flag::Blocking) => {
             (Some(Blocking::parse(request, seconds)?), args)
         }
-        [_, args @ ..] => (None, args),
-        [] => return Err(Refusal::Arity),
+        args => (None, args),
     };
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
@@ -310,18 +307,14 @@ fn pop_counted(
 }
 
 fn blmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, from, to, seconds] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [source, target, from, to, seconds] = request.fixed_args();
     let (from, to) = (parse_end(from)?, parse_end(to)?);
     let blocking = Blocking::parse(request, seconds)?;
     moves::start(request, (source, from), (target, to), Some(blocking))
 }
 
 fn brpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, seconds] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [source, target, seconds] = request.fixed_args();
     let blocking = Blocking::parse(request, seconds)?;
     moves::start(request, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
 }

@@ -95,7 +95,7 @@ fn id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn set_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let name = request.only_arg()?;
+    let name = request.first_arg();
     check_name(name)?;
     request.session.set_name(name);
     request.ok()
@@ -110,9 +110,7 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Refusal> {
 }
 
 fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, attribute, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [attribute, value] = request.fixed_args();
     let place = match () {
         () if is_keyword(attribute, "lib-name") => &request.session.info.library_name,
         () if is_keyword(attribute, "lib-ver") => &request.session.info.library_version,
@@ -132,7 +130,7 @@ fn is_printable(text: &[u8]) -> bool {
 
 /// `NO-EVICT` and `NO-TOUCH` have no effect: clients are not evicted and access times not tracked.
 fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mode = request.only_arg()?;
+    let mode = request.first_arg();
     if !is_keyword(mode, "on") && !is_keyword(mode, "off") {
         return Err(Refusal::Syntax);
     }
@@ -140,7 +138,7 @@ fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn reply(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mode = request.only_arg()?;
+    let mode = request.first_arg();
     match () {
         () if is_keyword(mode, "on") => {
             request.session.reply_mode = ReplyMode::On;
@@ -179,7 +177,7 @@ fn is_of_type(info: &ClientInfo, hub: &ClientHub, kind: &[u8]) -> Result<bool, R
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let hub = Rc::clone(&request.session.hub);
     let mut wanted: Vec<Rc<ClientInfo>> = hub.clients.borrow().values().cloned().collect();
-    match request.args.get(2..).unwrap_or_default() {
+    match request.args_after_name() {
         [] => {}
         [word, kind] if is_keyword(word, "type") => {
             is_of_type(&request.session.info, &hub, kind)?;
@@ -254,7 +252,7 @@ impl<'a> KillFilter<'a> {
 }
 
 fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     // The old form names an address and may match the caller.
     let (filter, is_old) = match args {
         [address] => (KillFilter { peer: Some(address), ..KillFilter::default() }, true),
@@ -288,9 +286,7 @@ fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, id, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([id], args) = request.split_args();
     let how = match args {
         [] => UnblockReason::Timeout,
         [word] if is_keyword(word, "timeout") => UnblockReason::Timeout,
@@ -309,9 +305,7 @@ fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn pause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, timeout, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([timeout], args) = request.split_args();
     let is_write_only = match args {
         [] => false,
         [word] if is_keyword(word, "write") => true,

@@ -99,7 +99,7 @@ fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let slot = Slot::of(request.only_arg()?);
+    let slot = Slot::of(request.first_arg());
     request.writer.integer(i64::from(slot.0));
     Ok(Step::Reply)
 }

@@ -41,9 +41,7 @@ struct Scan {
 }
 
 pub(super) fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal> {
-    let [_, key, cursor, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, cursor], args) = request.split_args();
     let cursor = parse_cursor(cursor)?;
     let options = ScanOptions::parse(args)?;
     if options.kind.is_some() {

@@ -206,9 +206,7 @@ fn write_document_alone(command: &Command, count: usize, writer: &mut Writer<'_>
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, words @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let words = request.args_after_name();
     let filter = Filter::parse(words)?;
     let deferred = request.writer.defer(Aggregate::Array);
     let mut count = 0;
@@ -281,7 +279,7 @@ type Access<'t> = (&'t [u8], &'static [&'static str]);
 
 /// The keys of the command given to `COMMAND GETKEYS`.
 fn keys_asked<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     let command = table::find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;
     if command.key_specs().next().is_none() {
         return Err(Refusal::text("ERR The command has no key arguments"));

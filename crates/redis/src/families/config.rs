@@ -38,9 +38,7 @@ pub(crate) const COMMANDS: &[Command] =
     ])];
 
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, patterns @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let patterns = request.args_after_name();
     let port = request.view.node(request.view.me).map_or(0, |node| node.port);
     let shown = |name: &'static str| patterns.iter().find_map(|pattern| show(name, pattern));
     let settings = request.session.hub.settings.borrow();
@@ -69,9 +67,7 @@ fn show<'a>(name: &'static str, pattern: &'a [u8]) -> Option<&'a [u8]> {
 
 /// Sets all or nothing.
 fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let args = request.args_after_name();
     let (pairs, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Arity);
     };

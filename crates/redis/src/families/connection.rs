@@ -37,7 +37,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn ping(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // In RESP2, a subscribed client gets the reply in the shape of a message.
     if request.session.is_in_subscriber_mode() {
-        let [_, text @ ..] = request.args else { return Err(Refusal::Arity) };
+        let text = request.args_after_name();
         request.writer.array(2);
         request.writer.bulk(b"pong");
         request.writer.bulk(text.first().copied().unwrap_or_default());
@@ -52,13 +52,13 @@ fn ping(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn echo(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let text = request.only_arg()?;
+    let text = request.first_arg();
     request.writer.bulk(text);
     Ok(Step::Reply)
 }
 
 fn hello(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let hello = Hello::parse(request.args.get(1..).unwrap_or_default())?;
+    let hello = Hello::parse(request.args_after_name())?;
     if let Some(name) = hello.name {
         check_name(name)?;
     }
@@ -159,7 +159,7 @@ fn auth(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn select(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let number = i32::try_from(parse_integer(request.only_arg()?)?).map_err(|_| {
+    let number = i32::try_from(parse_integer(request.first_arg())?).map_err(|_| {
         Refusal::text("ERR value is out of range, value must between -2147483648 and 2147483647")
     })?;
     let index = u32::try_from(number).ok().filter(|index| *index < KEYSPACE_COUNT);

@@ -80,9 +80,7 @@ struct Transfer {
 }
 
 fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([from, to], args) = request.split_args();
     let mut args = args;
     let (mut database, mut target) = (request.session.database(), Target::Kept);
     while let [word, rest @ ..] = args {
@@ -105,25 +103,19 @@ fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn rename(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let to = (request.session.database(), *to);
+    let [from, to] = request.fixed_args();
+    let to = (request.session.database(), to);
     start(request, from, to, (Source::Deleted, Target::Replaced, ReplyKind::Ok))
 }
 
 fn renamenx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, from, to] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let to = (request.session.database(), *to);
+    let [from, to] = request.fixed_args();
+    let to = (request.session.database(), to);
     start(request, from, to, (Source::Deleted, Target::Kept, ReplyKind::CountOfKey))
 }
 
 fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, number] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, number] = request.fixed_args();
     let database = parse_database(number)?;
     if database == request.session.database() {
         return Err(Refusal::text("ERR source and destination objects are the same"));

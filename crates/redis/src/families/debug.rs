@@ -28,9 +28,7 @@ const WITHOUT_EFFECT: [&str; 6] =
     ["set-active-expire", "quicklist-packed-threshold", "jmap", "pause-cron", "reload", "loadaof"];
 
 fn debug(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, word, rest @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([word], rest) = request.split_args();
     match rest {
         _ if WITHOUT_EFFECT.iter().any(|one| is_keyword(word, one)) => request.ok(),
         [key] if is_keyword(word, "object") => object(request, key),

@@ -45,7 +45,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.only_arg()?);
+    let key_ref = key_ref(request, request.first_arg());
     let then = Then::write(|outcomes, writer| {
         let [outcome] = outcomes else { return Err(unexpected_outcome()) };
         match StoredValue::read(outcome) {
@@ -99,9 +99,7 @@ impl RestoreOptions {
 }
 
 fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, ttl, payload, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, ttl, payload], args) = request.split_args();
     let options = RestoreOptions::parse(args)?;
     let ttl = parse_integer(ttl)?;
     if ttl < 0 {

@@ -75,9 +75,7 @@ fn score_of(bits: u64) -> Result<Score, Refusal> {
 }
 
 fn geoadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let (mut args, mut counted) = (args, Counted::New);
     let (mut has_nx, mut has_xx) = (false, false);
     while let [word, rest @ ..] = args {
@@ -128,9 +126,7 @@ fn points(outcomes: &[Outcome]) -> Result<Vec<Option<Point>>, Refusal> {
 }
 
 fn geopos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
         let points = points(outcomes)?;
         writer.array(points.len());
@@ -185,9 +181,7 @@ fn geodist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn geohash(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
         let points = points(outcomes)?;
         writer.array(points.len());

@@ -93,9 +93,7 @@ fn hmset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let fields = pairs(args)?.into_iter();
     let fields = fields.map(|(field, value)| (field.to_vec(), value.to_vec())).collect();
     request.call(key, Operation::MapSet { fields }, shape)
@@ -114,48 +112,40 @@ fn hexists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn get_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let [_, key, fields @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], fields) = request.split_args();
     let fields = fields.iter().map(|field| field.to_vec()).collect();
     request.call(key, Operation::MapGet { fields }, shape)
 }
 
 fn hgetall(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Pairs)
+    request.call(request.first_arg(), Operation::MapAll, ReplyShape::Pairs)
 }
 
 fn hkeys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Names)
+    request.call(request.first_arg(), Operation::MapAll, ReplyShape::Names)
 }
 
 fn hvals(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Values)
+    request.call(request.first_arg(), Operation::MapAll, ReplyShape::Values)
 }
 
 fn hdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, fields @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], fields) = request.split_args();
     request.call(key, Operation::MapRemove { fields: distinct(fields) }, ReplyShape::Integer)
 }
 
 fn hlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapCount, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::MapCount, ReplyShape::Integer)
 }
 
 fn hincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, field, by] = request.fixed_args();
     let operation = Operation::MapIncrement { field: field.to_vec(), by: parse_integer(by)? };
     request.call(key, operation, ReplyShape::FieldInteger)
 }
 
 fn hsetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, field, value] = request.fixed_args();
     let operation = Operation::MapSetAbsent { field: field.to_vec(), value: value.to_vec() };
     request.call(key, operation, ReplyShape::Integer)
 }
@@ -165,9 +155,7 @@ fn hstrlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, field, by] = request.fixed_args();
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
     if value.is_infinite() {
         return Err(Refusal::text("ERR value is NaN or Infinity"));

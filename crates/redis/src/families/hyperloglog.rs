@@ -33,16 +33,14 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn pfadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, elements @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], elements) = request.split_args();
     let elements = elements.iter().map(|element| element.to_vec()).collect();
     request.call(key, Operation::SketchAdd { elements }, ReplyShape::Integer)
 }
 
 fn pfcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let operations =
-        request.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
+        request.args_after_name().iter().map(|key| (key.to_vec(), Operation::SketchGet)).collect();
     request.run_round(
         operations,
         Then::write(|outcomes, writer| {
@@ -57,13 +55,10 @@ fn pfcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn pfmerge(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let target = target.to_vec();
+    let target = request.first_arg().to_vec();
     // The target is read too, to check its type before anything is written.
     let operations =
-        request.args.iter().skip(1).map(|key| (key.to_vec(), Operation::SketchGet)).collect();
+        request.args_after_name().iter().map(|key| (key.to_vec(), Operation::SketchGet)).collect();
     request.run_round(
         operations,
         Then::next(|outcomes, _| {

@@ -77,18 +77,18 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = distinct_slices(request.args.get(1..).unwrap_or_default());
+    let keys = distinct_slices(request.args_after_name());
     request.calls(keys.map(|key| (key, Operation::Delete)), ReplyShape::Sum)
 }
 
 /// Counts a key as often as it is named, as Redis does.
 fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args.iter().skip(1);
+    let keys = request.args_after_name().iter();
     request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
 }
 
 fn type_of(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Type, ReplyShape::Word)
+    request.call(request.first_arg(), Operation::Type, ReplyShape::Word)
 }
 
 fn expire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -108,9 +108,7 @@ fn pexpireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    let [_, key, amount, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, amount], args) = request.split_args();
     let (presence, comparison) = parse_conditions(args)?;
     let at = form.to_cluster_time(parse_integer(amount)?, request.now)?;
     if args.is_empty() {
@@ -165,9 +163,9 @@ fn pexpiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn read_expiry(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let shape = ReplyShape::Expiry { form, now: request.now };
-    request.call(request.only_arg()?, Operation::ExpiryOf, shape)
+    request.call(request.first_arg(), Operation::ExpiryOf, shape)
 }
 
 fn persist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Persist, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::Persist, ReplyShape::Integer)
 }

@@ -80,9 +80,7 @@ struct Scan {
 }
 
 fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, cursor, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([cursor], args) = request.split_args();
     let at = ScanPosition::of_cursor(parse_cursor(cursor)?);
     let options = ScanOptions::parse(args)?;
     let scan = Scan {
@@ -245,7 +243,7 @@ fn write_count(found: &[Vec<u8>], writer: &mut Writer<'_>) {
 }
 
 fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let pattern = request.only_arg()?.to_vec();
+    let pattern = request.first_arg().to_vec();
     let collector = KeyCollector {
         places: FullScan::of(0..request.view.shard_count),
         found: Vec::new(),
@@ -258,16 +256,12 @@ fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 pub(super) fn count_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, slot] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let slot = request.first_arg();
     in_slot(request, slot, usize::MAX, write_count)
 }
 
 pub(super) fn get_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, slot, count] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [slot, count] = request.fixed_args();
     let count = parse_integer(count)?;
     match usize::try_from(count) {
         Ok(count) => in_slot(request, slot, count, write_keys),

@@ -55,9 +55,7 @@ impl Options {
 }
 
 fn lcs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, left, right, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([left, right], args) = request.split_args();
     let options = Options::parse(args)?;
     let operations = [left, right].map(|key| (key.to_vec(), Operation::Get)).to_vec();
     request.run_round(

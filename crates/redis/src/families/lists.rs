@@ -95,9 +95,7 @@ fn rpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
-    let [_, key, values @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], values) = request.split_args();
     let values = values.iter().map(|value| value.to_vec()).collect();
     call(request, key, ListOperation::Push { end, values, rule }, ReplyShape::Integer)
 }
@@ -142,13 +140,11 @@ fn write_popped(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
 }
 
 fn llen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.only_arg()?, ListOperation::Count, ReplyShape::Integer)
+    call(request, request.first_arg(), ListOperation::Count, ReplyShape::Integer)
 }
 
 fn lrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, stop] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
     call(request, key, ListOperation::Range { start, stop }, ReplyShape::List)
 }
@@ -157,9 +153,7 @@ fn lrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
 
 fn lindex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, index] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, index] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
         return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, None);
     };
@@ -167,9 +161,7 @@ fn lindex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn lset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, index, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, index, value] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
         let absent = Some(Refusal::text("ERR no such key"));
         return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, absent);
@@ -178,9 +170,7 @@ fn lset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, count, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, count, value] = request.fixed_args();
     let count = parse_integer(count)?;
     let end = if count < 0 { ListEnd::Back } else { ListEnd::Front };
     let limit = if count == 0 { u64::MAX } else { count.unsigned_abs() };
@@ -193,9 +183,7 @@ fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, word, pivot, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, word, pivot, value] = request.fixed_args();
     let side = match () {
         () if is_keyword(word, "before") => ListSide::Before,
         () if is_keyword(word, "after") => ListSide::Behind,
@@ -206,17 +194,13 @@ fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn ltrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, stop] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
     call(request, key, ListOperation::Trim { start, stop }, ReplyShape::Ok)
 }
 
 fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, value], args) = request.split_args();
     let (options, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };

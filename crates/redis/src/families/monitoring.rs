@@ -148,7 +148,7 @@ fn latest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn history(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let event = request.only_arg()?;
+    let event = request.first_arg();
     let statistics = request.session.hub.statistics.borrow();
     let found = statistics.events.iter().find(|(name, _)| is_keyword(event, name));
     let writer = &mut *request.writer;
@@ -162,7 +162,7 @@ fn history(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn reset_events(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names = request.args.get(2..).unwrap_or_default();
+    let names = request.args_after_name();
     let mut statistics = request.session.hub.statistics.borrow_mut();
     let before = statistics.events.len();
     statistics

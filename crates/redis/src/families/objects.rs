@@ -97,7 +97,7 @@ fn read_summary(
     request: &Request<'_, '_>,
     go: impl FnOnce(KeySummary, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
 ) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.only_arg()?);
+    let key_ref = key_ref(request, request.first_arg());
     let parts = [
         Operation::Type,
         Operation::Get,
@@ -121,7 +121,7 @@ fn read_summary(
 }
 
 fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.only_arg()?);
+    let key_ref = key_ref(request, request.first_arg());
     let hub = Rc::clone(&request.session.hub);
     read_summary(request, move |found, writer| {
         let name = match (found.kind, &found.string) {
@@ -263,9 +263,7 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Estimates the size of the key and its elements, without storage overhead.
 fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let limit = match args {
         [] => SAMPLES_COUNT,
         [word, count] if is_keyword(word, "samples") => match parse_integer(count)? {

@@ -117,7 +117,7 @@ fn add_subscriptions(
     word: &str,
     kind: Kind,
 ) -> Result<Step, Refusal> {
-    let names = request.args.get(1..).unwrap_or_default();
+    let names = request.args_after_name();
     if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR SUBSCRIBE isn't allowed in a transaction"));
     }
@@ -137,7 +137,7 @@ fn remove_subscriptions(
     word: &str,
     kind: Kind,
 ) -> Result<Step, Refusal> {
-    let named: Vec<Vec<u8>> = request.args.iter().skip(1).map(|name| name.to_vec()).collect();
+    let named: Vec<Vec<u8>> = request.args_after_name().iter().map(|name| name.to_vec()).collect();
     let held = || request.session.hub.channels.borrow().names(request.session.id, kind);
     let names = if named.is_empty() { held() } else { named };
     if names.is_empty() {
@@ -184,9 +184,7 @@ fn spublish(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Publishes once all earlier commands are answered, so that subscribers see their writes.
 fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
-    let [_, channel, payload] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [channel, payload] = request.fixed_args();
     let publication = Publication { kind, channel: channel.to_vec(), payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
     let act = move |writer: &mut Writer<'_>| {
@@ -228,7 +226,7 @@ fn shard_counts(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
-    let names = request.args.get(2..).unwrap_or_default();
+    let names = request.args_after_name();
     request.writer.array(2 * names.len());
     for name in names {
         request.writer.bulk(name);

@@ -61,9 +61,10 @@ fn save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn save_later(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    if request.args.len() > 1 && !request.only_arg().is_ok_and(|word| is_keyword(word, "schedule"))
-    {
-        return Err(Refusal::Syntax);
+    match request.args {
+        [_] => {}
+        [_, word] if is_keyword(word, "schedule") => {}
+        _ => return Err(Refusal::Syntax),
     }
     request.writer.simple("Background saving started");
     Ok(Step::Reply)
@@ -241,7 +242,7 @@ fn keyspace_lines(request: &Request<'_, '_>) -> Vec<(String, String)> {
 }
 
 fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names = request.args.get(1..).unwrap_or_default();
+    let names = request.args_after_name();
     let is_asked = |section: &Section| {
         // Command statistics are included only on request.
         let is_usual = !matches!(section, Section::Commandstats);

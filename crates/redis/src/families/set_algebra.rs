@@ -135,7 +135,7 @@ fn gather(keys: &[&[u8]]) -> Operations {
 }
 
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let keys = request.args.get(1..).unwrap_or_default();
+    let keys = request.args_after_name();
     read_inputs(
         request,
         gather(keys),
@@ -149,9 +149,7 @@ fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> 
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, keys @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([target], keys) = request.split_args();
     let target = target.to_vec();
     read_inputs(
         request,
@@ -168,7 +166,7 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
 fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let most = Refusal::text("ERR Number of keys can't be greater than number of args");
-    let args = request.args.get(1..).unwrap_or_default();
+    let args = request.args_after_name();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
     let limit = parse_limit(words)?;
     read_inputs(

@@ -64,21 +64,17 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn sadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     request.call(key, Operation::SetAdd { members: distinct(members) }, ReplyShape::Integer)
 }
 
 fn srem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     request.call(key, Operation::SetRemove { members: distinct(members) }, ReplyShape::Integer)
 }
 
 fn smembers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::SetMembers, ReplyShape::Set)
+    request.call(request.first_arg(), Operation::SetMembers, ReplyShape::Set)
 }
 
 fn sismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -90,15 +86,13 @@ fn smismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     let members = members.iter().map(|member| member.to_vec()).collect();
     request.call(key, Operation::SetContains { members }, shape)
 }
 
 fn scard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::SetCount, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::SetCount, ReplyShape::Integer)
 }
 
 fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -144,9 +138,7 @@ fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refu
 /// Adds before it removes, so that a failure does not lose the member. Unless the command runs
 /// atomically, two concurrent moves in opposite directions can remove it from both sets.
 fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, member] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [source, target, member] = request.fixed_args();
     let (source, target, member) = (source.to_vec(), target.to_vec(), member.to_vec());
     let contains = Operation::SetContains { members: vec![member.clone()] };
     let operations = vec![(source.clone(), Operation::Exists), (source.clone(), contains.clone())];

@@ -159,9 +159,7 @@ fn sort_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let options = SortOptions::parse(args, may_store)?;
     let key_ref = KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() };
     let all = ListOperation::Range { start: 0, stop: -1 };

@@ -96,7 +96,7 @@ pub(crate) const COMMANDS: &[Command] =
     ])];
 
 fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     let mut consistency = request.session.consistency();
     if args.is_empty() {
         let [read, write, ..] = consistency.describe();
@@ -116,7 +116,7 @@ fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Gets or sets the consistency option that has the subcommand's name.
 fn setting(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (mut consistency, name) = (request.session.consistency(), request.command.name);
-    match request.args.get(2..).unwrap_or_default() {
+    match request.args_after_name() {
         [] => {
             let found = consistency.describe().into_iter().find(|(what, _)| *what == name);
             request.writer.bulk(found.ok_or(Refusal::Syntax)?.1.as_bytes());
@@ -135,7 +135,7 @@ fn setting(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 const AWAIT_MS_MAX: u64 = 60_000;
 
 fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, what, ms] = request.args else { return Err(Refusal::Arity) };
+    let [what, ms] = request.fixed_args();
     if !is_keyword(what, "converged") {
         return Err(Refusal::Syntax);
     }
@@ -146,7 +146,7 @@ fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Lists, gets or sets the default consistency of keyspaces.
 fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let args = request.args_after_name();
     let default_consistency = &request.session.hub.default_consistency;
     let [name, args @ ..] = args else {
         let all: Vec<_> =
@@ -196,7 +196,7 @@ fn write_map(request: &mut Request<'_, '_>, pairs: &[(&str, String)]) {
 }
 
 fn node(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     let args = args.iter().map(|word| String::from_utf8_lossy(word).into_owned());
     Ok(Step::Query(Query::Members(args.collect())))
 }
@@ -210,7 +210,7 @@ fn status(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key] = request.args else { return Err(Refusal::Arity) };
+    let key = request.first_arg();
     if key.is_empty() {
         return Err(Refusal::EmptyKey);
     }
@@ -219,7 +219,7 @@ fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    match request.args.get(2..).unwrap_or_default() {
+    match request.args_after_name() {
         [] => Ok(Step::Query(Query::Token)),
         [word] if is_keyword(word, "get") => Ok(Step::Query(Query::Token)),
         [word, token] if is_keyword(word, "set") => {
@@ -232,11 +232,11 @@ fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn siblings(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Siblings, ReplyShape::Siblings)
+    request.call(request.first_arg(), Operation::Siblings, ReplyShape::Siblings)
 }
 
 fn resolve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (key, context, value) = match request.args.get(2..).unwrap_or_default() {
+    let (key, context, value) = match request.args_after_name() {
         [key, context] => (*key, context, None),
         [key, context, value] => (*key, context, Some(value.to_vec())),
         _ => return Err(Refusal::Syntax),

@@ -36,7 +36,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(xdel),
     row("xlen", 2, "5.0.0", "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(
         |request| {
-            request.call(request.only_arg()?, StreamOperation::Length.into(), ReplyShape::Sum)
+            request.call(request.first_arg(), StreamOperation::Length.into(), ReplyShape::Sum)
         },
     ),
     row("xrange", -4, "5.0.0", "Get the entries of a stream between two ids")
@@ -177,7 +177,7 @@ fn xdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, from, to, options @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key, from, to], options) = request.split_args();
     let is_reversed = request.command.name == "xrevrange";
     let range = if is_reversed { parse_range(to, from) } else { parse_range(from, to) }?;
     let mut limit = u64::MAX;
@@ -202,7 +202,7 @@ fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, last, options @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key, last], options) = request.split_args();
     let (last, mut added_count, mut max_deleted) = (parse_id(last)?, None, None);
     for option in options.chunks(2) {
         match option {

@@ -75,9 +75,7 @@ pub(crate) fn call(
 }
 
 fn getset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, value] = request.fixed_args();
     let operation = StringOperation::Exchange {
         value: value.to_vec(),
         lifetime: Lifetime::Forever,
@@ -87,13 +85,11 @@ fn getset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn getdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.only_arg()?, StringOperation::Take, ReplyShape::Value)
+    call(request, request.first_arg(), StringOperation::Take, ReplyShape::Value)
 }
 
 fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let lifetime = match args {
         [] => return request.call(key, Operation::Get, ReplyShape::Value),
         [word] if is_keyword(word, "persist") => Lifetime::Forever,
@@ -114,24 +110,18 @@ fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn append(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, bytes] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, bytes] = request.fixed_args();
     call(request, key, StringOperation::Append { bytes: bytes.to_vec() }, ReplyShape::Integer)
 }
 
 fn getrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, end] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, start, end] = request.fixed_args();
     let (start, end) = (parse_integer(start)?, parse_integer(end)?);
     call(request, key, StringOperation::Range { start, end }, ReplyShape::Value)
 }
 
 fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset, bytes] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, offset, bytes] = request.fixed_args();
     let offset = parse_integer(offset)?;
     let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
     let Ok(start) = u64::try_from(offset) else {
@@ -146,9 +136,7 @@ fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn incrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by] = request.fixed_args();
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
     if value.is_infinite() {
         return Err(Refusal::text("ERR increment would produce NaN or Infinity"));
@@ -157,6 +145,6 @@ fn incrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn msetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let pairs = pairs(request.args.get(1..).unwrap_or_default())?;
+    let pairs = pairs(request.args_after_name())?;
     super::strings::set_all(request, &pairs, Lifetime::Forever, SetCondition::IfAbsent)
 }

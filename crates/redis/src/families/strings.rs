@@ -74,13 +74,11 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Get, ReplyShape::Value)
+    request.call(request.first_arg(), Operation::Get, ReplyShape::Value)
 }
 
 fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, value], args) = request.split_args();
     let options = SetOptions::parse(args)?;
     let (value, lifetime, condition) =
         (value.to_vec(), options.lifetime(request)?, options.condition);
@@ -198,9 +196,7 @@ impl<'a> SetOptions<'a> {
 }
 
 fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, value] = request.fixed_args();
     let operation = Operation::Set {
         value: value.to_vec(),
         lifetime: Lifetime::Forever,
@@ -218,9 +214,7 @@ fn psetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    let [_, key, amount, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, amount, value] = request.fixed_args();
     let until = form.positive_to_cluster_time(parse_integer(amount)?, request.now)?;
     let operation = Operation::Set {
         value: value.to_vec(),
@@ -231,36 +225,32 @@ fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Ref
 }
 
 fn incr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Increment { by: 1 }, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::Increment { by: 1 }, ReplyShape::Integer)
 }
 
 fn decr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Increment { by: -1 }, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::Increment { by: -1 }, ReplyShape::Integer)
 }
 
 fn incrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by] = request.fixed_args();
     request.call(key, Operation::Increment { by: parse_integer(by)? }, ReplyShape::Integer)
 }
 
 fn decrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by] = request.fixed_args();
     let by =
         parse_integer(by)?.checked_neg().ok_or(Refusal::text("ERR decrement would overflow"))?;
     request.call(key, Operation::Increment { by }, ReplyShape::Integer)
 }
 
 fn mget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args.iter().skip(1);
+    let keys = request.args_after_name().iter();
     request.calls(keys.map(|key| (*key, Operation::Get)), ReplyShape::EachValue)
 }
 
 fn mset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let pairs = pairs(request.args.get(1..).unwrap_or_default())?;
+    let pairs = pairs(request.args_after_name())?;
     let calls = pairs.into_iter().map(|(key, value)| {
         let operation = Operation::Set {
             value: value.to_vec(),
@@ -325,5 +315,5 @@ fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Get, ReplyShape::Size)
+    request.call(request.first_arg(), Operation::Get, ReplyShape::Size)
 }

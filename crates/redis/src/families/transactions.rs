@@ -93,7 +93,7 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
     let keyspace = request.session.keyspace();
-    let keys: Vec<Vec<u8>> = request.args.iter().skip(1).map(|key| key.to_vec()).collect();
+    let keys: Vec<Vec<u8>> = request.args_after_name().iter().map(|key| key.to_vec()).collect();
     let watched = request.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));

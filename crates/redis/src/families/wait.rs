@@ -45,18 +45,14 @@ pub(crate) const COMMANDS: &[Command] = &[
 type Write = fn(u64, &mut Writer<'_>);
 
 fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, others, timeout] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [others, timeout] = request.fixed_args();
     let others = u64::try_from(parse_integer(others)?).unwrap_or(0);
     let write: Write = |reached, writer| writer.integer(integer(reached.saturating_sub(1)));
     start(request, (others.saturating_add(1), false), timeout, write)
 }
 
 fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, local, others, timeout] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [local, others, timeout] = request.fixed_args();
     let local = u64::try_from(parse_integer(local)?).ok().filter(|local| *local <= 1);
     let text = "ERR value is out of range, value must between 0 and 1";
     let local = local.ok_or(Refusal::text(text))?;

@@ -136,9 +136,7 @@ impl AddOptions {
 }
 
 fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let (options, args) = AddOptions::parse(args)?;
     let (pairs, _) = args.as_chunks::<2>();
     let member = |[score, member]: &[&[u8]; 2]| Ok((parse_score(score)?, member.to_vec()));
@@ -154,18 +152,14 @@ fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn zincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by, member] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by, member] = request.fixed_args();
     let (by, rule) = (parse_score(by)?, ScoreRule::default());
     let operation = ZsetOperation::Increment { member: member.to_vec(), by, rule };
     call(request, key, operation, Then::write(write_score))
 }
 
 fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     let operation = ZsetOperation::Remove { members: distinct(members) };
     call(request, key, operation, Then::Reply(ReplyShape::Integer))
 }
@@ -187,9 +181,7 @@ fn zmscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn scores(request: &Request<'_, '_>, then: Then) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     let members = members.iter().map(|member| member.to_vec()).collect();
     call(request, key, ZsetOperation::Scores { members }, then)
 }
@@ -210,7 +202,7 @@ fn write_optional(score: Option<Score>, writer: &mut Writer<'_>) {
 }
 
 fn zcard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.only_arg()?, ZsetOperation::Count, Then::Reply(ReplyShape::Integer))
+    call(request, request.first_arg(), ZsetOperation::Count, Then::Reply(ReplyShape::Integer))
 }
 
 fn zrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -26,6 +26,10 @@ fn repeat_arguments() {
     let names: Vec<&str> = table.split("\\r\\n").skip(2).step_by(2).collect();
     assert!(names.len() > 300, "{names:?}");
     for name in names {
+        // A handler may rely on the arity of its row, and on no more.
+        for count in 0..8 {
+            drop(Client::new().begin(&format!("{}{}", name.replace('|', " "), " 1".repeat(count))));
+        }
         let words = words(&format!("{} 1", name.replace('|', " ")));
         begin_repeated(&words, words.len() - 1, 1);
     }

@@ -101,16 +101,12 @@ struct Found {
 }
 
 fn geosearch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     start(request, key, Search::default().parse(args, Dialect::Search, &as_typed(request))?)
 }
 
 fn geosearchstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([target, key], args) = request.split_args();
     let target = Some((target.to_vec(), Stored::Geohashes));
     let search = Search { target, ..Search::default() };
     start(request, key, search.parse(args, Dialect::SearchStore, &as_typed(request))?)
@@ -133,18 +129,14 @@ fn georadiusbymember_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> 
 }
 
 fn around_point(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
-    let [_, key, longitude, latitude, radius, unit, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, longitude, latitude, radius, unit], args) = request.split_args();
     let center = Some(Center::At(parse_point(longitude, latitude)?));
     let search = Search { center, ..Search::default() }.circle(radius, unit)?;
     start(request, key, search.parse(args, dialect, &as_typed(request))?)
 }
 
 fn around_member(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
-    let [_, key, member, radius, unit, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, member, radius, unit], args) = request.split_args();
     let center = Some(Center::Member(member.to_vec()));
     let search = Search { center, ..Search::default() }.circle(radius, unit)?;
     start(request, key, search.parse(args, dialect, &as_typed(request))?)

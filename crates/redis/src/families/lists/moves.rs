@@ -48,17 +48,13 @@ pub(crate) fn parse_end(word: &[u8]) -> Result<ListEnd, Refusal> {
 }
 
 fn lmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, from, to] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [source, target, from, to] = request.fixed_args();
     let (from, to) = (parse_end(from)?, parse_end(to)?);
     start(request, (source, from), (target, to), None)
 }
 
 fn rpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [source, target] = request.fixed_args();
     start(request, (source, ListEnd::Back), (target, ListEnd::Front), None)
 }
 

@@ -53,7 +53,7 @@ fn groups_of(outcomes: &[Outcome]) -> Result<&[GroupInfo], Refusal> {
 }
 
 fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, group, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key, group], args) = request.split_args();
     let (missing, group, now) = (Missing::either(key, group, ""), group.to_vec(), request.now.time);
     let (idle_ms, args) = match args {
         [] => {
@@ -145,7 +145,7 @@ fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         Ok(())
     });
     request.call_then(
-        request.only_arg()?,
+        request.first_arg(),
         StreamOperation::Groups { only: None, limit: 0 }.into(),
         then,
     )
@@ -162,7 +162,7 @@ fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
 }
 
 fn stream(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key], args) = request.split_args();
     let limit = match args {
         [] => {
             return request.call_then(key, StreamOperation::Info.into(), Then::write(write_stream));

@@ -253,7 +253,7 @@ fn zdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
+    let (keys, words) = keys_of(request, request.args_after_name())?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
     read_inputs(
         request,
@@ -268,9 +268,7 @@ fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> 
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([target], args) = request.split_args();
     let (keys, words) = keys_of(request, args)?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
     let target = target.to_vec();
@@ -285,7 +283,7 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
 }
 
 fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
+    let (keys, words) = keys_of(request, request.args_after_name())?;
     let limit = parse_limit(words)?;
     let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
     read_inputs(

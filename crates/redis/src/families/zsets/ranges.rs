@@ -242,17 +242,13 @@ const fn fixed(by: By, order: Order) -> Options {
 }
 
 fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
-    let [_, key, first, last, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, first, last], args) = request.split_args();
     let options = open.parse(args, Use::Answered)?;
     call(request, key, options.range(first, last)?, write_scored(options.shown))
 }
 
 fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, source, first, last, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([target, source, first, last], args) = request.split_args();
     let options = OPEN.parse(args, Use::Stored)?;
     let target = target.to_vec();
     let then = Then::next(move |outcomes, _| {
@@ -280,9 +276,7 @@ fn zlexcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
     call(request, key, ZsetOperation::CountIn { range }, Then::Reply(ReplyShape::Integer))
 }
@@ -300,9 +294,7 @@ fn zremrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
     call(request, key, ZsetOperation::RemoveIn { range }, Then::Reply(ReplyShape::Integer))
 }
