@@ -66,6 +66,11 @@ pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
 }
 
+/// Copies arguments.
+pub(crate) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
+    args.iter().map(|arg| arg.to_vec()).collect()
+}
+
 /// Copies arguments without duplicates, so that the node counts each one once.
 pub(crate) fn distinct(args: &[&[u8]]) -> Vec<Vec<u8>> {
     distinct_slices(args).map(<[u8]>::to_vec).collect()

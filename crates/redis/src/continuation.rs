@@ -33,6 +33,11 @@ type Act = Box<dyn FnOnce(&mut Writer<'_>)>;
 /// The operations of one round, each with its key.
 pub(crate) type Operations = Vec<(Vec<u8>, Operation)>;
 
+/// The same operation on each key.
+pub(crate) fn on_each(keys: &[&[u8]], operation: &Operation) -> Operations {
+    keys.iter().map(|key| (key.to_vec(), operation.clone())).collect()
+}
+
 /// What a command does with the outcomes of a round.
 pub(crate) enum Then {
     /// Writes a common reply shape.
@@ -261,6 +266,19 @@ impl Then {
             return Err(Refusal::text(UNEXPECTED_OUTCOME));
         }
         next(outcomes, writer)
+    }
+}
+
+impl From<ReplyShape> for Then {
+    fn from(shape: ReplyShape) -> Self {
+        Self::Reply(shape)
+    }
+}
+
+impl Next {
+    /// A round of one operation.
+    pub(crate) fn one(key: Vec<u8>, operation: Operation, then: impl Into<Then>) -> Self {
+        Self::Run(vec![(key, operation)], then.into())
     }
 }
 

@@ -9,7 +9,6 @@ use crate::clock::Now;
 use crate::command::Command;
 use crate::continuation::{Caller, Next, Operations, Then};
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
 use crate::users::Permissions;
 use crate::{ClusterView, Session, Step};
 
@@ -33,25 +32,15 @@ impl<'t> Request<'t, '_> {
         run.ok_or(Refusal::Arity)?(self)
     }
 
-    /// Runs one operation and replies in a common shape.
+    /// Runs one operation, and replies in a common shape or continues.
     pub(crate) fn call(
         &self,
         key: &[u8],
         operation: Operation,
-        shape: ReplyShape,
+        then: impl Into<Then>,
     ) -> Result<Step, Refusal> {
         let call = self.caller().call(key.to_vec(), operation)?;
-        self.start(Next::Call(vec![call], Then::Reply(shape)))
-    }
-
-    /// Runs one operation and continues with `then`.
-    pub(crate) fn call_then(
-        &self,
-        key: &[u8],
-        operation: Operation,
-        then: Then,
-    ) -> Result<Step, Refusal> {
-        self.run_round(vec![(key.to_vec(), operation)], then)
+        self.start(Next::Call(vec![call], then.into()))
     }
 
     /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a
@@ -59,7 +48,7 @@ impl<'t> Request<'t, '_> {
     /// null.
     pub(crate) fn refuse_if_present(
         &self,
-        (key, probe): (&[u8], Operation),
+        probe: Operation,
         refusal: Refusal,
         absent: Option<Refusal>,
     ) -> Result<Step, Refusal> {
@@ -71,7 +60,7 @@ impl<'t> Request<'t, '_> {
             ([Outcome::Nothing], Some(absent)) => Err(absent),
             _ => Err(refusal),
         });
-        self.call_then(key, probe, then)
+        self.call(self.first_arg(), probe, then)
     }
 
     /// Returns the command names after a subcommand. Their number is limited to bound the reply.
@@ -81,19 +70,13 @@ impl<'t> Request<'t, '_> {
         names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
     }
 
-    /// Runs several operations and replies in a common shape.
-    pub(crate) fn calls<'k>(
+    /// Runs several operations, and replies in a common shape or continues.
+    pub(crate) fn run_round(
         &self,
-        operations: impl IntoIterator<Item = (&'k [u8], Operation)>,
-        shape: ReplyShape,
+        operations: Operations,
+        then: impl Into<Then>,
     ) -> Result<Step, Refusal> {
-        let operations = operations.into_iter().map(|(key, operation)| (key.to_vec(), operation));
-        self.run_round(operations.collect(), Then::Reply(shape))
-    }
-
-    /// Runs several operations and continues with `then`.
-    pub(crate) fn run_round(&self, operations: Operations, then: Then) -> Result<Step, Refusal> {
-        self.start(Next::Run(operations, then))
+        self.start(Next::Run(operations, then.into()))
     }
 
     /// Starts the command's first round.

@@ -14,6 +14,7 @@ use codec::{Coded, DecodeError, Reader, put_slice};
 use resp::Protocol;
 
 use crate::Origin;
+use crate::args::owned;
 use crate::request::Request;
 use crate::session::Database;
 use crate::session::tracking::Caching;
@@ -57,7 +58,7 @@ impl ForwardedCommand {
             event_classes: Some(request.session.hub.classes.get().0),
             libraries: Vec::new(),
             checks: Vec::new(),
-            commands: vec![request.args.iter().map(|arg| arg.to_vec()).collect()],
+            commands: vec![owned(request.args)],
         }
     }
 

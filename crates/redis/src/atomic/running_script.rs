@@ -11,7 +11,7 @@ use super::command::RunningCommand;
 use super::execution::World;
 use super::script_forwarding::arguments;
 use super::scripts::{RunOptions, ScriptRef};
-use crate::args::is_keyword;
+use crate::args::{is_keyword, owned};
 use crate::command::{Command, Flag};
 use crate::keyspec::stream_options;
 use crate::refusal::Refusal;
@@ -76,7 +76,6 @@ impl RunningScript {
             Callee::Script(sha) => sha.as_str().to_owned(),
             Callee::Function(name) => name.clone(),
         };
-        let owned = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
         let run = Run {
             callee,
             keys: owned(keys),

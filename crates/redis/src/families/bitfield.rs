@@ -41,7 +41,7 @@ fn bitfield_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn call(request: &mut Request<'_, '_>, steps: Vec<FieldStep>) -> Result<Step, Refusal> {
     let operation = Operation::String(StringOperation::BitFields { steps });
-    request.call_then(request.first_arg(), operation, Then::write(write_fields))
+    request.call(request.first_arg(), operation, Then::write(write_fields))
 }
 
 fn write_fields(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {

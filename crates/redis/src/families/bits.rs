@@ -3,11 +3,10 @@
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 use resp::Writer;
 
-use super::string_edits::call;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then, on_each, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, integer};
@@ -66,13 +65,14 @@ fn setbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, offset, bit] = request.fixed_args();
     let offset = parse_offset(offset)?;
     let bit = parse_bit(bit, Refusal::text("ERR bit is not an integer or out of range"))?;
-    call(request, key, StringOperation::SetBit { offset, bit }, ReplyShape::Integer)
+    let operation = StringOperation::SetBit { offset, bit };
+    request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 fn getbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, offset] = request.fixed_args();
     let offset = parse_offset(offset)?;
-    call(request, key, StringOperation::GetBit { offset }, ReplyShape::Integer)
+    request.call(key, Operation::String(StringOperation::GetBit { offset }), ReplyShape::Integer)
 }
 
 fn bitcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -88,7 +88,7 @@ fn bitcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             Some(BitRange { start: parse_integer(start)?, end: parse_integer(end)?, unit })
         }
     };
-    call(request, key, StringOperation::CountBits { range }, ReplyShape::Integer)
+    request.call(key, Operation::String(StringOperation::CountBits { range }), ReplyShape::Integer)
 }
 
 fn bitpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -106,7 +106,8 @@ fn bitpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     };
     let start = start.map(|start| parse_integer(start)).transpose()?;
     let end = end.map(|end| parse_integer(end)).transpose()?;
-    call(request, key, StringOperation::FindBit { bit, start, end, unit }, ReplyShape::Integer)
+    let operation = StringOperation::FindBit { bit, start, end, unit };
+    request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 /// The operator of `BITOP`.
@@ -130,12 +131,9 @@ fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if join == Join::Not && sources.len() != 1 {
         return Err(Refusal::text("ERR BITOP NOT must be called with a single source key."));
     }
-    let operations = sources.iter().map(|key| (key.to_vec(), Operation::Get)).collect();
     let target = target.to_vec();
-    request.run_round(
-        operations,
-        Then::next(move |outcomes, _| store(target, &combine(join, outcomes)?)),
-    )
+    let then = Then::next(move |outcomes, _| store(target, &combine(join, outcomes)?));
+    request.run_round(on_each(sources, &Operation::Get), then)
 }
 
 fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
@@ -185,5 +183,5 @@ fn store(target: Vec<u8>, result: &[u8]) -> Result<Next, Refusal> {
         writer.integer(size);
         Ok(())
     };
-    Ok(Next::Run(vec![(target, operation)], Then::write(answer)))
+    Ok(Next::one(target, operation, Then::write(answer)))
 }

@@ -4,7 +4,7 @@ use api::{Comparison, FieldAction, Lifetime, Outcome, Presence, SetCondition};
 use causality::Millis;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{is_keyword, owned, parse_integer};
 use crate::command::{Command, GROW_FAST, READ_FAST, Run, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::expiry::{TimeFormat, Unit};
@@ -88,7 +88,7 @@ impl<'a> FieldArgs<'a> {
             count.ok_or(Refusal::text("ERR Number of fields must be a positive integer"))?;
         let (counted, behind) =
             rest.split_at_checked(count.saturating_mul(each)).ok_or(MISCOUNTED)?;
-        let counted = counted.iter().map(|word| word.to_vec()).collect();
+        let counted = owned(counted);
         Ok(Self { options: [&args[..at], behind].concat(), counted })
     }
 }
@@ -102,7 +102,7 @@ fn call(request: &Request<'_, '_>, action: FieldAction, then: Then) -> Result<St
     if !options.is_empty() {
         return Err(if is_keyword(request.args[2], "fields") { MISCOUNTED } else { NO_FIELDS });
     }
-    request.call_then(request.args[1], action.on(counted), then)
+    request.call(request.args[1], action.on(counted), then)
 }
 
 fn parse_expiry(

@@ -8,7 +8,7 @@ use api::{Comparison, Counted, Operation, Outcome, Presence, Score, ScoreRule, Z
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_float};
+use crate::args::{is_keyword, owned, parse_float};
 use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
@@ -115,8 +115,7 @@ fn call(
     members: &[&[u8]],
     then: Then,
 ) -> Result<Step, Refusal> {
-    let members = members.iter().map(|member| member.to_vec()).collect();
-    request.call_then(key, Operation::Zset(ZsetOperation::Scores { members }), then)
+    request.call(key, Operation::Zset(ZsetOperation::Scores { members: owned(members) }), then)
 }
 
 fn points(outcomes: &[Outcome]) -> Result<Vec<Option<Point>>, Refusal> {

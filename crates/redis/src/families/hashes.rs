@@ -6,7 +6,7 @@ use resp::{Protocol, Writer};
 use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{
-    check_doubled, distinct, is_keyword, pairs, parse_amount, parse_float, parse_integer,
+    check_doubled, distinct, is_keyword, owned, pairs, parse_amount, parse_float, parse_integer,
 };
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
@@ -113,8 +113,7 @@ fn hexists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn get_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], fields) = request.split_args();
-    let fields = fields.iter().map(|field| field.to_vec()).collect();
-    request.call(key, Operation::MapGet { fields }, shape)
+    request.call(key, Operation::MapGet { fields: owned(fields) }, shape)
 }
 
 fn hgetall(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -169,7 +168,7 @@ fn hrandfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (key, amount, then) = match request.args {
         [_, key] => {
             let pick = Pick { amount: Amount::Distinct(1), seed };
-            return request.call_then(key, Operation::MapPick { pick }, Then::write(write_field));
+            return request.call(key, Operation::MapPick { pick }, Then::write(write_field));
         }
         [_, key, amount] => {
             (key, parse_amount(amount, i64::MIN + 1)?, Then::Reply(ReplyShape::Names))
@@ -182,7 +181,7 @@ fn hrandfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         _ => return Err(Refusal::Syntax),
     };
     let pick = Pick { amount, seed };
-    request.call_then(key, Operation::MapPick { pick }, then)
+    request.call(key, Operation::MapPick { pick }, then)
 }
 
 fn write_field(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {

@@ -4,8 +4,9 @@ use api::{Operation, Outcome};
 use cells::types::sketch::Sketch;
 
 use crate::Step;
+use crate::args::owned;
 use crate::command::{Command, GROW, GROW_FAST, READ, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then, on_each, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
@@ -34,39 +35,32 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn pfadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key], elements) = request.split_args();
-    let elements = elements.iter().map(|element| element.to_vec()).collect();
-    request.call(key, Operation::SketchAdd { elements }, ReplyShape::Integer)
+    request.call(key, Operation::SketchAdd { elements: owned(elements) }, ReplyShape::Integer)
 }
 
 fn pfcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let operations =
-        request.args_after_name().iter().map(|key| (key.to_vec(), Operation::SketchGet)).collect();
-    request.run_round(
-        operations,
-        Then::write(|outcomes, writer| {
-            let mut joined = Sketch::default();
-            for bytes in sketches(outcomes)? {
-                joined.join(&Sketch::decode(bytes).map_err(|_| unexpected_outcome())?);
-            }
-            writer.integer(i64::try_from(joined.count()).unwrap_or(i64::MAX));
-            Ok(())
-        }),
-    )
+    let operations = on_each(request.args_after_name(), &Operation::SketchGet);
+    let then = Then::write(|outcomes, writer| {
+        let mut joined = Sketch::default();
+        for bytes in sketches(outcomes)? {
+            joined.join(&Sketch::decode(bytes).map_err(|_| unexpected_outcome())?);
+        }
+        writer.integer(i64::try_from(joined.count()).unwrap_or(i64::MAX));
+        Ok(())
+    });
+    request.run_round(operations, then)
 }
 
 fn pfmerge(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let target = request.first_arg().to_vec();
     // The target is read too, to check its type before anything is written.
-    let operations =
-        request.args_after_name().iter().map(|key| (key.to_vec(), Operation::SketchGet)).collect();
-    request.run_round(
-        operations,
-        Then::next(|outcomes, _| {
-            let sketches = sketches(outcomes)?.into_iter().map(<[u8]>::to_vec).collect();
-            let merge = Operation::SketchMerge { sketches };
-            Ok(Next::Run(vec![(target, merge)], Then::Reply(ReplyShape::Ok)))
-        }),
-    )
+    let operations = on_each(request.args_after_name(), &Operation::SketchGet);
+    let then = Then::next(|outcomes, _| {
+        let sketches = sketches(outcomes)?.into_iter().map(<[u8]>::to_vec).collect();
+        let merge = Operation::SketchMerge { sketches };
+        Ok(Next::one(target, merge, ReplyShape::Ok))
+    });
+    request.run_round(operations, then)
 }
 
 fn sketches(outcomes: &[Outcome]) -> Result<Vec<&[u8]>, Refusal> {

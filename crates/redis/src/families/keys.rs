@@ -5,6 +5,7 @@ use api::{Comparison, Operation, Presence};
 use crate::Step;
 use crate::args::{distinct_slices, is_keyword, parse_integer};
 use crate::command::{Command, READ_FAST, WRITE, WRITE_FAST, row};
+use crate::continuation::on_each;
 use crate::expiry::TimeFormat;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -78,13 +79,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let keys = distinct_slices(request.args_after_name());
-    request.calls(keys.map(|key| (key, Operation::Delete)), ReplyShape::Sum)
+    request.run_round(keys.map(|key| (key.to_vec(), Operation::Delete)).collect(), ReplyShape::Sum)
 }
 
 /// Counts a key as often as it is named, as Redis does.
 fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args_after_name().iter();
-    request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
+    request.run_round(on_each(request.args_after_name(), &Operation::Exists), ReplyShape::Sum)
 }
 
 fn type_of(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -6,7 +6,7 @@ use resp::{Aggregate, Writer};
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, READ, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::{Then, on_each, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{integer, write_failure};
@@ -57,11 +57,8 @@ impl Options {
 fn lcs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([left, right], args) = request.split_args();
     let options = Options::parse(args)?;
-    let operations = [left, right].map(|key| (key.to_vec(), Operation::Get)).to_vec();
-    request.run_round(
-        operations,
-        Then::write_any(move |outcomes, writer| answer(outcomes, options, writer)),
-    )
+    let then = Then::write_any(move |outcomes, writer| answer(outcomes, options, writer));
+    request.run_round(on_each(&[left, right], &Operation::Get), then)
 }
 
 fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Result<(), Refusal> {

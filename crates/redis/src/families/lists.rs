@@ -6,7 +6,7 @@ use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_count, parse_integer};
+use crate::args::{is_keyword, owned, parse_count, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
@@ -69,15 +69,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(lpos),
 ];
 
-fn call(
-    request: &Request<'_, '_>,
-    key: &[u8],
-    operation: ListOperation,
-    shape: ReplyShape,
-) -> Result<Step, Refusal> {
-    request.call(key, Operation::List(operation), shape)
-}
-
 fn lpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     push(request, ListEnd::Front, PushRule::Always)
 }
@@ -96,8 +87,8 @@ fn rpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
     let ([key], values) = request.split_args();
-    let values = values.iter().map(|value| value.to_vec()).collect();
-    call(request, key, ListOperation::Push { end, values, rule }, ReplyShape::Integer)
+    let operation = ListOperation::Push { end, values: owned(values), rule };
+    request.call(key, Operation::List(operation), ReplyShape::Integer)
 }
 
 fn lpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -115,7 +106,7 @@ fn pop(request: &Request<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {
         _ => return Err(Refusal::Arity),
     };
     let operation = Operation::List(ListOperation::Pop { end, limit });
-    request.call_then(key, operation, Then::write(write))
+    request.call(key, operation, Then::write(write))
 }
 
 fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
@@ -140,13 +131,13 @@ fn write_popped(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
 }
 
 fn llen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.first_arg(), ListOperation::Count, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::List(ListOperation::Count), ReplyShape::Integer)
 }
 
 fn lrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    call(request, key, ListOperation::Range { start, stop }, ReplyShape::List)
+    request.call(key, Operation::List(ListOperation::Range { start, stop }), ReplyShape::List)
 }
 
 /// Probes whether a list exists.
@@ -155,18 +146,19 @@ const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
 fn lindex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, index] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
-        return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, None);
+        return request.refuse_if_present(FIRST, Refusal::NotAnInteger, None);
     };
-    call(request, key, ListOperation::Get { index }, ReplyShape::Value)
+    request.call(key, Operation::List(ListOperation::Get { index }), ReplyShape::Value)
 }
 
 fn lset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, index, value] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
         let absent = Some(Refusal::text("ERR no such key"));
-        return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, absent);
+        return request.refuse_if_present(FIRST, Refusal::NotAnInteger, absent);
     };
-    call(request, key, ListOperation::Set { index, value: value.to_vec() }, ReplyShape::Ok)
+    let operation = ListOperation::Set { index, value: value.to_vec() };
+    request.call(key, Operation::List(operation), ReplyShape::Ok)
 }
 
 fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -174,12 +166,8 @@ fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = parse_integer(count)?;
     let end = if count < 0 { ListEnd::Back } else { ListEnd::Front };
     let limit = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    call(
-        request,
-        key,
-        ListOperation::Remove { end, limit, value: value.to_vec() },
-        ReplyShape::Integer,
-    )
+    let operation = ListOperation::Remove { end, limit, value: value.to_vec() };
+    request.call(key, Operation::List(operation), ReplyShape::Integer)
 }
 
 fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -190,13 +178,14 @@ fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         () => return Err(Refusal::Syntax),
     };
     let (pivot, value) = (pivot.to_vec(), value.to_vec());
-    call(request, key, ListOperation::Insert { side, pivot, value }, ReplyShape::Integer)
+    let operation = ListOperation::Insert { side, pivot, value };
+    request.call(key, Operation::List(operation), ReplyShape::Integer)
 }
 
 fn ltrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    call(request, key, ListOperation::Trim { start, stop }, ReplyShape::Ok)
+    request.call(key, Operation::List(ListOperation::Trim { start, stop }), ReplyShape::Ok)
 }
 
 fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -222,20 +211,17 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (skip, limit) = (rank.unsigned_abs() - 1, count.unwrap_or(1));
     let operation = ListOperation::Find { value: value.to_vec(), end, skip, limit, looked_at_max };
     if count.is_some() {
-        return call(request, key, operation, ReplyShape::Integers);
+        return request.call(key, Operation::List(operation), ReplyShape::Integers);
     }
-    request.call_then(
-        key,
-        Operation::List(operation),
-        Then::write(|outcomes, writer| {
-            let [Outcome::Integers(found)] = outcomes else { return Err(unexpected_outcome()) };
-            match found.first() {
-                Some(index) => writer.integer(*index),
-                None => writer.null(),
-            }
-            Ok(())
-        }),
-    )
+    let then = Then::write(|outcomes, writer| {
+        let [Outcome::Integers(found)] = outcomes else { return Err(unexpected_outcome()) };
+        match found.first() {
+            Some(index) => writer.integer(*index),
+            None => writer.null(),
+        }
+        Ok(())
+    });
+    request.call(key, Operation::List(operation), then)
 }
 
 fn parse_rank(text: &[u8]) -> Result<i64, Refusal> {

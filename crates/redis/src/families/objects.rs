@@ -293,7 +293,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(key, read_sample(&key_ref(request, key), limit), then)
+    request.call(key, read_sample(&key_ref(request, key), limit), then)
 }
 
 /// Builds a batch with two parts for each type: the number of elements, and the first `limit`.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use resp::Writer;
 
+use crate::args::owned;
 use crate::command::{Command, Flag, row};
 use crate::continuation::Then;
 use crate::families::command_info::HELP;
@@ -137,7 +138,7 @@ fn remove_subscriptions(
     word: &str,
     kind: Kind,
 ) -> Result<Step, Refusal> {
-    let named: Vec<Vec<u8>> = request.args_after_name().iter().map(|name| name.to_vec()).collect();
+    let named = owned(request.args_after_name());
     let held = || request.session.hub.channels.borrow().names(request.session.id, kind);
     let names = if named.is_empty() { held() } else { named };
     if names.is_empty() {

@@ -7,7 +7,7 @@ use api::{Operation, Outcome};
 use crate::Step;
 use crate::args::{counted_keys, is_keyword};
 use crate::command::{Command, GROW, READ, row};
-use crate::continuation::{Next, Operations, Then, unexpected_outcome};
+use crate::continuation::{Next, Then, on_each, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, integer};
@@ -107,7 +107,8 @@ fn sdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Reads the inputs of a set operation, and refuses it if they are too large together.
 pub(crate) fn read_inputs(
     request: &Request<'_, '_>,
-    reads: Operations,
+    keys: &[&[u8]],
+    read: &Operation,
     then: Then,
 ) -> Result<Step, Refusal> {
     let count_max = request.view.command_reads_max;
@@ -127,40 +128,30 @@ pub(crate) fn read_inputs(
         true => Then::write(|outcomes, writer| checked(outcomes, writer).map(drop)),
         false => Then::next(checked),
     };
-    request.run_round(reads, then)
-}
-
-fn gather(keys: &[&[u8]]) -> Operations {
-    keys.iter().map(|key| (key.to_vec(), Operation::SetMembers)).collect()
+    request.run_round(on_each(keys, read), then)
 }
 
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let keys = request.args_after_name();
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            let result = algebra.combine(outcomes)?;
-            writer.set(result.len());
-            result.iter().for_each(|member| writer.bulk(member));
-            Ok(())
-        }),
-    )
+    let then = Then::write(move |outcomes, writer| {
+        let result = algebra.combine(outcomes)?;
+        writer.set(result.len());
+        result.iter().for_each(|member| writer.bulk(member));
+        Ok(())
+    });
+    read_inputs(request, keys, &Operation::SetMembers, then)
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let ([target], keys) = request.split_args();
     let target = target.to_vec();
-    read_inputs(
-        request,
-        gather(keys),
-        Then::next(move |outcomes, _| {
-            let result = algebra.combine(outcomes)?;
-            let members = result.into_iter().map(<[u8]>::to_vec).collect();
-            let replace = Operation::SetReplace { members };
-            Ok(Next::Run(vec![(target, replace)], Then::Reply(ReplyShape::Integer)))
-        }),
-    )
+    let then = Then::next(move |outcomes, _| {
+        let result = algebra.combine(outcomes)?;
+        let members = result.into_iter().map(<[u8]>::to_vec).collect();
+        let replace = Operation::SetReplace { members };
+        Ok(Next::one(target, replace, ReplyShape::Integer))
+    });
+    read_inputs(request, keys, &Operation::SetMembers, then)
 }
 
 fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -169,15 +160,12 @@ fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args = request.args_after_name();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
     let limit = parse_limit(words)?;
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            let count = Algebra::Intersection.combine(outcomes)?.len();
-            writer.integer(integer(count.min(limit)));
-            Ok(())
-        }),
-    )
+    let then = Then::write(move |outcomes, writer| {
+        let count = Algebra::Intersection.combine(outcomes)?.len();
+        writer.integer(integer(count.min(limit)));
+        Ok(())
+    });
+    read_inputs(request, keys, &Operation::SetMembers, then)
 }
 
 /// Parses `LIMIT n`, where 0 means no limit. The last occurrence wins.

@@ -5,7 +5,7 @@ use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
 use crate::Step;
-use crate::args::{distinct, parse_amount, parse_count};
+use crate::args::{distinct, owned, parse_amount, parse_count};
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::keyspec::Keys;
@@ -87,8 +87,7 @@ fn smismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], members) = request.split_args();
-    let members = members.iter().map(|member| member.to_vec()).collect();
-    request.call(key, Operation::SetContains { members }, shape)
+    request.call(key, Operation::SetContains { members: owned(members) }, shape)
 }
 
 fn scard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -99,7 +98,7 @@ fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
     match request.args {
         [_, key] => {
-            request.call_then(key, Operation::SetPop { limit: 1, seed }, Then::write(write_first))
+            request.call(key, Operation::SetPop { limit: 1, seed }, Then::write(write_first))
         }
         [_, key, limit] => {
             let limit = parse_count(limit)?;
@@ -114,7 +113,7 @@ fn srandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     match request.args {
         [_, key] => {
             let pick = Pick { amount: Amount::Distinct(1), seed };
-            request.call_then(key, Operation::SetPick { pick }, Then::write(write_first))
+            request.call(key, Operation::SetPick { pick }, Then::write(write_first))
         }
         [_, key, amount] => {
             let pick = Pick { amount: parse_amount(amount, i64::MIN + 1)?, seed };
@@ -142,42 +141,40 @@ fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (source, target, member) = (source.to_vec(), target.to_vec(), member.to_vec());
     let contains = Operation::SetContains { members: vec![member.clone()] };
     let operations = vec![(source.clone(), Operation::Exists), (source.clone(), contains.clone())];
-    request.run_round(
-        operations,
-        Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Integer(0), _] => Ok(reply_with(0, writer)),
-            [_, Outcome::Integers(found)] if source == target => {
-                Ok(reply_with(found.iter().sum(), writer))
-            }
-            [_, Outcome::Integers(found)] => {
-                let is_member = found == &[1];
-                let operations = target.clone();
-                let then = Then::next(move |outcomes, writer| match (is_member, outcomes) {
-                    (false, _) => Ok(reply_with(0, writer)),
-                    // An existing member is not rewritten, so watches are not triggered.
-                    (true, [Outcome::Integers(found)]) if found == &[1] => {
-                        Ok(remove_from(source, vec![member]))
-                    }
-                    (true, _) => Ok(add_to(target, source, member)),
-                });
-                // The target's type is checked even when there is nothing to move.
-                Ok(Next::Run(vec![(operations, contains)], then))
-            }
-            _ => Err(unexpected_outcome()),
-        }),
-    )
+    let then = Then::next(move |outcomes, writer| match outcomes {
+        [Outcome::Integer(0), _] => Ok(reply_with(0, writer)),
+        [_, Outcome::Integers(found)] if source == target => {
+            Ok(reply_with(found.iter().sum(), writer))
+        }
+        [_, Outcome::Integers(found)] => {
+            let is_member = found == &[1];
+            let operations = target.clone();
+            let then = Then::next(move |outcomes, writer| match (is_member, outcomes) {
+                (false, _) => Ok(reply_with(0, writer)),
+                // An existing member is not rewritten, so watches are not triggered.
+                (true, [Outcome::Integers(found)]) if found == &[1] => {
+                    Ok(remove_from(source, vec![member]))
+                }
+                (true, _) => Ok(add_to(target, source, member)),
+            });
+            // The target's type is checked even when there is nothing to move.
+            Ok(Next::one(operations, contains, then))
+        }
+        _ => Err(unexpected_outcome()),
+    });
+    request.run_round(operations, then)
 }
 
 fn add_to(target: Vec<u8>, source: Vec<u8>, member: Vec<u8>) -> Next {
     let members = vec![member];
     let add = Operation::SetAdd { members: members.clone() };
     let then = Then::next(move |_, _| Ok(remove_from(source, members)));
-    Next::Run(vec![(target, add)], then)
+    Next::one(target, add, then)
 }
 
 fn remove_from(source: Vec<u8>, members: Vec<Vec<u8>>) -> Next {
     let remove = Operation::SetRemove { members };
-    Next::Run(vec![(source, remove)], Then::Reply(ReplyShape::Integer))
+    Next::one(source, remove, ReplyShape::Integer)
 }
 
 fn reply_with(number: i64, writer: &mut Writer<'_>) -> Next {

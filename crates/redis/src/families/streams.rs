@@ -9,7 +9,7 @@ use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{is_keyword, owned, parse_integer};
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
@@ -146,7 +146,7 @@ fn xadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if id == NewId::Exactly(StreamId::ZERO) {
         return Err(Refusal::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let fields = fields.iter().map(|field| field.to_vec()).collect();
+    let fields = owned(fields);
     let then = Then::write(|outcomes, writer| {
         match outcomes.first().and_then(of_stream) {
             Some(StreamOutcome::Added { id, .. }) => write_id(*id, writer),
@@ -154,11 +154,8 @@ fn xadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(
-        request.args[1],
-        StreamOperation::Add { id, fields, trim, creates }.into(),
-        then,
-    )
+    let operation = StreamOperation::Add { id, fields, trim, creates };
+    request.call(request.args[1], operation.into(), then)
 }
 
 fn xtrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -198,7 +195,7 @@ fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
+    request.call(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
 }
 
 fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -221,5 +218,5 @@ fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         ));
     }
     let operation = StreamOperation::SetLastId { last, added_count, max_deleted };
-    request.call_then(key, operation.into(), Then::write(format::write_plain))
+    request.call(key, operation.into(), Then::write(format::write_plain))
 }

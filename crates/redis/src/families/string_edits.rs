@@ -64,16 +64,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(msetnx),
 ];
 
-/// Runs one string operation.
-pub(crate) fn call(
-    request: &Request<'_, '_>,
-    key: &[u8],
-    operation: StringOperation,
-    shape: ReplyShape,
-) -> Result<Step, Refusal> {
-    request.call(key, Operation::String(operation), shape)
-}
-
 fn getset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, value] = request.fixed_args();
     let operation = StringOperation::Exchange {
@@ -81,11 +71,11 @@ fn getset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         lifetime: Lifetime::Forever,
         condition: SetCondition::Always,
     };
-    call(request, key, operation, ReplyShape::FirstOptional)
+    request.call(key, Operation::String(operation), ReplyShape::FirstOptional)
 }
 
 fn getdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.first_arg(), StringOperation::Take, ReplyShape::Value)
+    request.call(request.first_arg(), Operation::String(StringOperation::Take), ReplyShape::Value)
 }
 
 fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -100,24 +90,25 @@ fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             {
                 Ok(moment) => Lifetime::Until(moment),
                 Err(refusal) => {
-                    return request.refuse_if_present((key, Operation::Get), refusal, None);
+                    return request.refuse_if_present(Operation::Get, refusal, None);
                 }
             }
         }
         _ => return Err(Refusal::Syntax),
     };
-    call(request, key, StringOperation::Touch { lifetime }, ReplyShape::Value)
+    request.call(key, Operation::String(StringOperation::Touch { lifetime }), ReplyShape::Value)
 }
 
 fn append(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, bytes] = request.fixed_args();
-    call(request, key, StringOperation::Append { bytes: bytes.to_vec() }, ReplyShape::Integer)
+    let operation = StringOperation::Append { bytes: bytes.to_vec() };
+    request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 fn getrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, start, end] = request.fixed_args();
     let (start, end) = (parse_integer(start)?, parse_integer(end)?);
-    call(request, key, StringOperation::Range { start, end }, ReplyShape::Value)
+    request.call(key, Operation::String(StringOperation::Range { start, end }), ReplyShape::Value)
 }
 
 fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -132,7 +123,7 @@ fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text(text));
     }
     let operation = StringOperation::Overwrite { offset: start, bytes: bytes.to_vec() };
-    call(request, key, operation, ReplyShape::Integer)
+    request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 fn incrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -141,7 +132,8 @@ fn incrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if value.is_infinite() {
         return Err(Refusal::text("ERR increment would produce NaN or Infinity"));
     }
-    call(request, key, StringOperation::IncrementDecimal { by: by.to_vec() }, ReplyShape::Value)
+    let operation = StringOperation::IncrementDecimal { by: by.to_vec() };
+    request.call(key, Operation::String(operation), ReplyShape::Value)
 }
 
 fn msetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

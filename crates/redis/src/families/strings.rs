@@ -5,7 +5,7 @@ use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
 use crate::Step;
 use crate::args::{Pair, is_keyword, pairs, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, READ_FAST, WRITE_FAST, row};
-use crate::continuation::{Next, Then};
+use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
@@ -95,7 +95,7 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             }
             Ok(())
         });
-        return request.call_then(key, Operation::String(operation), then);
+        return request.call(key, Operation::String(operation), then);
     }
     if options.old_value == OldValue::Wanted {
         let exchange = StringOperation::Exchange { value, lifetime, condition };
@@ -245,21 +245,18 @@ fn decrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn mget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args_after_name().iter();
-    request.calls(keys.map(|key| (*key, Operation::Get)), ReplyShape::EachValue)
+    request.run_round(on_each(request.args_after_name(), &Operation::Get), ReplyShape::EachValue)
 }
 
 fn mset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let pairs = pairs(request.args_after_name())?;
-    let calls = pairs.into_iter().map(|(key, value)| {
-        let operation = Operation::Set {
-            value: value.to_vec(),
-            lifetime: Lifetime::Forever,
-            condition: SetCondition::Always,
-        };
-        (key, operation)
-    });
-    request.calls(calls, ReplyShape::Ok)
+    request.run_round(set_each(&pairs, Lifetime::Forever), ReplyShape::Ok)
+}
+
+fn set_each(pairs: &[Pair<'_>], lifetime: Lifetime) -> Operations {
+    let condition = SetCondition::Always;
+    let set = |value: &[u8]| Operation::Set { value: value.to_vec(), lifetime, condition };
+    pairs.iter().map(|(key, value)| (key.to_vec(), set(value))).collect()
 }
 
 fn msetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -282,15 +279,11 @@ pub(super) fn set_all(
     lifetime: Lifetime,
     condition: SetCondition,
 ) -> Result<Step, Refusal> {
-    let write = |(key, value): &Pair<'_>| {
-        let (value, condition) = (value.to_vec(), SetCondition::Always);
-        (key.to_vec(), Operation::Set { value, lifetime, condition })
-    };
     let written = Then::write(|_, writer| {
         writer.integer(1);
         Ok(())
     });
-    let writes = Next::Run(pairs.iter().map(write).collect(), written);
+    let writes = Next::Run(set_each(pairs, lifetime), written);
     if condition == SetCondition::Always {
         return request.start(writes);
     }
@@ -311,7 +304,7 @@ fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.integer(i64::from(outcomes == [Outcome::Done]));
         Ok(())
     });
-    request.call_then(request.args[1], Operation::String(operation), then)
+    request.call(request.args[1], Operation::String(operation), then)
 }
 
 fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

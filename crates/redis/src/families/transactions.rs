@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use api::{Check, Operation, Outcome};
 
+use crate::args::owned;
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then, unexpected_outcome};
 use crate::families::transaction_batches::{Planned, Run};
@@ -93,7 +94,7 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
     let keyspace = request.session.keyspace();
-    let keys: Vec<Vec<u8>> = request.args_after_name().iter().map(|key| key.to_vec()).collect();
+    let keys = owned(request.args_after_name());
     let watched = request.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));

@@ -12,7 +12,7 @@ use resp::{Protocol, Writer};
 
 use super::collection_scans::{scan, scan_row};
 use crate::Step;
-use crate::args::{distinct, is_keyword, parse_float};
+use crate::args::{distinct, is_keyword, owned, parse_float};
 use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Then, unexpected_outcome};
 use crate::refusal::Refusal;
@@ -65,16 +65,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     scan_row("zscan", "Incrementally iterate sorted sets elements and associated scores")
         .run(|request| scan(request, Paged::Zset)),
 ];
-
-/// Runs one sorted set operation.
-pub(crate) fn call(
-    request: &Request<'_, '_>,
-    key: &[u8],
-    operation: ZsetOperation,
-    then: Then,
-) -> Result<Step, Refusal> {
-    request.call_then(key, Operation::Zset(operation), then)
-}
 
 pub(crate) fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
     let score = parse_float(text).and_then(Score::new);
@@ -145,23 +135,23 @@ fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if options.increments {
         let (by, member) = members.into_iter().next().ok_or(Refusal::Syntax)?;
         let operation = ZsetOperation::Increment { member, by, rule };
-        return call(request, key, operation, Then::write(write_score));
+        return request.call(key, Operation::Zset(operation), Then::write(write_score));
     }
     let operation = ZsetOperation::Add { members, rule, counted: options.counted };
-    call(request, key, operation, Then::Reply(ReplyShape::Integer))
+    request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
 fn zincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, by, member] = request.fixed_args();
     let (by, rule) = (parse_score(by)?, ScoreRule::default());
     let operation = ZsetOperation::Increment { member: member.to_vec(), by, rule };
-    call(request, key, operation, Then::write(write_score))
+    request.call(key, Operation::Zset(operation), Then::write(write_score))
 }
 
 fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key], members) = request.split_args();
     let operation = ZsetOperation::Remove { members: distinct(members) };
-    call(request, key, operation, Then::Reply(ReplyShape::Integer))
+    request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
 fn zscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -169,21 +159,18 @@ fn zscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn zmscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scores(
-        request,
-        Then::write(|outcomes, writer| {
-            let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
-            writer.array(scores.len());
-            scores.iter().for_each(|score| write_optional(*score, writer));
-            Ok(())
-        }),
-    )
+    let then = Then::write(|outcomes, writer| {
+        let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
+        writer.array(scores.len());
+        scores.iter().for_each(|score| write_optional(*score, writer));
+        Ok(())
+    });
+    scores(request, then)
 }
 
 fn scores(request: &Request<'_, '_>, then: Then) -> Result<Step, Refusal> {
     let ([key], members) = request.split_args();
-    let members = members.iter().map(|member| member.to_vec()).collect();
-    call(request, key, ZsetOperation::Scores { members }, then)
+    request.call(key, Operation::Zset(ZsetOperation::Scores { members: owned(members) }), then)
 }
 
 fn write_score(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
@@ -202,7 +189,7 @@ fn write_optional(score: Option<Score>, writer: &mut Writer<'_>) {
 }
 
 fn zcard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.first_arg(), ZsetOperation::Count, Then::Reply(ReplyShape::Integer))
+    request.call(request.first_arg(), Operation::Zset(ZsetOperation::Count), ReplyShape::Integer)
 }
 
 fn zrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -221,29 +208,25 @@ fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
         _ => return Err(Refusal::Arity),
     };
     let operation = ZsetOperation::Rank { member: member.to_vec(), order };
-    call(
-        request,
-        key,
-        operation,
-        Then::write(move |outcomes, writer| {
-            match (outcomes, shown) {
-                ([Outcome::Nothing], Shown::Members) => writer.null(),
-                ([Outcome::Nothing], Shown::WithScores) => writer.null_array(),
-                ([Outcome::Rank(before, score)], _) => {
-                    let before = i64::try_from(*before).unwrap_or(i64::MAX);
-                    if shown == Shown::WithScores {
-                        writer.array(2);
-                    }
-                    writer.integer(before);
-                    if shown == Shown::WithScores {
-                        writer.double(score.get());
-                    }
+    let then = Then::write(move |outcomes, writer| {
+        match (outcomes, shown) {
+            ([Outcome::Nothing], Shown::Members) => writer.null(),
+            ([Outcome::Nothing], Shown::WithScores) => writer.null_array(),
+            ([Outcome::Rank(before, score)], _) => {
+                let before = i64::try_from(*before).unwrap_or(i64::MAX);
+                if shown == Shown::WithScores {
+                    writer.array(2);
                 }
-                _ => return Err(unexpected_outcome()),
+                writer.integer(before);
+                if shown == Shown::WithScores {
+                    writer.double(score.get());
+                }
             }
-            Ok(())
-        }),
-    )
+            _ => return Err(unexpected_outcome()),
+        }
+        Ok(())
+    });
+    request.call(key, Operation::Zset(operation), then)
 }
 
 /// Whether members are answered alone or with their scores.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use api::Check;
 
+use crate::args::owned;
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
 use crate::continuation::unexpected_outcome;
@@ -56,7 +57,7 @@ impl Transaction {
             return Err(Refusal::text("ERR the transaction is too large"));
         }
         queue.may_write |= may_write(command);
-        queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
+        queue.commands.push(owned(args));
         self.info.multi.set(integer(queue.commands.len()));
         Ok(())
     }

@@ -78,7 +78,7 @@ fn manage(request: &Request<'_, '_>, operation: StreamOperation) -> Result<Step,
     let no_stream = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you \
                      may want to use the MKSTREAM option to create an empty stream automatically.";
     let missing = Missing::each(no_stream, request.args[2], request.args[3]);
-    request.call_then(request.args[2], operation.into(), missing.or(write_plain))
+    request.call(request.args[2], operation.into(), missing.or(write_plain))
 }
 
 /// `XGROUP CREATE` and `XGROUP SETID`.
@@ -115,11 +115,8 @@ fn create(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn xack(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (group, ids) = (request.args[2].to_vec(), parse_ids(&request.args[3..])?);
-    request.call(
-        request.args[1],
-        StreamOperation::Acknowledge { group, ids }.into(),
-        ReplyShape::Sum,
-    )
+    let operation = StreamOperation::Acknowledge { group, ids };
+    request.call(request.args[1], operation.into(), ReplyShape::Sum)
 }
 
 /// Parses a numeric option of `XCLAIM` or `XAUTOCLAIM`; `None` if it is negative.
@@ -171,7 +168,7 @@ fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
     }
     claim.deliveries = count.map_or(claim.deliveries, Deliveries::Set);
-    ask_claim(request, StreamOperation::Claim { claim, ids }, move |one, writer| {
+    run_claim(request, StreamOperation::Claim { claim, ids }, move |one, writer| {
         shown.write(one, writer);
     })
 }
@@ -189,20 +186,17 @@ fn xautoclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let count = resp::parse_integer(count).filter(|one| (1..=CLAIMED_COUNT_MAX).contains(one));
         limit = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?.unsigned_abs();
     }
-    ask_claim(
-        request,
-        StreamOperation::ClaimIdle { claim, first, limit },
-        move |claimed, writer| {
-            writer.array(3);
-            write_id(claimed.next, writer);
-            shown.write(claimed, writer);
-            writer.array(claimed.deleted.len());
-            claimed.deleted.iter().for_each(|id| write_id(*id, writer));
-        },
-    )
+    let operation = StreamOperation::ClaimIdle { claim, first, limit };
+    run_claim(request, operation, move |claimed, writer| {
+        writer.array(3);
+        write_id(claimed.next, writer);
+        shown.write(claimed, writer);
+        writer.array(claimed.deleted.len());
+        claimed.deleted.iter().for_each(|id| write_id(*id, writer));
+    })
 }
 
-fn ask_claim(
+fn run_claim(
     request: &Request<'_, '_>,
     operation: StreamOperation,
     write: impl FnOnce(&Claimed, &mut Writer<'_>) + 'static,
@@ -214,7 +208,7 @@ fn ask_claim(
         write(claimed, writer);
         Ok(())
     });
-    request.call_then(request.args[1], operation.into(), then)
+    request.call(request.args[1], operation.into(), then)
 }
 
 /// What is returned for claimed entries.

@@ -58,7 +58,7 @@ fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (idle_ms, args) = match args {
         [] => {
             let operation = StreamOperation::Groups { only: Some(group), limit: 0 };
-            return request.call_then(key, operation.into(), missing.or(write_summary));
+            return request.call(key, operation.into(), missing.or(write_summary));
         }
         [word, idle, rest @ ..] if is_keyword(word, "idle") => (parse_integer(idle)?, rest),
         _ => (0, args),
@@ -86,7 +86,7 @@ fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(key, StreamOperation::Pending { group, filter }.into(), then)
+    request.call(key, StreamOperation::Pending { group, filter }.into(), then)
 }
 
 fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
@@ -124,11 +124,8 @@ fn consumers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(
-        key,
-        StreamOperation::Groups { only: Some(group.to_vec()), limit: 0 }.into(),
-        then,
-    )
+    let operation = StreamOperation::Groups { only: Some(group.to_vec()), limit: 0 };
+    request.call(key, operation.into(), then)
 }
 
 fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -144,11 +141,8 @@ fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(
-        request.first_arg(),
-        StreamOperation::Groups { only: None, limit: 0 }.into(),
-        then,
-    )
+    let operation = StreamOperation::Groups { only: None, limit: 0 };
+    request.call(request.first_arg(), operation.into(), then)
 }
 
 fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
@@ -165,7 +159,7 @@ fn stream(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key], args) = request.split_args();
     let limit = match args {
         [] => {
-            return request.call_then(key, StreamOperation::Info.into(), Then::write(write_stream));
+            return request.call(key, StreamOperation::Info.into(), Then::write(write_stream));
         }
         [full] if is_keyword(full, "full") => LISTED_COUNT,
         [full, word, count] if is_keyword(full, "full") && is_keyword(word, "count") => {

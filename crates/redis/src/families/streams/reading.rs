@@ -166,10 +166,8 @@ impl Reading {
         let expected = || StreamOperation::ExpectGroup(by.group.clone()).into();
         let operations =
             self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
-        Next::Run(
-            operations,
-            Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read())),
-        )
+        let then = Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read()));
+        Next::Run(operations, then)
     }
 
     fn read(mut self) -> Next {

@@ -10,7 +10,7 @@ use super::{Shown, write_members};
 use crate::Step;
 use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
 use crate::command::{Command, GROW, READ, row};
-use crate::continuation::{Operations, Then, unexpected_outcome};
+use crate::continuation::{Then, unexpected_outcome};
 use crate::families::set_algebra::{parse_limit, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -82,6 +82,8 @@ struct Plan {
     aggregate: Aggregate,
     shown: Shown,
 }
+
+const READ_ALL: Operation = Operation::Zset(ZsetOperation::All);
 
 /// Members and scores.
 type Members = Vec<(Vec<u8>, Score)>;
@@ -224,10 +226,6 @@ fn keys_of<'a>(
     counted_keys(args, [Refusal::NotAnInteger, Refusal::owned(least), Refusal::Syntax])
 }
 
-fn gather(keys: &[&[u8]]) -> Operations {
-    keys.iter().map(|key| (key.to_vec(), Operation::Zset(ZsetOperation::All))).collect()
-}
-
 fn zunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     answer(request, Algebra::Union)
 }
@@ -255,16 +253,13 @@ fn zdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(request, request.args_after_name())?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            let members = plan.combine(outcomes)?;
-            let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
-            write_members(members, plan.shown, writer);
-            Ok(())
-        }),
-    )
+    let then = Then::write(move |outcomes, writer| {
+        let members = plan.combine(outcomes)?;
+        let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
+        write_members(members, plan.shown, writer);
+        Ok(())
+    });
+    read_inputs(request, keys, &READ_ALL, then)
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
@@ -272,26 +267,20 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(request, args)?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
     let target = target.to_vec();
-    read_inputs(
-        request,
-        gather(keys),
-        Then::next(move |outcomes, _| {
-            let members = plan.combine(outcomes)?;
-            Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
-        }),
-    )
+    let then = Then::next(move |outcomes, _| {
+        let members = plan.combine(outcomes)?;
+        Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
+    });
+    read_inputs(request, keys, &READ_ALL, then)
 }
 
 fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(request, request.args_after_name())?;
     let limit = parse_limit(words)?;
     let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));
-            Ok(())
-        }),
-    )
+    let then = Then::write(move |outcomes, writer| {
+        writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));
+        Ok(())
+    });
+    read_inputs(request, keys, &READ_ALL, then)
 }

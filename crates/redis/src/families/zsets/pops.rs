@@ -1,9 +1,9 @@
 //! `ZPOPMIN`, `ZPOPMAX`, `ZMPOP`, `ZRANDMEMBER`.
 
-use api::{Amount, Order, Outcome, Pick, ZsetOperation};
+use api::{Amount, Operation, Order, Outcome, Pick, ZsetOperation};
 use resp::Writer;
 
-use super::{Shown, call, write_scored};
+use super::{Shown, write_scored};
 use crate::Step;
 use crate::args::{check_doubled, is_keyword, parse_amount, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST, row};
@@ -50,11 +50,11 @@ fn pop(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
     match request.args {
         [_, key] => {
             let operation = ZsetOperation::Pop { order, limit: 1 };
-            call(request, key, operation, Then::write(write_one))
+            request.call(key, Operation::Zset(operation), Then::write(write_one))
         }
         [_, key, limit] => {
             let operation = ZsetOperation::Pop { order, limit: parse_count(limit)? };
-            call(request, key, operation, write_scored(Shown::WithScores))
+            request.call(key, Operation::Zset(operation), write_scored(Shown::WithScores))
         }
         _ => Err(Refusal::Syntax),
     }
@@ -76,7 +76,11 @@ fn zrandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (key, amount, shown) = match request.args {
         [_, key] => {
             let pick = Pick { amount: Amount::Distinct(1), seed };
-            return call(request, key, ZsetOperation::Pick { pick }, Then::write(write_member));
+            return request.call(
+                key,
+                Operation::Zset(ZsetOperation::Pick { pick }),
+                Then::write(write_member),
+            );
         }
         [_, key, amount] => (key, parse_amount(amount, i64::MIN + 1)?, Shown::Members),
         [_, key, amount, word] if is_keyword(word, "withscores") => {
@@ -86,7 +90,8 @@ fn zrandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => return Err(Refusal::Syntax),
     };
-    call(request, key, ZsetOperation::Pick { pick: Pick { amount, seed } }, write_scored(shown))
+    let operation = ZsetOperation::Pick { pick: Pick { amount, seed } };
+    request.call(key, Operation::Zset(operation), write_scored(shown))
 }
 
 fn write_member(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {

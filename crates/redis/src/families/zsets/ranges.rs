@@ -2,7 +2,7 @@
 
 use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
 
-use super::{Shown, call, write_scored};
+use super::{Shown, write_scored};
 use crate::Step;
 use crate::args::{is_keyword, parse_float_leniently, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, WRITE, row};
@@ -244,7 +244,7 @@ const fn fixed(by: By, order: Order) -> Options {
 fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
     let ([key, first, last], args) = request.split_args();
     let options = open.parse(args, Use::Answered)?;
-    call(request, key, options.range(first, last)?, write_scored(options.shown))
+    request.call(key, Operation::Zset(options.range(first, last)?), write_scored(options.shown))
 }
 
 fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -255,7 +255,7 @@ fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
         Ok(replace(target, members.iter().map(|(member, score)| (*score, member.clone()))))
     });
-    call(request, source, options.range(first, last)?, then)
+    request.call(source, Operation::Zset(options.range(first, last)?), then)
 }
 
 /// Overwrites `target` with the members, and replies with their count.
@@ -264,7 +264,7 @@ pub(crate) fn replace(
     members: impl IntoIterator<Item = (Score, Vec<u8>)>,
 ) -> Next {
     let replace = ZsetOperation::Replace { members: members.into_iter().collect() };
-    Next::Run(vec![(target, Operation::Zset(replace))], Then::Reply(ReplyShape::Integer))
+    Next::one(target, Operation::Zset(replace), ReplyShape::Integer)
 }
 
 fn zcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -278,7 +278,7 @@ fn zlexcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
     let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
-    call(request, key, ZsetOperation::CountIn { range }, Then::Reply(ReplyShape::Integer))
+    request.call(key, Operation::Zset(ZsetOperation::CountIn { range }), ReplyShape::Integer)
 }
 
 fn zremrangebyrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -296,5 +296,5 @@ fn zremrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
     let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
-    call(request, key, ZsetOperation::RemoveIn { range }, Then::Reply(ReplyShape::Integer))
+    request.call(key, Operation::Zset(ZsetOperation::RemoveIn { range }), ReplyShape::Integer)
 }
