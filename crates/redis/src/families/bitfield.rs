@@ -15,7 +15,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("bitfield", -2, "3.2.0", "Perform arbitrary bitfield integer operations on strings")
         .flags(GROW)
         .key(&["RW", "access", "update"])
-        .run(bitfield),
+        .run(|request| call(request, parse_steps(&request.args[2..])?)),
     row(
         "bitfield_ro",
         -2,
@@ -26,10 +26,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     .key(&["RO", "access"])
     .run(bitfield_ro),
 ];
-
-fn bitfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, parse_steps(&request.args[2..])?)
-}
 
 fn bitfield_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let steps = parse_steps(&request.args[2..])?;

@@ -36,11 +36,11 @@ pub(crate) const LIST_COMMANDS: &[Command] = &[
     row("blpop", -3, "2.0.0", "Take the first element of a list, or wait for one")
         .flags(POP)
         .keys(KEYS_BEFORE_TIMEOUT)
-        .run(blpop),
+        .run(|request| pop_of_keys(request, PopKind::Element(ListEnd::Front))),
     row("brpop", -3, "2.0.0", "Take the last element of a list, or wait for one")
         .flags(POP)
         .keys(KEYS_BEFORE_TIMEOUT)
-        .run(brpop),
+        .run(|request| pop_of_keys(request, PopKind::Element(ListEnd::Back))),
     row("blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
         .flags(POP_SOME)
         .keys(Keys::counted(2, POP_ACCESS))
@@ -61,11 +61,11 @@ pub(crate) const ZSET_COMMANDS: &[Command] = &[
     row("bzpopmin", -3, "5.0.0", "Take the member with the lowest score, or wait for one")
         .flags(POP_FAST)
         .keys(KEYS_BEFORE_TIMEOUT)
-        .run(bzpopmin),
+        .run(|request| pop_of_keys(request, PopKind::Member(Order::Rising))),
     row("bzpopmax", -3, "5.0.0", "Take the member with the highest score, or wait for one")
         .flags(POP_FAST)
         .keys(KEYS_BEFORE_TIMEOUT)
-        .run(bzpopmax),
+        .run(|request| pop_of_keys(request, PopKind::Member(Order::Falling))),
     row("bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
         .flags(POP_SOME)
         .keys(Keys::counted(2, POP_ACCESS))
@@ -247,22 +247,6 @@ impl Pop {
 fn pop_of_keys(request: &Request<'_, '_>, kind: PopKind) -> Result<Step, Refusal> {
     let (seconds, keys) = request.args_after_name().split_last().expect("the arity is checked");
     Pop::start(request, keys, kind, Some(Blocking::parse(request, seconds)?))
-}
-
-fn blpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Element(ListEnd::Front))
-}
-
-fn brpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Element(ListEnd::Back))
-}
-
-fn bzpopmin(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Member(Order::Rising))
-}
-
-fn bzpopmax(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Member(Order::Falling))
 }
 
 /// `LMPOP` and `BLMPOP`.

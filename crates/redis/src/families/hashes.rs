@@ -26,16 +26,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("hset", -4, "2.0.0", "Set the string value of a hash field")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
-        .run(hset),
+        .run(|request| write_fields(request, ReplyShape::Integer)),
     row("hget", 3, "2.0.0", "Get the value of a hash field")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(hget),
+        .run(|request| get_fields(request, ReplyShape::FirstOptional)),
     row("hmget", -3, "2.0.0", "Get the values of all the given hash fields")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(hmget),
-    reading_all("hgetall", "2.0.0", "Get all the fields and values in a hash").run(hgetall),
+        .run(|request| get_fields(request, ReplyShape::Optionals)),
+    reading_all("hgetall", "2.0.0", "Get all the fields and values in a hash")
+        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Pairs)),
     row("hdel", -3, "2.0.0", "Delete one or more hash fields")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
@@ -43,13 +44,15 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("hlen", 2, "2.0.0", "Get the number of fields in a hash")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(hlen),
+        .run(|request| request.call(request.first_arg(), Operation::MapCount, ReplyShape::Integer)),
     row("hexists", 3, "2.0.0", "Determine if a hash field exists")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(hexists),
-    reading_all("hkeys", "2.0.0", "Get all the fields in a hash").run(hkeys),
-    reading_all("hvals", "2.0.0", "Get all the values in a hash").run(hvals),
+        .run(|request| get_fields(request, ReplyShape::Presence)),
+    reading_all("hkeys", "2.0.0", "Get all the fields in a hash")
+        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Names)),
+    reading_all("hvals", "2.0.0", "Get all the values in a hash")
+        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Values)),
     row("hincrby", 4, "2.0.0", "Increment the integer value of a hash field by the given number")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
@@ -61,11 +64,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("hmset", -4, "2.0.0", "Set multiple hash fields to multiple values")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
-        .run(hmset),
+        .run(|request| write_fields(request, ReplyShape::OkCounted)),
     row("hstrlen", 3, "3.2.0", "Get the length of the value of a hash field")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(hstrlen),
+        .run(|request| get_fields(request, ReplyShape::FieldSize)),
     row(
         "hincrbyfloat",
         4,
@@ -84,14 +87,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(|request| scan(request, Paged::Map)),
 ];
 
-fn hset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    write_fields(request, ReplyShape::Integer)
-}
-
-fn hmset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    write_fields(request, ReplyShape::OkCounted)
-}
-
 fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], args) = request.split_args();
     let fields = pairs(args)?.into_iter();
@@ -99,42 +94,14 @@ fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Re
     request.call(key, Operation::MapSet { fields }, shape)
 }
 
-fn hget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::FirstOptional)
-}
-
-fn hmget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::Optionals)
-}
-
-fn hexists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::Presence)
-}
-
 fn get_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], fields) = request.split_args();
     request.call(key, Operation::MapGet { fields: owned(fields) }, shape)
 }
 
-fn hgetall(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::MapAll, ReplyShape::Pairs)
-}
-
-fn hkeys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::MapAll, ReplyShape::Names)
-}
-
-fn hvals(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::MapAll, ReplyShape::Values)
-}
-
 fn hdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key], fields) = request.split_args();
     request.call(key, Operation::MapRemove { fields: distinct(fields) }, ReplyShape::Integer)
-}
-
-fn hlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::MapCount, ReplyShape::Integer)
 }
 
 fn hincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -147,10 +114,6 @@ fn hsetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, field, value] = request.fixed_args();
     let operation = Operation::MapSetAbsent { field: field.to_vec(), value: value.to_vec() };
     request.call(key, operation, ReplyShape::Integer)
-}
-
-fn hstrlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::FieldSize)
 }
 
 fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -52,29 +52,33 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("type", 2, "1.0.0", "Determine the type stored at key")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(type_of),
-    expiring("expire", "1.0.0", "Set a key's time to live in seconds").run(expire),
-    expiring("pexpire", "2.6.0", "Set a key's time to live in milliseconds").run(pexpire),
-    expiring("expireat", "1.2.0", "Set the expiration for a key as a UNIX timestamp").run(expireat),
+        .run(|request| request.call(request.first_arg(), Operation::Type, ReplyShape::Word)),
+    expiring("expire", "1.0.0", "Set a key's time to live in seconds")
+        .run(|request| expire_at(request, TimeFormat::SECONDS)),
+    expiring("pexpire", "2.6.0", "Set a key's time to live in milliseconds")
+        .run(|request| expire_at(request, TimeFormat::MILLIS)),
+    expiring("expireat", "1.2.0", "Set the expiration for a key as a UNIX timestamp")
+        .run(|request| expire_at(request, TimeFormat::UNIX_SECONDS)),
     expiring(
         "pexpireat",
         "2.6.0",
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
     )
-    .run(pexpireat),
+    .run(|request| expire_at(request, TimeFormat::UNIX_MILLIS)),
     reading("ttl", "1.0.0", "Get the time to live for a key in seconds")
         .tips(&["nondeterministic_output"])
-        .run(ttl),
+        .run(|request| read_expiry(request, TimeFormat::SECONDS)),
     reading("pttl", "2.6.0", "Get the time to live for a key in milliseconds")
         .tips(&["nondeterministic_output"])
-        .run(pttl),
-    reading("expiretime", "7.0.0", "Get the expiration Unix timestamp for a key").run(expiretime),
+        .run(|request| read_expiry(request, TimeFormat::MILLIS)),
+    reading("expiretime", "7.0.0", "Get the expiration Unix timestamp for a key")
+        .run(|request| read_expiry(request, TimeFormat::UNIX_SECONDS)),
     reading("pexpiretime", "7.0.0", "Get the expiration Unix timestamp for a key in milliseconds")
-        .run(pexpiretime),
+        .run(|request| read_expiry(request, TimeFormat::UNIX_MILLIS)),
     row("persist", 2, "2.2.0", "Remove the expiration from a key")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
-        .run(persist),
+        .run(|request| request.call(request.first_arg(), Operation::Persist, ReplyShape::Integer)),
 ];
 
 fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -85,26 +89,6 @@ fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Counts a key as often as it is named, as Redis does.
 fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.run_round(on_each(request.args_after_name(), &Operation::Exists), ReplyShape::Sum)
-}
-
-fn type_of(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Type, ReplyShape::Word)
-}
-
-fn expire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::SECONDS)
-}
-
-fn pexpire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::MILLIS)
-}
-
-fn expireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::UNIX_SECONDS)
-}
-
-fn pexpireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::UNIX_MILLIS)
 }
 
 fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
@@ -145,27 +129,7 @@ fn parse_conditions(args: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
     Ok((presence, comparison))
 }
 
-fn ttl(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::SECONDS)
-}
-
-fn pttl(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::MILLIS)
-}
-
-fn expiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::UNIX_SECONDS)
-}
-
-fn pexpiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::UNIX_MILLIS)
-}
-
 fn read_expiry(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let shape = ReplyShape::Expiry { form, now: request.now };
     request.call(request.first_arg(), Operation::ExpiryOf, shape)
-}
-
-fn persist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Persist, ReplyShape::Integer)
 }

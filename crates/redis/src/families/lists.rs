@@ -17,27 +17,27 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("lpush", -3, "1.0.0", "Prepend one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(lpush),
+        .run(|request| push(request, ListEnd::Front, PushRule::Always)),
     row("rpush", -3, "1.0.0", "Append one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(rpush),
+        .run(|request| push(request, ListEnd::Back, PushRule::Always)),
     row("lpushx", -3, "2.2.0", "Prepend an element to a list, only if the list exists")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(lpushx),
+        .run(|request| push(request, ListEnd::Front, PushRule::IfPresent)),
     row("rpushx", -3, "2.2.0", "Append an element to a list, only if the list exists")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(rpushx),
+        .run(|request| push(request, ListEnd::Back, PushRule::IfPresent)),
     row("lpop", -2, "1.0.0", "Remove and get the first elements in a list")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(lpop),
+        .run(|request| pop(request, ListEnd::Front)),
     row("rpop", -2, "1.0.0", "Remove and get the last elements in a list")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(rpop),
+        .run(|request| pop(request, ListEnd::Back)),
     row("llen", 2, "1.0.0", "Get the length of a list").flags(READ_FAST).key(&["RO"]).run(llen),
     row("lrange", 4, "1.0.0", "Get a range of elements from a list")
         .flags(READ)
@@ -69,34 +69,10 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(lpos),
 ];
 
-fn lpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Front, PushRule::Always)
-}
-
-fn rpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Back, PushRule::Always)
-}
-
-fn lpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Front, PushRule::IfPresent)
-}
-
-fn rpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Back, PushRule::IfPresent)
-}
-
 fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
     let ([key], values) = request.split_args();
     let operation = ListOperation::Push { end, values: owned(values), rule };
     request.call(key, Operation::List(operation), ReplyShape::Integer)
-}
-
-fn lpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop(request, ListEnd::Front)
-}
-
-fn rpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop(request, ListEnd::Back)
 }
 
 fn pop(request: &Request<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {

@@ -36,34 +36,39 @@ const fn subcommand(
 pub(crate) const COMMANDS: &[Command] = &[
     row("subscribe", -2, "2.0.0", "Listen for messages published to the given channels")
         .flags(SUBSCRIBING)
-        .run(subscribe),
+        .run(|request| add_subscriptions(request, "subscribe", Kind::Channel)),
     row("unsubscribe", -1, "2.0.0", "Stop listening for messages posted to the given channels")
         .flags(SUBSCRIBING)
-        .run(unsubscribe),
+        .run(|request| remove_subscriptions(request, "unsubscribe", Kind::Channel)),
     row("psubscribe", -2, "2.0.0", "Listen for messages of channels that match the patterns")
         .flags(SUBSCRIBING)
-        .run(psubscribe),
+        .run(|request| add_subscriptions(request, "psubscribe", Kind::Pattern)),
     row("punsubscribe", -1, "2.0.0", "Stop listening for channels that match the patterns")
         .flags(SUBSCRIBING)
-        .run(punsubscribe),
+        .run(|request| remove_subscriptions(request, "punsubscribe", Kind::Pattern)),
     row("ssubscribe", -2, "7.0.0", "Listen for messages published to the given shard channels")
         .flags(SUBSCRIBING)
-        .run(ssubscribe),
+        .run(|request| add_subscriptions(request, "ssubscribe", Kind::Shard)),
     row("sunsubscribe", -1, "7.0.0", "Stop listening for messages of the given shard channels")
         .flags(SUBSCRIBING)
-        .run(sunsubscribe),
-    row("publish", 3, "2.0.0", "Post a message to a channel").flags(PUBLISHING).run(publish),
+        .run(|request| remove_subscriptions(request, "sunsubscribe", Kind::Shard)),
+    row("publish", 3, "2.0.0", "Post a message to a channel")
+        .flags(PUBLISHING)
+        .run(|request| publish_to(request, Kind::Channel)),
     row("spublish", 3, "7.0.0", "Post a message to a shard channel")
         .flags(PUBLISHING)
-        .run(spublish),
+        .run(|request| publish_to(request, Kind::Shard)),
     row("pubsub", -2, "2.8.0", "A container for Pub/Sub commands").subcommands(&[
-        subcommand("channels", -2, "2.8.0", "List active channels").run(channels),
+        subcommand("channels", -2, "2.8.0", "List active channels")
+            .run(|request| list(request, Kind::Channel)),
         subcommand("numpat", 2, "2.8.0", "Get the count of unique pattern subscriptions")
             .run(pattern_count),
-        subcommand("numsub", -2, "2.8.0", "Get the count of subscribers for channels").run(counts),
-        subcommand("shardchannels", -2, "7.0.0", "List active shard channels").run(shard_channels),
+        subcommand("numsub", -2, "2.8.0", "Get the count of subscribers for channels")
+            .run(|request| count_each(request, Kind::Channel)),
+        subcommand("shardchannels", -2, "7.0.0", "List active shard channels")
+            .run(|request| list(request, Kind::Shard)),
         subcommand("shardnumsub", -2, "7.0.0", "Get the count of subscribers for shard channels")
-            .run(shard_counts),
+            .run(|request| count_each(request, Kind::Shard)),
         HELP,
     ]),
 ];
@@ -151,38 +156,6 @@ fn remove_subscriptions(
     Ok(Step::Reply)
 }
 
-fn subscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_subscriptions(request, "subscribe", Kind::Channel)
-}
-
-fn psubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_subscriptions(request, "psubscribe", Kind::Pattern)
-}
-
-fn ssubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_subscriptions(request, "ssubscribe", Kind::Shard)
-}
-
-fn unsubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove_subscriptions(request, "unsubscribe", Kind::Channel)
-}
-
-fn punsubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove_subscriptions(request, "punsubscribe", Kind::Pattern)
-}
-
-fn sunsubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove_subscriptions(request, "sunsubscribe", Kind::Shard)
-}
-
-fn publish(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    publish_to(request, Kind::Channel)
-}
-
-fn spublish(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    publish_to(request, Kind::Shard)
-}
-
 /// Publishes once all earlier commands are answered, so that subscribers see their writes.
 fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let [channel, payload] = request.fixed_args();
@@ -193,14 +166,6 @@ fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
         hub.add_action(ClientAction::Publish(publication));
     };
     request.run_round(Vec::new(), Then::act(act))
-}
-
-fn channels(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    list(request, Kind::Channel)
-}
-
-fn shard_channels(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    list(request, Kind::Shard)
 }
 
 fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
@@ -216,14 +181,6 @@ fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     request.writer.array(names.len());
     names.iter().for_each(|name| request.writer.bulk(name));
     Ok(Step::Reply)
-}
-
-fn counts(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count_each(request, Kind::Channel)
-}
-
-fn shard_counts(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count_each(request, Kind::Shard)
 }
 
 fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {

@@ -37,9 +37,12 @@ const fn storing(name: &'static str, since: &'static str, summary: &'static str)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering("sinter", "1.0.0", "Intersect multiple sets").run(sinter),
-    answering("sunion", "1.0.0", "Add multiple sets").run(sunion),
-    answering("sdiff", "1.0.0", "Subtract multiple sets").run(sdiff),
+    answering("sinter", "1.0.0", "Intersect multiple sets")
+        .run(|request| answer(request, Algebra::Intersection)),
+    answering("sunion", "1.0.0", "Add multiple sets")
+        .run(|request| answer(request, Algebra::Union)),
+    answering("sdiff", "1.0.0", "Subtract multiple sets")
+        .run(|request| answer(request, Algebra::Difference)),
     row(
         "sintercard",
         -3,
@@ -50,11 +53,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     .keys(Keys::counted(1, &["RO", "access"]))
     .run(sintercard),
     storing("sinterstore", "1.0.0", "Intersect multiple sets and store the resulting set in a key")
-        .run(sinterstore),
+        .run(|request| store(request, Algebra::Intersection)),
     storing("sunionstore", "1.0.0", "Add multiple sets and store the resulting set in a key")
-        .run(sunionstore),
+        .run(|request| store(request, Algebra::Union)),
     storing("sdiffstore", "1.0.0", "Subtract multiple sets and store the resulting set in a key")
-        .run(sdiffstore),
+        .run(|request| store(request, Algebra::Difference)),
 ];
 
 impl Algebra {
@@ -78,30 +81,6 @@ impl Algebra {
         }
         Ok(result)
     }
-}
-
-fn sinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Intersection)
-}
-
-fn sunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Union)
-}
-
-fn sdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Difference)
-}
-
-fn sinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Intersection)
-}
-
-fn sunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Union)
-}
-
-fn sdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Difference)
 }
 
 /// Reads the inputs of a set operation, and refuses it if they are too large together.

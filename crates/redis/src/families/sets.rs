@@ -26,11 +26,11 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output_order"])
-        .run(smembers),
+        .run(|request| request.call(request.first_arg(), Operation::SetMembers, ReplyShape::Set)),
     row("sismember", 3, "1.0.0", "Determine if a given value is a member of a set")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(sismember),
+        .run(|request| contains(request, ReplyShape::FirstInteger)),
     row(
         "smismember",
         -3,
@@ -39,11 +39,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .flags(READ_FAST)
     .key(&["RO", "access"])
-    .run(smismember),
+    .run(|request| contains(request, ReplyShape::Integers)),
     row("scard", 2, "1.0.0", "Get the number of members in a set")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(scard),
+        .run(|request| request.call(request.first_arg(), Operation::SetCount, ReplyShape::Integer)),
     row("spop", -2, "1.0.0", "Remove and return one or multiple random members from a set")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
@@ -73,25 +73,9 @@ fn srem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, Operation::SetRemove { members: distinct(members) }, ReplyShape::Integer)
 }
 
-fn smembers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::SetMembers, ReplyShape::Set)
-}
-
-fn sismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    contains(request, ReplyShape::FirstInteger)
-}
-
-fn smismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    contains(request, ReplyShape::Integers)
-}
-
 fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], members) = request.split_args();
     request.call(key, Operation::SetContains { members: owned(members) }, shape)
-}
-
-fn scard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::SetCount, ReplyShape::Integer)
 }
 
 fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -35,10 +35,10 @@ pub(crate) const COMMANDS: &[Command] = &[
     sort_row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
         .flags(&[Flag::Write, Flag::DenyOom])
         .keys(Keys { first: 2, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
-        .run(sort),
+        .run(|request| start(request, true)),
     sort_row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
         .flags(&[Flag::Readonly])
-        .run(sort_ro),
+        .run(|request| start(request, false)),
 ];
 
 /// A `BY` or `GET` pattern.
@@ -148,14 +148,6 @@ impl SortOptions {
         }
         Ok(options)
     }
-}
-
-fn sort(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    start(request, true)
-}
-
-fn sort_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    start(request, false)
 }
 
 fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {

@@ -36,7 +36,7 @@ pub(crate) const COMMANDS: &[Command] =
             "Get the number of replies that involved fallback nodes since the last call",
         )
         .flags(ANYTIME_FAST)
-        .run(last),
+        .run(|_| Ok(Step::Query(Query::Last))),
         subcommand(
             "level",
             -2,
@@ -69,7 +69,9 @@ pub(crate) const COMMANDS: &[Command] =
         )
         .flags(READ)
         .keys(Keys::one(2, &["RO", "access"]))
-        .run(siblings),
+        .run(|request| {
+            request.call(request.first_arg(), Operation::Siblings, ReplyShape::Siblings)
+        }),
         subcommand(
             "staleness",
             -2,
@@ -77,7 +79,9 @@ pub(crate) const COMMANDS: &[Command] =
         )
         .flags(ANYTIME_FAST)
         .run(setting),
-        subcommand("status", 2, "Get the node's status as JSON").flags(ANYTIME_FAST).run(status),
+        subcommand("status", 2, "Get the node's status as JSON")
+            .flags(ANYTIME_FAST)
+            .run(|_| Ok(Step::Query(Query::Status))),
         subcommand(
             "streams",
             -2,
@@ -201,14 +205,6 @@ fn node(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Query(Query::Members(args.collect())))
 }
 
-fn last(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    Ok(Step::Query(Query::Last))
-}
-
-fn status(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    Ok(Step::Query(Query::Status))
-}
-
 fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let key = request.first_arg();
     if key.is_empty() {
@@ -229,10 +225,6 @@ fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => Err(Refusal::Syntax),
     }
-}
-
-fn siblings(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Siblings, ReplyShape::Siblings)
 }
 
 fn resolve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

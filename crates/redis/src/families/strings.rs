@@ -28,11 +28,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("setex", 4, "2.0.0", "Set the value and expiration of a key")
         .flags(GROW)
         .key(&["OW", "update"])
-        .run(setex),
+        .run(|request| set_expiring(request, TimeFormat::SECONDS)),
     row("psetex", 4, "2.6.0", "Set the value and expiration in milliseconds of a key")
         .flags(GROW)
         .key(&["OW", "update"])
-        .run(psetex),
+        .run(|request| set_expiring(request, TimeFormat::MILLIS)),
     row("incr", 2, "1.0.0", "Increment the integer value of a key by one")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
@@ -203,14 +203,6 @@ fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         condition: SetCondition::IfAbsent,
     };
     request.call(key, operation, ReplyShape::DoneOrNot)
-}
-
-fn setex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    set_expiring(request, TimeFormat::SECONDS)
-}
-
-fn psetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    set_expiring(request, TimeFormat::MILLIS)
 }
 
 fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {

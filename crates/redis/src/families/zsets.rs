@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zscore", 3, "1.2.0", "Get the score associated with the given member in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(zscore),
+        .run(|request| scores(request, Then::write(write_score))),
     row("zmscore", -3, "6.2.0", "Get the score associated with the given members in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
@@ -52,7 +52,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zrank", -3, "2.0.0", "Determine the index of a member in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(zrank),
+        .run(|request| rank(request, Order::Rising)),
     row(
         "zrevrank",
         -3,
@@ -61,7 +61,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .flags(READ_FAST)
     .key(&["RO", "access"])
-    .run(zrevrank),
+    .run(|request| rank(request, Order::Falling)),
     scan_row("zscan", "Incrementally iterate sorted sets elements and associated scores")
         .run(|request| scan(request, Paged::Zset)),
 ];
@@ -154,10 +154,6 @@ fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
-fn zscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scores(request, Then::write(write_score))
-}
-
 fn zmscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let then = Then::write(|outcomes, writer| {
         let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
@@ -190,14 +186,6 @@ fn write_optional(score: Option<Score>, writer: &mut Writer<'_>) {
 
 fn zcard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(request.first_arg(), Operation::Zset(ZsetOperation::Count), ReplyShape::Integer)
-}
-
-fn zrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    rank(request, Order::Rising)
-}
-
-fn zrevrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    rank(request, Order::Falling)
 }
 
 fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {

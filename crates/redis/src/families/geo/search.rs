@@ -30,21 +30,21 @@ pub(crate) const COMMANDS: &[Command] = &[
         .key(&["RO", "access"])
         .keys(Keys { first: 6, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
         .keys(Keys { first: 6, span: Span::AfterKeyword("storedist"), access: &["OW", "update"] })
-        .run(georadius),
+        .run(|request| around_point(request, Dialect::Radius)),
     row("georadius_ro", -6, "3.2.10", "A read-only variant for GEORADIUS")
         .flags(READ)
         .key(&["RO", "access"])
-        .run(georadius_ro),
+        .run(|request| around_point(request, Dialect::RadiusReadOnly)),
     row("georadiusbymember", -5, "3.2.0", "Find the places around another one")
         .flags(GROW)
         .key(&["RO", "access"])
         .keys(Keys { first: 5, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
         .keys(Keys { first: 5, span: Span::AfterKeyword("storedist"), access: &["OW", "update"] })
-        .run(georadiusbymember),
+        .run(|request| around_member(request, Dialect::Radius)),
     row("georadiusbymember_ro", -5, "3.2.10", "A read-only variant for GEORADIUSBYMEMBER")
         .flags(READ)
         .key(&["RO", "access"])
-        .run(georadiusbymember_ro),
+        .run(|request| around_member(request, Dialect::RadiusReadOnly)),
 ];
 
 /// The center of the search.
@@ -110,22 +110,6 @@ fn geosearchstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let target = Some((target.to_vec(), Stored::Geohashes));
     let search = Search { target, ..Search::default() };
     start(request, key, search.parse(args, Dialect::SearchStore, &as_typed(request))?)
-}
-
-fn georadius(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    around_point(request, Dialect::Radius)
-}
-
-fn georadius_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    around_point(request, Dialect::RadiusReadOnly)
-}
-
-fn georadiusbymember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    around_member(request, Dialect::Radius)
-}
-
-fn georadiusbymember_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    around_member(request, Dialect::RadiusReadOnly)
 }
 
 fn around_point(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {

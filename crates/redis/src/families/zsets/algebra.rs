@@ -31,9 +31,12 @@ const fn storing(name: &'static str, since: &'static str, summary: &'static str)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering("zunion", "6.2.0", "Add multiple sorted sets").run(zunion),
-    answering("zinter", "6.2.0", "Intersect multiple sorted sets").run(zinter),
-    answering("zdiff", "6.2.0", "Subtract multiple sorted sets").run(zdiff),
+    answering("zunion", "6.2.0", "Add multiple sorted sets")
+        .run(|request| answer(request, Algebra::Union)),
+    answering("zinter", "6.2.0", "Intersect multiple sorted sets")
+        .run(|request| answer(request, Algebra::Intersection)),
+    answering("zdiff", "6.2.0", "Subtract multiple sorted sets")
+        .run(|request| answer(request, Algebra::Difference)),
     answering(
         "zintercard",
         "7.0.0",
@@ -45,19 +48,19 @@ pub(crate) const COMMANDS: &[Command] = &[
         "2.0.0",
         "Add multiple sorted sets and store the resulting sorted set in a new key",
     )
-    .run(zunionstore),
+    .run(|request| store(request, Algebra::Union)),
     storing(
         "zinterstore",
         "2.0.0",
         "Intersect multiple sorted sets and store the resulting sorted set in a new key",
     )
-    .run(zinterstore),
+    .run(|request| store(request, Algebra::Intersection)),
     storing(
         "zdiffstore",
         "6.2.0",
         "Subtract multiple sorted sets and store the resulting sorted set in a new key",
     )
-    .run(zdiffstore),
+    .run(|request| store(request, Algebra::Difference)),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,30 +227,6 @@ fn keys_of<'a>(
     let name = request.command.name;
     let least = format!("ERR at least 1 input key is needed for '{name}' command");
     counted_keys(args, [Refusal::NotAnInteger, Refusal::owned(least), Refusal::Syntax])
-}
-
-fn zunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Union)
-}
-
-fn zinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Intersection)
-}
-
-fn zdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Difference)
-}
-
-fn zunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Union)
-}
-
-fn zinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Intersection)
-}
-
-fn zdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Difference)
 }
 
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {

@@ -17,7 +17,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zpopmin", -2, "5.0.0", "Remove and return members with the lowest scores in a sorted set")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(zpopmin),
+        .run(|request| pop(request, Order::Rising)),
     row(
         "zpopmax",
         -2,
@@ -26,7 +26,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .flags(WRITE_FAST)
     .key(&["RW", "access", "delete"])
-    .run(zpopmax),
+    .run(|request| pop(request, Order::Falling)),
     row("zmpop", -4, "7.0.0", "Remove and return members with scores in a sorted set")
         .flags(WRITE)
         .keys(Keys::counted(1, &["RW", "access", "delete"]))
@@ -37,14 +37,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         .tips(&["nondeterministic_output"])
         .run(zrandmember),
 ];
-
-fn zpopmin(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop(request, Order::Rising)
-}
-
-fn zpopmax(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop(request, Order::Falling)
-}
 
 fn pop(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
     match request.args {

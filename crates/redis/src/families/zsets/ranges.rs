@@ -28,63 +28,64 @@ const fn removing(name: &'static str, since: &'static str, summary: &'static str
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering("zrange", "1.2.0", "Return a range of members in a sorted set").run(zrange),
+    answering("zrange", "1.2.0", "Return a range of members in a sorted set")
+        .run(|request| answer(request, OPEN)),
     answering(
         "zrevrange",
         "1.2.0",
         "Return a range of members in a sorted set, by index, with scores ordered from high to low",
     )
-    .run(zrevrange),
+    .run(|request| answer(request, fixed(By::Rank, Order::Falling))),
     answering("zrangebyscore", "1.0.5", "Return a range of members in a sorted set, by score")
-        .run(zrangebyscore),
+        .run(|request| answer(request, fixed(By::Score, Order::Rising))),
     answering(
         "zrevrangebyscore",
         "2.2.0",
         "Return a range of members in a sorted set, by score, with scores ordered from high to low",
     )
-    .run(zrevrangebyscore),
+    .run(|request| answer(request, fixed(By::Score, Order::Falling))),
     answering(
         "zrangebylex",
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range",
     )
-    .run(zrangebylex),
+    .run(|request| answer(request, fixed(By::Lex, Order::Rising))),
     answering(
         "zrevrangebylex",
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range, from higher to lower",
     )
-    .run(zrevrangebylex),
+    .run(|request| answer(request, fixed(By::Lex, Order::Falling))),
     counting(
         "zcount",
         "2.0.0",
         "Count the members in a sorted set with scores within the given values",
     )
-    .run(zcount),
+    .run(|request| count(request, By::Score)),
     counting(
         "zlexcount",
         "2.8.9",
         "Count the members in a sorted set between a given lexicographical range",
     )
-    .run(zlexcount),
+    .run(|request| count(request, By::Lex)),
     removing(
         "zremrangebyrank",
         "2.0.0",
         "Remove all members in a sorted set within the given indexes",
     )
-    .run(zremrangebyrank),
+    .run(|request| remove(request, By::Rank)),
     removing(
         "zremrangebyscore",
         "1.2.0",
         "Remove all members in a sorted set within the given scores",
     )
-    .run(zremrangebyscore),
+    .run(|request| remove(request, By::Score)),
     removing(
         "zremrangebylex",
         "2.8.9",
         "Remove all members in a sorted set between the given lexicographical range",
     )
-    .run(zremrangebylex),
+    .run(|request| remove(request, By::Lex)),
     row("zrangestore", -5, "6.2.0", "Store a range of members from sorted set into another key")
         .flags(GROW)
         .key(&["OW", "update"])
@@ -213,30 +214,6 @@ fn parse_lex_bound(text: &[u8]) -> Result<LexBound, Refusal> {
     }
 }
 
-fn zrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, OPEN)
-}
-
-fn zrevrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Rank, Order::Falling))
-}
-
-fn zrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Score, Order::Rising))
-}
-
-fn zrevrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Score, Order::Falling))
-}
-
-fn zrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Lex, Order::Rising))
-}
-
-fn zrevrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Lex, Order::Falling))
-}
-
 const fn fixed(by: By, order: Order) -> Options {
     Options { by: Some(by), order: Some(order), ..OPEN }
 }
@@ -267,30 +244,10 @@ pub(crate) fn replace(
     Next::one(target, Operation::Zset(replace), ReplyShape::Integer)
 }
 
-fn zcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count(request, By::Score)
-}
-
-fn zlexcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count(request, By::Lex)
-}
-
 fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
     let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
     request.call(key, Operation::Zset(ZsetOperation::CountIn { range }), ReplyShape::Integer)
-}
-
-fn zremrangebyrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove(request, By::Rank)
-}
-
-fn zremrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove(request, By::Score)
-}
-
-fn zremrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove(request, By::Lex)
 }
 
 fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
