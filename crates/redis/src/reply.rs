@@ -126,7 +126,7 @@ impl ReplyShape {
             (Self::DoneOrNot, Outcome::Done) => writer.integer(1),
             (Self::DoneOrNot | Self::Size, Outcome::Nothing) => writer.integer(0),
             (Self::Value | Self::FieldValue, Outcome::Value(value)) => writer.bulk(value),
-            (Self::Size, Outcome::Value(value)) => writer.integer(integer(value.len())),
+            (Self::Size, Outcome::Value(value)) => writer.count(value.len()),
             (Self::Word, Outcome::Text(word)) => writer.simple(word),
             (Self::Integer | Self::FieldInteger, Outcome::Integer(value)) => {
                 writer.integer(*value);
@@ -156,15 +156,14 @@ impl ReplyShape {
                 members.iter().for_each(|member| writer.bulk(member));
             }
             (Self::List, Outcome::Values(values)) => {
-                writer.array(values.len());
-                values.iter().for_each(|value| writer.bulk(value));
+                writer.bulks(values);
             }
             (Self::FirstOptional, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => write_optional(value.as_deref(), writer),
+                [value] => writer.optional(value.as_deref()),
                 _ => return false,
             },
             (Self::FieldSize, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => writer.integer(integer(value.as_ref().map_or(0, Vec::len))),
+                [value] => writer.count(value.as_ref().map_or(0, Vec::len)),
                 _ => return false,
             },
             (Self::Presence, Outcome::Optionals(values)) => match values.as_slice() {
@@ -173,7 +172,7 @@ impl ReplyShape {
             },
             (Self::Optionals, Outcome::Optionals(values)) => {
                 writer.array(values.len());
-                values.iter().for_each(|value| write_optional(value.as_deref(), writer));
+                values.iter().for_each(|value| writer.optional(value.as_deref()));
             }
             (Self::Pairs, Outcome::Pairs(pairs)) => {
                 writer.map(pairs.len());
@@ -183,12 +182,10 @@ impl ReplyShape {
                 }
             }
             (Self::Names, Outcome::Pairs(pairs)) => {
-                writer.array(pairs.len());
-                pairs.iter().for_each(|(name, _)| writer.bulk(name));
+                writer.bulks(pairs.iter().map(|(name, _)| name));
             }
             (Self::Values, Outcome::Pairs(pairs)) => {
-                writer.array(pairs.len());
-                pairs.iter().for_each(|(_, value)| writer.bulk(value));
+                writer.bulks(pairs.iter().map(|(_, value)| value));
             }
             (Self::Siblings, Outcome::Siblings(siblings)) => {
                 write_siblings(siblings, writer);
@@ -250,37 +247,24 @@ fn write_sum(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
     true
 }
 
-fn write_optional(value: Option<&[u8]>, writer: &mut Writer<'_>) {
-    match value {
-        Some(value) => writer.bulk(value),
-        None => writer.null(),
-    }
-}
-
 fn write_siblings(siblings: &Siblings, writer: &mut Writer<'_>) {
     writer.map(4);
-    writer.bulk(b"value");
-    write_optional(siblings.value.as_deref(), writer);
+    writer.field("value").optional(siblings.value.as_deref());
     writer.bulk(b"expires");
     match siblings.expiry {
-        Some(Millis(at)) => writer.integer(i64::try_from(at).unwrap_or(i64::MAX)),
+        Some(Millis(at)) => writer.count(at),
         None => writer.null(),
     }
-    writer.bulk(b"context");
-    writer.bulk(siblings.context.to_string().as_bytes());
-    writer.bulk(b"versions");
-    writer.array(siblings.versions.len());
+    writer.field("context").bulk(siblings.context.to_string().as_bytes());
+    writer.field("versions").array(siblings.versions.len());
     siblings.versions.iter().for_each(|sibling| write_sibling(sibling, writer));
 }
 
 fn write_sibling(sibling: &Sibling, writer: &mut Writer<'_>) {
     writer.map(3);
-    writer.bulk(b"dot");
-    writer.bulk(sibling.dot.to_string().as_bytes());
-    writer.bulk(b"time");
-    writer.bulk(sibling.time.to_string().as_bytes());
-    writer.bulk(b"value");
-    writer.bulk(&sibling.value);
+    writer.field("dot").bulk(sibling.dot.to_string().as_bytes());
+    writer.field("time").bulk(sibling.time.to_string().as_bytes());
+    writer.field("value").bulk(&sibling.value);
 }
 
 /// Converts a count to a RESP integer, saturating.

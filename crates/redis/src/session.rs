@@ -271,8 +271,7 @@ impl Session {
     pub fn write_last(&mut self, writer: &mut Writer<'_>) {
         writer.set_protocol(self.protocol);
         writer.map(1);
-        writer.bulk(b"sloppy");
-        writer.integer(std::mem::take(&mut self.sloppy_count));
+        writer.field("sloppy").integer(std::mem::take(&mut self.sloppy_count));
     }
 
     pub(crate) fn reseed(&mut self, seed: u64) {

@@ -53,7 +53,7 @@ impl Users {
     }
 
     /// Every user, by name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &User)> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &User)> {
         self.0.iter().map(|(name, user)| (name.as_str(), &**user))
     }
 }

@@ -13,7 +13,6 @@
 //! connection. Where it matters to clients, the bytes match Redis 7.2.
 
 mod double;
-mod encode;
 mod limits;
 mod number;
 mod reply;
@@ -21,9 +20,8 @@ mod request;
 mod writer;
 
 pub use double::DoubleText;
-pub use encode::encode_command;
 pub use limits::{Limits, ReplyLimits, Trust};
 pub use number::parse_integer;
 pub use reply::{ParsedReply, Replies, Reply, ReplyError, ReplyParser};
 pub use request::{ArgRange, Command, Parsed, Parser, ProtocolError, peek_commands};
-pub use writer::{Aggregate, Deferred, Protocol, Writer};
+pub use writer::{Aggregate, Deferred, Protocol, Writer, encode_command};

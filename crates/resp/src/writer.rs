@@ -144,10 +144,41 @@ impl<'a> Writer<'a> {
         }
     }
 
+    /// Appends a count or size as an integer, saturating.
+    pub fn count(&mut self, count: impl TryInto<i64>) {
+        self.integer(count.try_into().unwrap_or(i64::MAX));
+    }
+
     /// Appends a bulk string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        put_bulk(self.out, b'$', bytes);
+        put_header(self.out, b'$', bytes.len());
+        self.raw(bytes);
+        self.raw(b"\r\n");
+    }
+
+    /// Appends a bulk string, or a null.
+    pub fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) {
+        match bytes {
+            Some(bytes) => self.bulk(bytes.as_ref()),
+            None => self.null(),
+        }
+    }
+
+    /// Appends an array of bulk strings.
+    pub fn bulks(
+        &mut self,
+        all: impl IntoIterator<IntoIter: ExactSizeIterator, Item: AsRef<[u8]>>,
+    ) {
+        let all = all.into_iter();
+        self.array(all.len());
+        all.for_each(|bytes| self.bulk(bytes.as_ref()));
+    }
+
+    /// Appends the key of a map entry, and returns the writer for its value.
+    pub fn field(&mut self, name: &str) -> &mut Self {
+        self.bulk(name.as_bytes());
+        self
     }
 
     /// Appends a null.
@@ -293,9 +324,25 @@ impl<'a> Writer<'a> {
     }
 }
 
+/// Appends a command as an array of bulk strings.
+///
+/// Servers skip a command without arguments and do not answer it.
+///
+/// ```
+/// let mut out = Vec::new();
+/// resp::encode_command(&mut out, ["GET", "key"]);
+/// assert_eq!(out, b"*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n");
+/// ```
+pub fn encode_command(
+    out: &mut Vec<u8>,
+    args: impl IntoIterator<IntoIter: ExactSizeIterator, Item: AsRef<[u8]>>,
+) {
+    Writer::new(out, Protocol::Resp2).bulks(args);
+}
+
 /// Appends a marker, a length and a line end.
 #[inline]
-pub(crate) fn put_header(out: &mut Vec<u8>, marker: u8, length: usize) {
+fn put_header(out: &mut Vec<u8>, marker: u8, length: usize) {
     match u8::try_from(length) {
         Ok(digit @ 0..=9) => out.extend_from_slice(&[marker, b'0' + digit, b'\r', b'\n']),
         Ok(small @ 10..=99) => {
@@ -304,14 +351,6 @@ pub(crate) fn put_header(out: &mut Vec<u8>, marker: u8, length: usize) {
         }
         _ => put_number_line(out, marker, length),
     }
-}
-
-/// Appends a bulk string, or another string that is framed like one.
-#[inline]
-pub(crate) fn put_bulk(out: &mut Vec<u8>, marker: u8, bytes: &[u8]) {
-    put_header(out, marker, bytes.len());
-    out.extend_from_slice(bytes);
-    out.extend_from_slice(b"\r\n");
 }
 
 fn put_number_line(out: &mut Vec<u8>, marker: u8, number: impl itoa::Integer) {

@@ -3,11 +3,13 @@
 //! Users belong to the cluster, not to a node: the driver keeps them, and hashes their passwords.
 //! This module validates the arguments first.
 
+use causality::Millis;
+use resp::Writer;
+
 use crate::args::{is_keyword, parse_count};
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, row};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::users::{Entry, User, is_name, names_of_commands};
 use crate::{Query, Step, UsersChange, table};
@@ -51,17 +53,13 @@ fn whoami(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn users(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let users = request.session.guard.users();
-    request.writer.array(users.iter().count());
-    users.iter().for_each(|(name, _)| request.writer.bulk(name.as_bytes()));
+    request.writer.bulks(users.iter().map(|(name, _)| name));
     Ok(Step::Reply)
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let users = request.session.guard.users();
-    request.writer.array(users.iter().count());
-    for (name, user) in users.iter() {
-        request.writer.bulk(format!("user {name} {}", user.rules()).as_bytes());
-    }
+    request.writer.bulks(users.iter().map(|(name, user)| format!("user {name} {}", user.rules())));
     Ok(Step::Reply)
 }
 
@@ -82,20 +80,11 @@ fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     flags.push("sanitize-payload");
     writer.set(flags.len());
     flags.iter().for_each(|flag| writer.bulk(flag.as_bytes()));
-    writer.bulk(b"passwords");
-    writer.array(user.passwords().len());
-    user.passwords().iter().for_each(|stored| writer.bulk(stored.as_bytes()));
-    let words = [
-        ("commands", user.command_words()),
-        ("keys", user.key_words().join(" ")),
-        ("channels", user.channel_words().join(" ")),
-    ];
-    for (name, words) in words {
-        writer.bulk(name.as_bytes());
-        writer.bulk(words.as_bytes());
-    }
-    writer.bulk(b"selectors");
-    writer.array(0);
+    writer.field("passwords").bulks(user.passwords());
+    writer.field("commands").bulk(user.command_words().as_bytes());
+    writer.field("keys").bulk(user.key_words().join(" ").as_bytes());
+    writer.field("channels").bulk(user.channel_words().join(" ").as_bytes());
+    writer.field("selectors").array(0);
     Ok(Step::Reply)
 }
 
@@ -140,8 +129,7 @@ fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => return Err(Refusal::Arity),
     };
-    request.writer.array(names.len());
-    names.iter().for_each(|name| request.writer.bulk(name.as_bytes()));
+    request.writer.bulks(&names);
     Ok(Step::Reply)
 }
 
@@ -195,38 +183,23 @@ fn log(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let entries = request.session.guard.log.borrow().newest(count);
     request.writer.array(entries.len());
-    entries.iter().for_each(|entry| write_entry(request, entry));
+    entries.iter().for_each(|entry| write_entry(entry, request.now.date, request.writer));
     Ok(Step::Reply)
 }
 
-fn write_entry(request: &mut Request<'_, '_>, entry: &Entry) {
-    let now = request.now.date.0;
-    let writer = &mut *request.writer;
+fn write_entry(entry: &Entry, now: Millis, writer: &mut Writer<'_>) {
+    let age = now.0.saturating_sub(entry.created.0);
     writer.map(10);
-    writer.bulk(b"count");
-    writer.integer(integer(entry.count));
-    for (name, value) in [
-        ("reason", entry.reason.as_bytes()),
-        ("context", entry.context.as_bytes()),
-        ("object", &entry.object),
-        ("username", entry.user.as_bytes()),
-    ] {
-        writer.bulk(name.as_bytes());
-        writer.bulk(value);
-    }
-    writer.bulk(b"age-seconds");
-    let age = now.saturating_sub(entry.created.0);
-    writer.bulk(format!("{}.{:03}", age / 1000, age % 1000).as_bytes());
-    writer.bulk(b"client-info");
-    writer.bulk(entry.client.as_bytes());
-    for (name, value) in [
-        ("entry-id", entry.id),
-        ("timestamp-created", entry.created.0),
-        ("timestamp-last-updated", entry.updated.0),
-    ] {
-        writer.bulk(name.as_bytes());
-        writer.integer(integer(value));
-    }
+    writer.field("count").count(entry.count);
+    writer.field("reason").bulk(entry.reason.as_bytes());
+    writer.field("context").bulk(entry.context.as_bytes());
+    writer.field("object").bulk(&entry.object);
+    writer.field("username").bulk(entry.user.as_bytes());
+    writer.field("age-seconds").bulk(format!("{}.{:03}", age / 1000, age % 1000).as_bytes());
+    writer.field("client-info").bulk(entry.client.as_bytes());
+    writer.field("entry-id").count(entry.id);
+    writer.field("timestamp-created").count(entry.created.0);
+    writer.field("timestamp-last-updated").count(entry.updated.0);
 }
 
 /// User names and rules must be UTF-8.

@@ -106,8 +106,7 @@ impl PopKind {
             (Self::Elements(..), Outcome::Values(values)) if !values.is_empty() => {
                 writer.array(2);
                 writer.bulk(key);
-                writer.array(values.len());
-                values.iter().for_each(|value| writer.bulk(value));
+                writer.bulks(values);
             }
             (Self::Member(_), Outcome::Scored(members)) if !members.is_empty() => {
                 writer.array(1 + 2 * members.len());

@@ -12,7 +12,6 @@ use crate::families::tracking;
 use crate::hub::client_list::client_line;
 use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::session::{ClientId, ReplyMode};
 
@@ -90,7 +89,7 @@ fn get_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.integer(i64::try_from(request.session.id.0).unwrap_or(i64::MAX));
+    request.writer.count(request.session.id.0);
     Ok(Step::Reply)
 }
 
@@ -281,7 +280,7 @@ fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if is_old {
         return request.ok();
     }
-    request.writer.integer(integer(matched.len()));
+    request.writer.count(matched.len());
     Ok(Step::Reply)
 }
 

@@ -211,8 +211,7 @@ fn shards(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.writer.array(groups.len());
     for (_, ranges) in groups {
         request.writer.map(2);
-        request.writer.bulk(b"slots");
-        request.writer.array(2 * ranges.len());
+        request.writer.field("slots").array(2 * ranges.len());
         for range in &ranges {
             request.writer.integer(i64::from(range.first));
             request.writer.integer(i64::from(range.last));
@@ -235,20 +234,13 @@ fn write_shard_node(node: &ClusterNode, role: &str, writer: &mut Writer<'_>) {
         Liveness::Down => "fail",
     };
     writer.map(7);
-    writer.bulk(b"id");
-    writer.bulk(NodeName(node.id).to_string().as_bytes());
-    writer.bulk(b"port");
-    writer.integer(i64::from(node.port));
-    writer.bulk(b"ip");
-    writer.bulk(node.host.as_bytes());
-    writer.bulk(b"endpoint");
-    writer.bulk(node.host.as_bytes());
-    writer.bulk(b"role");
-    writer.bulk(role.as_bytes());
-    writer.bulk(b"replication-offset");
-    writer.integer(0);
-    writer.bulk(b"health");
-    writer.bulk(health.as_bytes());
+    writer.field("id").bulk(NodeName(node.id).to_string().as_bytes());
+    writer.field("port").integer(i64::from(node.port));
+    writer.field("ip").bulk(node.host.as_bytes());
+    writer.field("endpoint").bulk(node.host.as_bytes());
+    writer.field("role").bulk(role.as_bytes());
+    writer.field("replication-offset").integer(0);
+    writer.field("health").bulk(health.as_bytes());
 }
 
 /// The owners of a range, reachable ones first, so that clients fail over when the first is down.

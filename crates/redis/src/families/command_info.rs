@@ -1,6 +1,6 @@
 //! `COMMAND` and the `HELP` subcommands: introspection of the command table.
 
-use resp::{Aggregate, Writer};
+use resp::Writer;
 
 use crate::args::is_keyword;
 use crate::command::{ANYTIME, Category, Command, row};
@@ -115,8 +115,7 @@ fn write_details_alone(command: &Command, writer: &mut Writer<'_>) {
 
 fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
     writer.map(3);
-    writer.bulk(b"flags");
-    writer.set(keys.access.len());
+    writer.field("flags").set(keys.access.len());
     keys.access.iter().for_each(|access| writer.simple(access));
     writer.bulk(b"begin_search");
     if keys.span == Span::Streams {
@@ -145,30 +144,23 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
 
 fn write_search_for_word(word: &str, first: i64, writer: &mut Writer<'_>) {
     writer.map(2);
-    writer.bulk(b"type");
-    writer.bulk(b"keyword");
-    writer.bulk(b"spec");
-    writer.map(2);
-    writer.bulk(b"keyword");
-    writer.bulk(word.to_ascii_uppercase().as_bytes());
-    writer.bulk(b"startfrom");
-    writer.integer(first);
+    writer.field("type").bulk(b"keyword");
+    writer.field("spec").map(2);
+    writer.field("keyword").bulk(word.to_ascii_uppercase().as_bytes());
+    writer.field("startfrom").integer(first);
 }
 
 fn write_search(kind: &str, fields: &[(&str, i64)], writer: &mut Writer<'_>) {
     writer.map(2);
-    writer.bulk(b"type");
-    writer.bulk(kind.as_bytes());
-    writer.bulk(b"spec");
-    writer.map(fields.len());
+    writer.field("type").bulk(kind.as_bytes());
+    writer.field("spec").map(fields.len());
     for (name, value) in fields {
-        writer.bulk(name.as_bytes());
-        writer.integer(*value);
+        writer.field(name).integer(*value);
     }
 }
 
 fn count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.integer(integer(table::commands().len()));
+    request.writer.count(table::commands().len());
     Ok(Step::Reply)
 }
 
@@ -187,8 +179,7 @@ fn write_document(command: &Command, writer: &mut Writer<'_>) {
     let has_subcommands = !command.subcommands.is_empty();
     write_document_alone(command, 3 + usize::from(has_subcommands), writer);
     if has_subcommands {
-        writer.bulk(b"subcommands");
-        writer.map(command.subcommands.len());
+        writer.field("subcommands").map(command.subcommands.len());
         command.subcommands.iter().for_each(|one| write_document_alone(one, 3, writer));
     }
 }
@@ -197,24 +188,16 @@ fn write_document(command: &Command, writer: &mut Writer<'_>) {
 fn write_document_alone(command: &Command, count: usize, writer: &mut Writer<'_>) {
     writer.bulk(command.full_name().as_bytes());
     writer.map(count);
-    let facts =
-        [("summary", command.summary), ("since", command.since), ("group", command.group.name())];
-    for (name, fact) in facts {
-        writer.bulk(name.as_bytes());
-        writer.bulk(fact.as_bytes());
-    }
+    writer.field("summary").bulk(command.summary.as_bytes());
+    writer.field("since").bulk(command.since.as_bytes());
+    writer.field("group").bulk(command.group.name().as_bytes());
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let words = request.args_after_name();
     let filter = Filter::parse(words)?;
-    let deferred = request.writer.defer(Aggregate::Array);
-    let mut count = 0;
-    for command in table::rows().filter(|command| filter.takes(command)) {
-        request.writer.bulk(command.full_name().as_bytes());
-        count += 1;
-    }
-    request.writer.finish(deferred, count);
+    let names = table::rows().filter(|command| filter.takes(command)).map(Command::full_name);
+    request.writer.bulks(names.collect::<Vec<_>>());
     Ok(Step::Reply)
 }
 
@@ -257,8 +240,7 @@ impl<'a> Filter<'a> {
 
 fn get_keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let keys = keys_asked(request)?;
-    request.writer.array(keys.len());
-    keys.iter().for_each(|(key, _)| request.writer.bulk(key));
+    request.writer.bulks(keys.iter().map(|(key, _)| key));
     Ok(Step::Reply)
 }
 

@@ -37,10 +37,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 fn ping(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // In RESP2, a subscribed client gets the reply in the shape of a message.
     if request.session.is_in_subscriber_mode() {
-        let text = request.args_after_name();
-        request.writer.array(2);
-        request.writer.bulk(b"pong");
-        request.writer.bulk(text.first().copied().unwrap_or_default());
+        request.writer.bulks([&b"pong"[..], request.args.get(1).copied().unwrap_or_default()]);
         return Ok(Step::Reply);
     }
     match request.args {

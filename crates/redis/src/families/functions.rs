@@ -14,7 +14,6 @@ use crate::atomic::{
 use crate::command::{Command, Flag, row};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::{Query, Step, dump, glob};
 
@@ -158,28 +157,18 @@ fn list(
 
 fn write_library(name: &str, library: &Library, has_code: bool, writer: &mut Writer<'_>) {
     writer.map(3 + usize::from(has_code));
-    writer.bulk(b"library_name");
-    writer.bulk(name.as_bytes());
-    writer.bulk(b"engine");
-    writer.bulk(b"LUA");
-    writer.bulk(b"functions");
-    writer.array(library.functions.len());
+    writer.field("library_name").bulk(name.as_bytes());
+    writer.field("engine").bulk(b"LUA");
+    writer.field("functions").array(library.functions.len());
     for function in &library.functions {
         writer.map(3);
-        writer.bulk(b"name");
-        writer.bulk(function.name.as_bytes());
-        writer.bulk(b"description");
-        match &function.description {
-            Some(description) => writer.bulk(description.as_bytes()),
-            None => writer.null(),
-        }
-        writer.bulk(b"flags");
-        writer.set(function.flags.names().count());
+        writer.field("name").bulk(function.name.as_bytes());
+        writer.field("description").optional(function.description.as_ref());
+        writer.field("flags").set(function.flags.names().count());
         function.flags.names().for_each(|flag| writer.simple(flag));
     }
     if has_code {
-        writer.bulk(b"library_code");
-        writer.bulk(&library.code);
+        writer.field("library_code").bulk(&library.code);
     }
 }
 
@@ -244,8 +233,7 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return manage(request, |scripts, store, _, writer| {
             let libraries = scripts.with_libraries(store)?.libraries();
             writer.map(2);
-            writer.bulk(b"running_script");
-            writer.null();
+            writer.field("running_script").null();
             write_engines(libraries, writer);
             Ok(())
         });
@@ -255,29 +243,20 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let writer = &mut *request.writer;
     writer.map(2);
-    writer.bulk(b"running_script");
-    writer.map(3);
-    writer.bulk(b"name");
-    writer.bulk(&script.name);
-    writer.bulk(b"command");
+    writer.field("running_script").map(3);
+    writer.field("name").bulk(&script.name);
     let args: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
-    writer.array(args.len());
-    args.iter().for_each(|word| writer.bulk(word));
-    writer.bulk(b"duration_ms");
-    let took_ms = request.now.instant.0.saturating_sub(since.0);
-    writer.integer(i64::try_from(took_ms).unwrap_or(i64::MAX));
+    writer.field("command").bulks(args);
+    writer.field("duration_ms").count(request.now.instant.0.saturating_sub(since.0));
     write_engines(request.session.hub.scripts.borrow().libraries(), writer);
     Ok(Step::Reply)
 }
 
 fn write_engines(libraries: &BTreeMap<String, Library>, writer: &mut Writer<'_>) {
-    writer.bulk(b"engines");
-    writer.map(1);
-    writer.bulk(b"LUA");
-    writer.map(2);
-    writer.bulk(b"libraries_count");
-    writer.integer(integer(libraries.len()));
-    writer.bulk(b"functions_count");
+    writer.field("engines").map(1);
+    writer.field("LUA").map(2);
+    writer.field("libraries_count").count(libraries.len());
     writer
-        .integer(integer(libraries.values().map(|library| library.functions.len()).sum::<usize>()));
+        .field("functions_count")
+        .count(libraries.values().map(|library| library.functions.len()).sum::<usize>());
 }

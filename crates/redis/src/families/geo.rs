@@ -184,12 +184,7 @@ fn geohash(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
         let points = points(outcomes)?;
         writer.array(points.len());
-        for point in points {
-            match point {
-                Some(point) => writer.bulk(&hash::text(point)),
-                None => writer.null(),
-            }
-        }
+        points.into_iter().for_each(|point| writer.optional(point.map(hash::text)));
         Ok(())
     };
     if members.is_empty() {

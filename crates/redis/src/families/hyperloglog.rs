@@ -45,7 +45,7 @@ fn pfcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         for bytes in sketches(outcomes)? {
             joined.join(&Sketch::decode(bytes).map_err(|_| unexpected_outcome())?);
         }
-        writer.integer(i64::try_from(joined.count()).unwrap_or(i64::MAX));
+        writer.count(joined.count());
         Ok(())
     });
     request.run_round(operations, then)

@@ -15,7 +15,6 @@ use crate::families::scan_positions::{
     FullScan, ROUND_SHARDS_MAX, ScanPosition, ShardRequest, TypedKey, page,
 };
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};
@@ -167,8 +166,7 @@ pub(super) fn parse_cursor(text: &[u8]) -> Result<u64, Refusal> {
 fn write_page(cursor: u64, found: &[Vec<u8>], writer: &mut Writer<'_>) {
     writer.array(2);
     writer.bulk(cursor.to_string().as_bytes());
-    writer.array(found.len());
-    found.iter().for_each(|one| writer.bulk(one));
+    writer.bulks(found);
 }
 
 pub(super) struct ScanOptions<'a> {
@@ -234,12 +232,11 @@ impl KeyCollector {
 }
 
 fn write_keys(found: &[Vec<u8>], writer: &mut Writer<'_>) {
-    writer.array(found.len());
-    found.iter().for_each(|key| writer.bulk(key));
+    writer.bulks(found);
 }
 
 fn write_count(found: &[Vec<u8>], writer: &mut Writer<'_>) {
-    writer.integer(integer(found.len()));
+    writer.count(found.len());
 }
 
 fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -1,7 +1,7 @@
 //! `LCS`: the longest common subsequence of two strings.
 
 use api::{CallError, Operation, Outcome};
-use resp::{Aggregate, Writer};
+use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
@@ -9,7 +9,7 @@ use crate::command::{Command, READ, row};
 use crate::continuation::{Then, on_each, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{integer, write_failure};
+use crate::reply::write_failure;
 use crate::request::Request;
 
 /// The most pairs of bytes that are compared: the table of their lengths is held in memory.
@@ -86,7 +86,7 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
     let found = Common::find(left, right);
     match options {
         Options { matches: true, .. } => found.write_matches(options, writer),
-        Options { length: true, .. } => writer.integer(integer(found.text.len())),
+        Options { length: true, .. } => writer.count(found.text.len()),
         _ => writer.bulk(&found.text),
     }
     Ok(())
@@ -144,25 +144,20 @@ impl Common {
     fn write_matches(&self, options: Options, writer: &mut Writer<'_>) {
         let least = usize::try_from(options.match_size_min).unwrap_or(usize::MAX);
         writer.map(2);
-        writer.bulk(b"matches");
-        let deferred = writer.defer(Aggregate::Array);
         let wanted = self.matches.iter().filter(|one| one.size() >= least);
-        let mut count = 0;
+        writer.field("matches").array(wanted.clone().count());
         for one in wanted {
-            count += 1;
             writer.array(if options.match_sizes { 3 } else { 2 });
             for (start, end) in [one.left, one.right] {
                 writer.array(2);
-                writer.integer(integer(start));
-                writer.integer(integer(end));
+                writer.count(start);
+                writer.count(end);
             }
             if options.match_sizes {
-                writer.integer(integer(one.size()));
+                writer.count(one.size());
             }
         }
-        writer.finish(deferred, count);
-        writer.bulk(b"len");
-        writer.integer(integer(self.text.len()));
+        writer.field("len").count(self.text.len());
     }
 }
 

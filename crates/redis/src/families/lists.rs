@@ -98,8 +98,7 @@ fn write_popped(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
     match outcomes {
         [Outcome::Nothing] => writer.null_array(),
         [Outcome::Values(values)] => {
-            writer.array(values.len());
-            values.iter().for_each(|value| writer.bulk(value));
+            writer.bulks(values);
         }
         _ => return Err(unexpected_outcome()),
     }

@@ -12,7 +12,6 @@ use crate::continuation::Then;
 use crate::families::command_info::HELP;
 use crate::hub::{ClientAction, Push};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::session::Session;
 use crate::{Step, table};
@@ -110,10 +109,9 @@ fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     for entry in statistics.slow.iter().take(wanted) {
         writer.array(6);
         writer.integer(entry.id);
-        writer.integer(integer(entry.at.0 / 1000));
-        writer.integer(integer(entry.micros));
-        writer.array(entry.args.len());
-        entry.args.iter().for_each(|arg| writer.bulk(arg));
+        writer.count(entry.at.0 / 1000);
+        writer.count(entry.micros);
+        writer.bulks(&entry.args);
         writer.bulk(entry.peer.as_bytes());
         writer.bulk(&entry.name);
     }
@@ -122,7 +120,7 @@ fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn slow_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = request.session.hub.statistics.borrow().slow.len();
-    request.writer.integer(integer(count));
+    request.writer.count(count);
     Ok(Step::Reply)
 }
 
@@ -141,7 +139,7 @@ fn latest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(4);
         writer.bulk(event.as_bytes());
         for number in [at, took_ms, samples.greatest] {
-            writer.integer(integer(number));
+            writer.count(number);
         }
     }
     Ok(Step::Reply)
@@ -155,8 +153,8 @@ fn history(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     writer.array(found.map_or(0, |(_, samples)| samples.all.len()));
     for (at, took_ms) in found.into_iter().flat_map(|(_, samples)| &samples.all) {
         writer.array(2);
-        writer.integer(integer(*at));
-        writer.integer(integer(*took_ms));
+        writer.count(*at);
+        writer.count(*took_ms);
     }
     Ok(Step::Reply)
 }
@@ -168,7 +166,7 @@ fn reset_events(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     statistics
         .events
         .retain(|event, _| !names.is_empty() && !names.iter().any(|name| is_keyword(name, event)));
-    request.writer.integer(integer(before - statistics.events.len()));
+    request.writer.count(before - statistics.events.len());
     Ok(Step::Reply)
 }
 
@@ -213,16 +211,14 @@ fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     for (command, measured) in commands {
         writer.bulk(command.full_name().as_bytes());
         writer.map(2);
-        writer.bulk(b"calls");
-        writer.integer(integer(measured.count));
-        writer.bulk(b"histogram_usec");
-        let held = measured.buckets.iter().filter(|count| **count > 0);
-        writer.map(held.count());
+        writer.field("calls").count(measured.count);
+        let used = measured.buckets.iter().enumerate().filter(|(_, count)| **count > 0);
+        writer.field("histogram_usec").map(used.clone().count());
         let mut sum = 0;
-        for (power, count) in measured.buckets.iter().enumerate().filter(|(_, count)| **count > 0) {
+        for (power, count) in used {
             sum += count;
             writer.integer(1 << power);
-            writer.integer(integer(sum));
+            writer.count(sum);
         }
     }
     Ok(Step::Reply)

@@ -248,16 +248,10 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let usage = &request.session.hub.usage;
     let (count, bytes) =
         (usage.key_counts.iter().map(std::cell::Cell::get).sum::<u64>(), usage.bytes.get());
-    let facts = [
-        ("keys.count", count),
-        ("keys.bytes-per-key", bytes / count.max(1)),
-        ("dataset.bytes", bytes),
-    ];
-    request.writer.map(facts.len());
-    for (name, fact) in facts {
-        request.writer.bulk(name.as_bytes());
-        request.writer.integer(i64::try_from(fact).unwrap_or(i64::MAX));
-    }
+    request.writer.map(3);
+    request.writer.field("keys.count").count(count);
+    request.writer.field("keys.bytes-per-key").count(bytes / count.max(1));
+    request.writer.field("dataset.bytes").count(bytes);
     Ok(Step::Reply)
 }
 

@@ -111,10 +111,7 @@ fn confirm(request: &mut Request<'_, '_>, word: &str, name: Option<&[u8]>, kind:
     let writer = &mut *request.writer;
     writer.push(3);
     writer.bulk(word.as_bytes());
-    match name {
-        Some(name) => writer.bulk(name),
-        None => writer.null(),
-    }
+    writer.optional(name);
     writer.integer(count);
 }
 
@@ -162,7 +159,7 @@ fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let publication = Publication { kind, channel: channel.to_vec(), payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
     let act = move |writer: &mut Writer<'_>| {
-        writer.integer(integer(hub.deliver_locally(&publication)));
+        writer.count(hub.deliver_locally(&publication));
         hub.add_action(ClientAction::Publish(publication));
     };
     request.run_round(Vec::new(), Then::act(act))
@@ -178,8 +175,7 @@ fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let fits = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_exactly(pattern, name));
     let names: Vec<&[u8]> =
         channels.active(kind).map(|(name, _)| name).filter(|name| fits(name)).collect();
-    request.writer.array(names.len());
-    names.iter().for_each(|name| request.writer.bulk(name));
+    request.writer.bulks(&names);
     Ok(Step::Reply)
 }
 
@@ -188,15 +184,13 @@ fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal
     request.writer.array(2 * names.len());
     for name in names {
         request.writer.bulk(name);
-        request
-            .writer
-            .integer(integer(request.session.hub.channels.borrow().subscribers(kind, name)));
+        request.writer.count(request.session.hub.channels.borrow().subscribers(kind, name));
     }
     Ok(Step::Reply)
 }
 
 fn pattern_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = request.session.hub.channels.borrow().active(Kind::Pattern).count();
-    request.writer.integer(integer(count));
+    request.writer.count(count);
     Ok(Step::Reply)
 }

@@ -71,7 +71,7 @@ fn save_later(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn last_save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.integer(i64::try_from(request.now.date.0 / 1000).unwrap_or(i64::MAX));
+    request.writer.count(request.now.date.0 / 1000);
     Ok(Step::Reply)
 }
 
@@ -265,8 +265,6 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Replies with seconds and microseconds, at millisecond resolution.
 fn time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let millis = request.now.date.0;
-    request.writer.array(2);
-    request.writer.bulk((millis / 1000).to_string().as_bytes());
-    request.writer.bulk((millis % 1000 * 1000).to_string().as_bytes());
+    request.writer.bulks([millis / 1000, millis % 1000 * 1000].map(|part| part.to_string()));
     Ok(Step::Reply)
 }

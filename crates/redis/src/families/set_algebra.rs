@@ -10,7 +10,7 @@ use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Then, on_each, unexpected_outcome};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer};
+use crate::reply::ReplyShape;
 use crate::request::Request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +141,7 @@ fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let limit = parse_limit(words)?;
     let then = Then::write(move |outcomes, writer| {
         let count = Algebra::Intersection.combine(outcomes)?.len();
-        writer.integer(integer(count.min(limit)));
+        writer.count(count.min(limit));
         Ok(())
     });
     read_inputs(request, keys, &Operation::SetMembers, then)

@@ -335,12 +335,7 @@ fn answer(
 ) -> Result<Next, Refusal> {
     let Some(key) = store else {
         writer.array(found.len());
-        for value in &found {
-            match value {
-                Some(value) => writer.bulk(value),
-                None => writer.null(),
-            }
-        }
+        found.into_iter().for_each(|value| writer.optional(value));
         return Ok(Next::Answered);
     };
     let values = found.into_iter().map(Option::unwrap_or_default).collect();

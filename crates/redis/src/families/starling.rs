@@ -4,6 +4,7 @@ use api::{
     Consistency, ConsistencyError, Lifetime, Operation, SealedContext, StringOperation, Token,
     keyspaces, parse_keyspace,
 };
+use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, READ, WRITE, row};
@@ -104,7 +105,7 @@ fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut consistency = request.session.consistency();
     if args.is_empty() {
         let [read, write, ..] = consistency.describe();
-        write_map(request, &[read, write]);
+        write_map(&[read, write], request.writer);
         return Ok(Step::Reply);
     }
     for (what, value) in pairs(args)? {
@@ -157,8 +158,7 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             keyspaces().map(|(one, name)| (name, default_consistency.of(one))).collect();
         request.writer.map(all.len());
         for (name, consistency) in all {
-            request.writer.bulk(name.as_bytes());
-            write_map(request, &consistency.describe());
+            write_map(&consistency.describe(), request.writer.field(&name));
         }
         return Ok(Step::Reply);
     };
@@ -166,7 +166,7 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let keyspace = parse_keyspace(name).ok_or_else(unknown)?;
     let mut consistency = default_consistency.of(keyspace);
     if args.is_empty() {
-        write_map(request, &consistency.describe());
+        write_map(&consistency.describe(), request.writer);
         return Ok(Step::Reply);
     }
     let changes = pairs(args)?;
@@ -191,12 +191,9 @@ fn set(consistency: &mut Consistency, what: &str, value: &str) -> Result<(), Ref
     })
 }
 
-fn write_map(request: &mut Request<'_, '_>, pairs: &[(&str, String)]) {
-    request.writer.map(pairs.len());
-    for (what, value) in pairs {
-        request.writer.bulk(what.as_bytes());
-        request.writer.bulk(value.as_bytes());
-    }
+fn write_map(pairs: &[(&str, String)], writer: &mut Writer<'_>) {
+    writer.map(pairs.len());
+    pairs.iter().for_each(|(name, value)| writer.field(name).bulk(value.as_bytes()));
 }
 
 fn node(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

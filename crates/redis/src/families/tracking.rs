@@ -161,14 +161,10 @@ pub(super) fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     ];
     let flags = flags.iter().filter(|(_, is_set)| *is_set);
     writer.map(3);
-    writer.bulk(b"flags");
-    writer.set(flags.clone().count());
+    writer.field("flags").set(flags.clone().count());
     flags.for_each(|(name, _)| writer.bulk(name.as_bytes()));
-    writer.bulk(b"redirect");
-    writer.integer(redirect_of(session));
-    writer.bulk(b"prefixes");
-    writer.array(prefixes.len());
-    prefixes.iter().for_each(|prefix| writer.bulk(prefix));
+    writer.field("redirect").integer(redirect_of(session));
+    writer.field("prefixes").bulks(&prefixes);
     Ok(Step::Reply)
 }
 

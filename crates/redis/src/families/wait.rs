@@ -14,7 +14,6 @@ use crate::args::{parse_integer, parse_timeout_ms};
 use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 
 const fn wait_row(
@@ -47,7 +46,7 @@ type Write = fn(u64, &mut Writer<'_>);
 fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [others, timeout] = request.fixed_args();
     let others = u64::try_from(parse_integer(others)?).unwrap_or(0);
-    let write: Write = |reached, writer| writer.integer(integer(reached.saturating_sub(1)));
+    let write: Write = |reached, writer| writer.count(reached.saturating_sub(1));
     start(request, (others.saturating_add(1), false), timeout, write)
 }
 
@@ -63,8 +62,8 @@ fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = if others > 0 { others.saturating_add(1) } else { local };
     let write: Write = |reached, writer| {
         writer.array(2);
-        writer.integer(integer(reached.min(1)));
-        writer.integer(integer(reached.saturating_sub(1)));
+        writer.count(reached.min(1));
+        writer.count(reached.saturating_sub(1));
     };
     start(request, (count, true), timeout, write)
 }

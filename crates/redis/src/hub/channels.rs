@@ -77,8 +77,7 @@ impl Push {
                 writer.push(head.len() + 1);
                 head.iter().for_each(|word| writer.bulk(word));
                 let Some(keys) = keys else { return writer.null() };
-                writer.array(keys.len());
-                keys.iter().for_each(|key| writer.bulk(key));
+                writer.bulks(keys);
             }
             Self::RedirectBroken(client) => {
                 writer.push(2);

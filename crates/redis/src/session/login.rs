@@ -61,23 +61,14 @@ pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: 
 }
 
 fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
-    let id = i64::try_from(session.id.0).unwrap_or(i64::MAX);
-    let protocol = protocol_number(session.protocol);
     writer.map(7);
-    writer.bulk(b"server");
-    writer.bulk(b"redis");
-    writer.bulk(b"version");
-    writer.bulk(REDIS_VERSION.as_bytes());
-    writer.bulk(b"proto");
-    writer.integer(protocol);
-    writer.bulk(b"id");
-    writer.integer(id);
-    writer.bulk(b"mode");
-    writer.bulk(b"cluster");
-    writer.bulk(b"role");
-    writer.bulk(b"master");
-    writer.bulk(b"modules");
-    writer.array(0);
+    writer.field("server").bulk(b"redis");
+    writer.field("version").bulk(REDIS_VERSION.as_bytes());
+    writer.field("proto").integer(protocol_number(session.protocol));
+    writer.field("id").count(session.id.0);
+    writer.field("mode").bulk(b"cluster");
+    writer.field("role").bulk(b"master");
+    writer.field("modules").array(0);
 }
 
 /// Returns the protocol version as in `HELLO`.

@@ -340,7 +340,7 @@ impl Search {
             }
             if hash {
                 let bits = Cell::of_score(one.score.get()).bits();
-                writer.integer(i64::try_from(bits).unwrap_or(i64::MAX));
+                writer.count(bits);
             }
             if point {
                 write_point(one.point, writer);

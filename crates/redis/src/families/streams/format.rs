@@ -113,10 +113,6 @@ pub(super) fn write_plain(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Resu
     Ok(())
 }
 
-pub(super) fn write_count(count: u64, writer: &mut Writer<'_>) {
-    writer.integer(i64::try_from(count).unwrap_or(i64::MAX));
-}
-
 pub(super) fn write_id(id: StreamId, writer: &mut Writer<'_>) {
     writer.bulk(id.to_string().as_bytes());
 }
@@ -127,8 +123,7 @@ pub(super) fn write_entry(entry: &Entry, writer: &mut Writer<'_>) {
     if entry.fields.is_empty() {
         return writer.null_array();
     }
-    writer.array(entry.fields.len());
-    entry.fields.iter().for_each(|field| writer.bulk(field));
+    writer.bulks(&entry.fields);
 }
 
 pub(super) fn write_entries(entries: &[Entry], writer: &mut Writer<'_>) {

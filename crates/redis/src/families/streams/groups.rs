@@ -191,8 +191,7 @@ fn xautoclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(3);
         write_id(claimed.next, writer);
         shown.write(claimed, writer);
-        writer.array(claimed.deleted.len());
-        claimed.deleted.iter().for_each(|id| write_id(*id, writer));
+        writer.bulks(claimed.deleted.iter().map(StreamId::to_string));
     })
 }
 
@@ -222,10 +221,7 @@ impl Shown {
     fn write(self, Claimed { entries, .. }: &Claimed, writer: &mut Writer<'_>) {
         match self {
             Self::Entries => write_entries(entries, writer),
-            Self::Ids => {
-                writer.array(entries.len());
-                entries.iter().for_each(|entry| write_id(entry.id, writer));
-            }
+            Self::Ids => writer.bulks(entries.iter().map(|entry| entry.id.to_string())),
         }
     }
 }

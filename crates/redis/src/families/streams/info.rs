@@ -6,9 +6,7 @@ use api::streams::{
 };
 use resp::Writer;
 
-use super::format::{
-    Missing, of_stream, parse_range, write_count, write_entries, write_entry, write_id,
-};
+use super::format::{Missing, of_stream, parse_range, write_entries, write_entry, write_id};
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, READ, row};
@@ -38,12 +36,6 @@ pub(crate) const COMMANDS: &[Command] = &[
         .tips(&["nondeterministic_output"])
         .run(xpending),
 ];
-
-/// Writes the name of a field; its value follows.
-fn field<'a, 'w>(name: &str, writer: &'a mut Writer<'w>) -> &'a mut Writer<'w> {
-    writer.bulk(name.as_bytes());
-    writer
-}
 
 fn groups_of(outcomes: &[Outcome]) -> Result<&[GroupInfo], Refusal> {
     match outcomes.last().and_then(of_stream) {
@@ -81,8 +73,8 @@ fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             writer.array(4);
             write_id(pending.id, writer);
             writer.bulk(&pending.consumer);
-            write_count(now.minus(pending.delivered.0).0, writer);
-            write_count(pending.count, writer);
+            writer.count(now.minus(pending.delivered.0).0);
+            writer.count(pending.count);
         }
         Ok(())
     });
@@ -92,7 +84,7 @@ fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let [group] = groups_of(outcomes)? else { return Err(unexpected_outcome()) };
     writer.array(4);
-    write_count(group.pending_count(), writer);
+    writer.count(group.pending_count());
     let Some(IdRange { first, last }) = group.pending_range else {
         writer.null();
         writer.null();
@@ -104,9 +96,7 @@ fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Re
     let busy = group.consumers.iter().filter(|(_, consumer)| consumer.pending_count > 0);
     writer.array(busy.clone().count());
     for (name, consumer) in busy {
-        writer.array(2);
-        writer.bulk(name);
-        writer.bulk(consumer.pending_count.to_string().as_bytes());
+        writer.bulks([name, consumer.pending_count.to_string().as_bytes()]);
     }
     Ok(())
 }
@@ -118,9 +108,9 @@ fn consumers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(group.consumers.len());
         for (name, consumer) in &group.consumers {
             writer.map(3);
-            field("name", writer).bulk(name);
-            write_count(consumer.pending_count, field("pending", writer));
-            write_count(now.minus(consumer.seen.0).0, field("idle", writer));
+            writer.field("name").bulk(name);
+            writer.field("pending").count(consumer.pending_count);
+            writer.field("idle").count(now.minus(consumer.seen.0).0);
         }
         Ok(())
     });
@@ -134,9 +124,9 @@ fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(groups.len());
         for group in groups {
             writer.map(6);
-            field("name", writer).bulk(&group.name);
-            write_count(group.consumers.len() as u64, field("consumers", writer));
-            write_count(group.pending_count(), field("pending", writer));
+            writer.field("name").bulk(&group.name);
+            writer.field("consumers").count(group.consumers.len());
+            writer.field("pending").count(group.pending_count());
             write_position(group, writer);
         }
         Ok(())
@@ -146,11 +136,11 @@ fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
-    write_id(group.last, field("last-delivered-id", writer));
+    write_id(group.last, writer.field("last-delivered-id"));
     for (name, count) in [("entries-read", group.read_count), ("lag", group.lag)] {
         match count {
-            Some(count) => write_count(count, field(name, writer)),
-            None => field(name, writer).null(),
+            Some(count) => writer.field(name).count(count),
+            None => writer.field(name).null(),
         }
     }
 }
@@ -184,12 +174,12 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
         [StreamOutcome::Info(info)] => {
             writer.map(10);
             write_figures(info, writer);
-            write_count(info.group_count, field("groups", writer));
+            writer.field("groups").count(info.group_count);
             let (first, last) = info.ends.as_ref().map(|(first, last)| (first, last)).unzip();
             for (name, entry) in [("first-entry", first), ("last-entry", last)] {
                 match entry {
-                    Some(entry) => write_entry(entry, field(name, writer)),
-                    None => field(name, writer).null(),
+                    Some(entry) => write_entry(entry, writer.field(name)),
+                    None => writer.field(name).null(),
                 }
             }
         }
@@ -200,8 +190,8 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
         ] => {
             writer.map(9);
             write_figures(info, writer);
-            write_entries(entries, field("entries", writer));
-            field("groups", writer).array(all.len());
+            write_entries(entries, writer.field("entries"));
+            writer.field("groups").array(all.len());
             all.iter().for_each(|group| write_whole_group(group, writer));
         }
         _ => return Err(unexpected_outcome()),
@@ -210,43 +200,43 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
 }
 
 fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
-    write_count(info.length, field("length", writer));
+    writer.field("length").count(info.length);
     // There is no radix tree here; these numbers estimate what Redis would report.
     let blocks_count = info.length.div_ceil(super::STEP);
-    write_count(blocks_count, field("radix-tree-keys", writer));
-    write_count(blocks_count + 1, field("radix-tree-nodes", writer));
-    write_id(info.last, field("last-generated-id", writer));
-    write_id(info.max_deleted, field("max-deleted-entry-id", writer));
-    write_count(info.added_count, field("entries-added", writer));
+    writer.field("radix-tree-keys").count(blocks_count);
+    writer.field("radix-tree-nodes").count(blocks_count + 1);
+    write_id(info.last, writer.field("last-generated-id"));
+    write_id(info.max_deleted, writer.field("max-deleted-entry-id"));
+    writer.field("entries-added").count(info.added_count);
     let first = info.ends.as_ref().map_or(StreamId::ZERO, |(first, _)| first.id);
-    write_id(first, field("recorded-first-entry-id", writer));
+    write_id(first, writer.field("recorded-first-entry-id"));
 }
 
 fn write_whole_group(group: &GroupInfo, writer: &mut Writer<'_>) {
     writer.map(7);
-    field("name", writer).bulk(&group.name);
+    writer.field("name").bulk(&group.name);
     write_position(group, writer);
-    write_count(group.pending_count(), field("pel-count", writer));
-    field("pending", writer).array(group.pending.len());
+    writer.field("pel-count").count(group.pending_count());
+    writer.field("pending").array(group.pending.len());
     for pending in &group.pending {
         writer.array(4);
         write_id(pending.id, writer);
         writer.bulk(&pending.consumer);
-        write_count(pending.delivered.0, writer);
-        write_count(pending.count, writer);
+        writer.count(pending.delivered.0);
+        writer.count(pending.count);
     }
-    field("consumers", writer).array(group.consumers.len());
+    writer.field("consumers").array(group.consumers.len());
     for (name, consumer) in &group.consumers {
         writer.map(4);
-        field("name", writer).bulk(name);
-        write_count(consumer.seen.0, field("seen-time", writer));
-        write_count(consumer.pending_count, field("pel-count", writer));
-        field("pending", writer).array(consumer.pending.len());
+        writer.field("name").bulk(name);
+        writer.field("seen-time").count(consumer.seen.0);
+        writer.field("pel-count").count(consumer.pending_count);
+        writer.field("pending").array(consumer.pending.len());
         for pending in &consumer.pending {
             writer.array(3);
             write_id(pending.id, writer);
-            write_count(pending.delivered.0, writer);
-            write_count(pending.count, writer);
+            writer.count(pending.delivered.0);
+            writer.count(pending.count);
         }
     }
 }

@@ -14,7 +14,6 @@ use crate::continuation::{Then, unexpected_outcome};
 use crate::families::set_algebra::{parse_limit, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 
 /// A row of the commands that return their result.
@@ -258,7 +257,7 @@ fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let limit = parse_limit(words)?;
     let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
     let then = Then::write(move |outcomes, writer| {
-        writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));
+        writer.count(plan.combine(outcomes)?.len().min(limit));
         Ok(())
     });
     read_inputs(request, keys, &READ_ALL, then)
