@@ -16,9 +16,10 @@ use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome};
 
 use crate::args::is_keyword;
 use crate::command::{Command, Flag, Group};
-use crate::continuation::{Caller, Next, Then, unexpected_outcome};
+use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::families::transaction_batches::batch_command;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step, table};
@@ -28,7 +29,7 @@ pub use running_script::RunningScript;
 pub use script_forwarding::script_operation;
 pub(crate) use script_forwarding::send_script;
 pub(crate) use script_store::{FUNCTIONS, SCRIPTS, ScriptStore};
-pub(crate) use scripts::{Manage, RunOptions, ScriptCommand, ScriptRef, Scripts, refused};
+pub(crate) use scripts::{Manage, RunOptions, ScriptCommand, ScriptRef, Scripts};
 
 /// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];

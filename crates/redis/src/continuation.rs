@@ -18,11 +18,8 @@ use crate::command::{Command, Flag};
 use crate::command_timer::Named;
 use crate::hub::{BlockedKey, UnblockReason};
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, UNEXPECTED_OUTCOME, write_failure};
+use crate::reply::{ReplyShape, check_failures, unexpected_outcome};
 use crate::users::Permissions;
-
-/// Writes the reply from a round's outcomes.
-type Write = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal>>;
 
 /// Writes the reply from a round's outcomes, or returns the next round.
 type Continue = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal>>;
@@ -43,7 +40,7 @@ pub(crate) enum Then {
     /// Writes a common reply shape.
     Reply(ReplyShape),
     /// Writes a custom reply.
-    Write(Receives, Write),
+    Write(Receives, Continue),
     /// Writes a reply or starts another round.
     Continue(Receives, Continue),
     /// Makes no calls; runs once all earlier commands are answered.
@@ -199,14 +196,16 @@ impl Then {
     pub(crate) fn write(
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
     ) -> Self {
-        Self::Write(Receives::Successes, Box::new(write))
+        let next: Continue = Box::new(|all, writer| write(all, writer).map(|()| Next::Answered));
+        Self::Write(Receives::Successes, next)
     }
 
     /// Like [`Self::write`], but also receives failures.
     pub(crate) fn write_any(
         write: impl FnOnce(&[Outcome], &mut Writer<'_>) -> Result<(), Refusal> + 'static,
     ) -> Self {
-        Self::Write(Receives::All, Box::new(write))
+        let next: Continue = Box::new(|all, writer| write(all, writer).map(|()| Next::Answered));
+        Self::Write(Receives::All, next)
     }
 
     pub(crate) fn act(act: impl FnOnce(&mut Writer<'_>) + 'static) -> Self {
@@ -238,34 +237,20 @@ impl Then {
         outcomes: &[Outcome],
         writer: &mut Writer<'_>,
     ) -> Result<Next, Refusal> {
-        let (receives, next): (_, Continue) = match self {
-            Self::Reply(shape) => {
-                shape.write(outcomes, writer);
-                return Ok(Next::Answered);
+        match self {
+            Self::Reply(shape) => shape.write(outcomes, writer)?,
+            Self::Act(act) => act(writer),
+            Self::Write(..) | Self::Continue(..) if outcomes.is_empty() => {
+                return Err(unexpected_outcome());
             }
-            Self::Write(receives, write) => {
-                let next: Continue = Box::new(|outcomes, writer| {
-                    write(outcomes, writer)?;
-                    Ok(Next::Answered)
-                });
-                (receives, next)
+            Self::Write(receives, next) | Self::Continue(receives, next) => {
+                if receives == Receives::Successes {
+                    check_failures(outcomes)?;
+                }
+                return next(outcomes, writer);
             }
-            Self::Continue(receives, next) => (receives, next),
-            Self::Act(act) => {
-                act(writer);
-                return Ok(Next::Answered);
-            }
-        };
-        if receives == Receives::Successes
-            && let Some(error) = outcomes.iter().find_map(failure)
-        {
-            write_failure(error, writer);
-            return Ok(Next::Answered);
         }
-        if outcomes.is_empty() {
-            return Err(Refusal::text(UNEXPECTED_OUTCOME));
-        }
-        next(outcomes, writer)
+        Ok(Next::Answered)
     }
 }
 
@@ -279,18 +264,6 @@ impl Next {
     /// A round of one operation.
     pub(crate) fn one(key: Vec<u8>, operation: Operation, then: impl Into<Then>) -> Self {
         Self::Run(vec![(key, operation)], then.into())
-    }
-}
-
-/// The error for an outcome of the wrong type.
-pub(crate) const fn unexpected_outcome() -> Refusal {
-    Refusal::text(UNEXPECTED_OUTCOME)
-}
-
-const fn failure(outcome: &Outcome) -> Option<&CallError> {
-    match outcome {
-        Outcome::Failed(error) => Some(error),
-        _ => None,
     }
 }
 

@@ -1,10 +1,12 @@
 //! Error replies of commands. The texts match Redis, because clients compare them.
 
 use std::borrow::Cow;
+use std::fmt::Display;
 
+use api::CallError;
 use resp::Writer;
 
-/// The error with which a command is rejected.
+/// The error with which a command is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// Wrong number of arguments.
@@ -17,6 +19,8 @@ pub(crate) enum Refusal {
     InvalidExpire,
     /// The empty key is reserved: internally it denotes a whole keyspace.
     EmptyKey,
+    /// A call has failed.
+    Failed(CallError),
     /// Any other error, with its code. Bytes, because it may quote client input.
     Text(Cow<'static, [u8]>),
 }
@@ -28,6 +32,11 @@ impl Refusal {
 
     pub(crate) fn owned(text: impl Into<Vec<u8>>) -> Self {
         Self::Text(Cow::Owned(text.into()))
+    }
+
+    /// Builds an error with the code `ERR`.
+    pub(crate) fn generic(message: impl Display) -> Self {
+        Self::owned(format!("ERR {message}"))
     }
 
     /// Builds an error that quotes client input.
@@ -48,8 +57,37 @@ impl Refusal {
                 writer.error_fmt(format_args!("ERR invalid expire time in '{name}' command"));
             }
             Self::EmptyKey => writer.error("ERR the empty key is not supported"),
+            Self::Failed(error) => write_failure(error, writer),
             Self::Text(text) => writer.error(text),
         }
+    }
+}
+
+impl From<CallError> for Refusal {
+    fn from(error: CallError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Writes the error reply of a call that failed.
+pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
+    match error {
+        CallError::WrongType | CallError::NotASketch => {
+            writer.error_fmt(format_args!("WRONGTYPE {error}"));
+        }
+        CallError::NotEnoughReplicas { .. }
+        | CallError::NoOwner
+        | CallError::NoPrimary
+        | CallError::TooStale { .. } => {
+            writer.error_fmt(format_args!("NOREPLICAS {error}"));
+        }
+        CallError::Stream(api::streams::StreamError::GroupExists) => {
+            writer.error_fmt(format_args!("BUSYGROUP {error}"));
+        }
+        CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
+        CallError::SessionAhead => writer.error_fmt(format_args!("TRYAGAIN {error}")),
+        CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),
+        error => writer.error_fmt(format_args!("ERR {error}")),
     }
 }
 

@@ -9,6 +9,8 @@ use resp::Writer;
 
 use crate::clock::Now;
 use crate::expiry::TimeFormat;
+use crate::refusal::Refusal;
+use crate::refusal::write_failure;
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,53 +73,53 @@ pub(crate) enum ReplyShape {
     Siblings,
 }
 
-/// The reply to an outcome of the wrong type. It indicates a bug in the server.
-pub(crate) const UNEXPECTED_OUTCOME: &str =
-    "ERR internal error: the outcome does not fit the command";
+/// The error for an outcome of the wrong type. It indicates a bug in the server.
+pub(crate) const fn unexpected_outcome() -> Refusal {
+    Refusal::text("ERR internal error: the outcome does not fit the command")
+}
+
+/// Returns the error of the first call that failed.
+pub(crate) fn check_failures(outcomes: &[Outcome]) -> Result<(), Refusal> {
+    outcomes.iter().try_for_each(|outcome| match outcome {
+        Outcome::Failed(error) => Err(error.clone().into()),
+        _ => Ok(()),
+    })
+}
 
 impl ReplyShape {
-    pub(crate) fn write(self, outcomes: &[Outcome], writer: &mut Writer<'_>) {
-        if let Some(error) = outcomes.iter().find_map(|outcome| self.failure(outcome)) {
-            return self.write_error(error, writer);
+    pub(crate) fn write(
+        self,
+        outcomes: &[Outcome],
+        writer: &mut Writer<'_>,
+    ) -> Result<(), Refusal> {
+        outcomes.iter().try_for_each(|outcome| self.check(outcome))?;
+        match (self, outcomes) {
+            (_, []) => return Err(unexpected_outcome()),
+            (Self::EachValue, all) => write_each_value(all, writer)?,
+            (Self::Sum, all) => writer.integer(sum_of(all).ok_or_else(unexpected_outcome)?),
+            (Self::Ok, all) if all.iter().all(|one| *one == Outcome::Done) => writer.ok(),
+            (_, [one]) => self.write_one(one, writer)?,
+            _ => return Err(unexpected_outcome()),
         }
-        let is_written = match (self, outcomes) {
-            (_, []) => false,
-            (Self::EachValue, all) => write_each_value(all, writer),
-            (Self::Sum, all) => write_sum(all, writer),
-            (Self::Ok, all) if all.iter().all(|one| *one == Outcome::Done) => {
-                writer.ok();
-                true
-            }
-            (_, [one]) => self.write_one(one, writer),
-            _ => false,
-        };
-        if !is_written {
-            writer.error(UNEXPECTED_OUTCOME);
-        }
+        Ok(())
     }
 
-    fn failure(self, outcome: &Outcome) -> Option<&CallError> {
-        match (self, outcome) {
-            (Self::EachValue, Outcome::Failed(CallError::WrongType)) => None,
-            (_, Outcome::Failed(error)) => Some(error),
-            _ => None,
-        }
+    fn check(self, outcome: &Outcome) -> Result<(), Refusal> {
+        let Outcome::Failed(error) = outcome else { return Ok(()) };
+        Err(match (self, error) {
+            (Self::EachValue, CallError::WrongType) => return Ok(()),
+            (Self::FieldInteger, CallError::NotAnInteger) => {
+                Refusal::text("ERR hash value is not an integer")
+            }
+            (Self::FieldValue, CallError::NotANumber) => {
+                Refusal::text("ERR hash value is not a float")
+            }
+            _ => error.clone().into(),
+        })
     }
 
-    fn write_error(self, error: &CallError, writer: &mut Writer<'_>) {
-        match error {
-            CallError::NotAnInteger if self == Self::FieldInteger => {
-                writer.error("ERR hash value is not an integer");
-            }
-            CallError::NotANumber if self == Self::FieldValue => {
-                writer.error("ERR hash value is not a float");
-            }
-            error => write_failure(error, writer),
-        }
-    }
-
-    /// Writes the reply of a single-call command; returns false for an unexpected outcome.
-    fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
+    /// Writes the reply of a single-call command.
+    fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> Result<(), Refusal> {
         match (self, outcome) {
             (Self::OkOrNull | Self::Resolved, Outcome::Done)
             | (Self::Resolved, Outcome::Value(_))
@@ -131,10 +133,9 @@ impl ReplyShape {
             (Self::Integer | Self::FieldInteger, Outcome::Integer(value)) => {
                 writer.integer(*value);
             }
-            (Self::FirstInteger, Outcome::Integers(values)) => match values.as_slice() {
-                [value] => writer.integer(*value),
-                _ => return false,
-            },
+            (Self::FirstInteger, Outcome::Integers(values)) if let [value] = &values[..] => {
+                writer.integer(*value);
+            }
             (Self::Integers, Outcome::Integers(values)) => {
                 writer.array(values.len());
                 values.iter().for_each(|value| writer.integer(*value));
@@ -146,10 +147,10 @@ impl ReplyShape {
             }
             _ => return self.write_collection(outcome, writer),
         }
-        true
+        Ok(())
     }
 
-    fn write_collection(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
+    fn write_collection(self, outcome: &Outcome, writer: &mut Writer<'_>) -> Result<(), Refusal> {
         match (self, outcome) {
             (Self::Set, Outcome::Values(members)) => {
                 writer.set(members.len());
@@ -158,18 +159,15 @@ impl ReplyShape {
             (Self::List, Outcome::Values(values)) => {
                 writer.bulks(values);
             }
-            (Self::FirstOptional, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => writer.optional(value.as_deref()),
-                _ => return false,
-            },
-            (Self::FieldSize, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => writer.count(value.as_ref().map_or(0, Vec::len)),
-                _ => return false,
-            },
-            (Self::Presence, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => writer.integer(i64::from(value.is_some())),
-                _ => return false,
-            },
+            (Self::FirstOptional, Outcome::Optionals(values)) if let [value] = &values[..] => {
+                writer.optional(value.as_deref());
+            }
+            (Self::FieldSize, Outcome::Optionals(values)) if let [value] = &values[..] => {
+                writer.count(value.as_ref().map_or(0, Vec::len));
+            }
+            (Self::Presence, Outcome::Optionals(values)) if let [value] = &values[..] => {
+                writer.integer(i64::from(value.is_some()));
+            }
             (Self::Optionals, Outcome::Optionals(values)) => {
                 writer.array(values.len());
                 values.iter().for_each(|value| writer.optional(value.as_deref()));
@@ -190,40 +188,18 @@ impl ReplyShape {
             (Self::Siblings, Outcome::Siblings(siblings)) => {
                 write_siblings(siblings, writer);
             }
-            _ => return false,
+            _ => return Err(unexpected_outcome()),
         }
-        true
+        Ok(())
     }
 }
 
-/// Writes the error reply of a call that failed.
-pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
-    match error {
-        CallError::WrongType | CallError::NotASketch => {
-            writer.error_fmt(format_args!("WRONGTYPE {error}"));
-        }
-        CallError::NotEnoughReplicas { .. }
-        | CallError::NoOwner
-        | CallError::NoPrimary
-        | CallError::TooStale { .. } => {
-            writer.error_fmt(format_args!("NOREPLICAS {error}"));
-        }
-        CallError::Stream(api::streams::StreamError::GroupExists) => {
-            writer.error_fmt(format_args!("BUSYGROUP {error}"));
-        }
-        CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
-        CallError::SessionAhead => writer.error_fmt(format_args!("TRYAGAIN {error}")),
-        CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),
-        error => writer.error_fmt(format_args!("ERR {error}")),
-    }
-}
-
-fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
+fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let fits = |outcome: &Outcome| {
         matches!(outcome, Outcome::Value(_) | Outcome::Nothing | Outcome::Failed(_))
     };
     if !outcomes.iter().all(fits) {
-        return false;
+        return Err(unexpected_outcome());
     }
     writer.array(outcomes.len());
     for outcome in outcomes {
@@ -232,19 +208,14 @@ fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
             _ => writer.null(),
         }
     }
-    true
+    Ok(())
 }
 
-fn write_sum(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
-    let sum = outcomes.iter().try_fold(0_i64, |sum, outcome| match outcome {
+fn sum_of(outcomes: &[Outcome]) -> Option<i64> {
+    outcomes.iter().try_fold(0_i64, |sum, outcome| match outcome {
         Outcome::Integer(value) => sum.checked_add(*value),
         _ => None,
-    });
-    let Some(sum) = sum else {
-        return false;
-    };
-    writer.integer(sum);
-    true
+    })
 }
 
 fn write_siblings(siblings: &Siblings, writer: &mut Writer<'_>) {

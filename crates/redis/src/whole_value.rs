@@ -13,6 +13,9 @@ use api::{
 use causality::Millis;
 use cells::Keyspace;
 
+use crate::refusal::Refusal;
+use crate::request::Request;
+
 /// The whole value of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WholeValue {
@@ -43,6 +46,16 @@ pub(crate) struct KeyRef {
 }
 
 impl KeyRef {
+    /// A key of the session's keyspace.
+    pub(crate) fn of(request: &Request<'_, '_>, key: &[u8]) -> Self {
+        Self { keyspace: request.session.keyspace(), key: key.to_vec() }
+    }
+
+    /// Builds a batch of operations on this key.
+    pub(crate) fn batch(&self, operations: impl IntoIterator<Item = Operation>) -> Operation {
+        Operation::Batch(Batch::of(operations.into_iter().map(|one| self.part(one)).collect()))
+    }
+
     /// Builds a batch part for this key.
     pub(crate) fn part(&self, operation: Operation) -> Part {
         Part { keyspace: self.keyspace, key: self.key.clone(), operation }
@@ -56,7 +69,7 @@ impl KeyRef {
     /// Builds the batch that reads the whole value.
     pub(crate) fn read_all(&self) -> Operation {
         let all = ListOperation::Range { start: 0, stop: -1 };
-        let parts = [
+        self.batch([
             Operation::Version,
             Operation::Type,
             Operation::ExpiryOf,
@@ -68,9 +81,7 @@ impl KeyRef {
             Operation::Zset(ZsetOperation::All),
             StreamOperation::Copy.into(),
             FieldAction::AllExpiries.on(Vec::new()),
-        ];
-        let parts = parts.into_iter().map(|operation| self.part(operation)).collect();
-        Operation::Batch(Batch::of(parts))
+        ])
     }
 
     /// Builds the batch parts that replace the key's value and expiry.
@@ -104,22 +115,28 @@ impl KeyRef {
     }
 }
 
+/// Builds a batch that runs only if its checks hold; its outcome is `Nothing` otherwise.
+pub(crate) fn checked_batch(checks: Vec<Check>, parts: Vec<Part>) -> Operation {
+    Operation::Batch(Batch { checks, parts, idempotency_key: None })
+}
+
 impl StoredValue {
     /// Decodes the outcome of [`KeyRef::read_all`]; `None` if the key does not exist.
-    pub(crate) fn read(outcome: &Outcome) -> Result<Option<Self>, CallError> {
-        let odd = || CallError::Elsewhere("the answer is incomplete".to_owned());
-        let Outcome::Batch(parts) = outcome else { return Err(odd()) };
+    pub(crate) fn read(outcomes: &[Outcome]) -> Result<Option<Self>, Refusal> {
+        let incomplete =
+            || Refusal::from(CallError::Elsewhere("the answer is incomplete".to_owned()));
+        let [Outcome::Batch(parts)] = outcomes else { return Err(incomplete()) };
         let [Outcome::Integer(version), Outcome::Text(kind), expiry, contents @ ..] =
             parts.as_slice()
         else {
-            return Err(odd());
+            return Err(incomplete());
         };
         if *kind == "none" {
             return Ok(None);
         }
-        let Outcome::Expiry(expiry) = expiry else { return Err(odd()) };
+        let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
         let [string, sketch, list, set, map, zset, stream, expiries] = contents else {
-            return Err(odd());
+            return Err(incomplete());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
             ("string", Outcome::Value(value), ..) => WholeValue::String(value.clone()),
@@ -127,7 +144,7 @@ impl StoredValue {
             ("list", _, _, Outcome::Values(values), ..) => WholeValue::List(values.clone()),
             ("set", _, _, _, Outcome::Values(members), ..) => WholeValue::Set(members.clone()),
             ("hash", _, _, _, _, Outcome::Pairs(pairs), _) => {
-                let Outcome::Integers(expiries) = expiries else { return Err(odd()) };
+                let Outcome::Integers(expiries) = expiries else { return Err(incomplete()) };
                 let expiring = pairs.iter().zip(expiries).filter_map(|((field, _), at)| {
                     u64::try_from(*at).ok().map(|at| (field.clone(), Millis(at)))
                 });
@@ -143,10 +160,10 @@ impl StoredValue {
             _ => {
                 let failed = contents.iter().find_map(|one| match one {
                     Outcome::Failed(CallError::WrongType | CallError::NotASketch) => None,
-                    Outcome::Failed(error) => Some(error.clone()),
+                    Outcome::Failed(error) => Some(error.clone().into()),
                     _ => None,
                 });
-                return Err(failed.unwrap_or_else(odd));
+                return Err(failed.unwrap_or_else(incomplete));
             }
         };
         Ok(Some(Self { content, expiry: *expiry, version: *version }))

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation, Outcome};
+use api::{ANSWER_SIZE_MAX, Call, CallError, Check, Consistency, Outcome};
 use resp::Writer;
 
 use super::command::RunningCommand;
@@ -12,9 +12,11 @@ use super::running_script::RunningScript;
 use crate::command::Flag;
 use crate::hub::{BusyScript, ClientHub, EventClasses};
 use crate::keyspec::Keys;
-use crate::reply::{bound_reply, write_failure};
+use crate::refusal::write_failure;
+use crate::reply::bound_reply;
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
+use crate::whole_value::checked_batch;
 use crate::{ClusterView, Now, Origin, begin, table};
 
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
@@ -162,9 +164,8 @@ impl Execution {
     fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
         for check in std::mem::take(&mut self.checks) {
             let key = check.key.clone();
-            let batch = Batch { checks: vec![check], parts: Vec::new(), idempotency_key: None };
             let Consistency { read, write, staleness, order, .. } = self.session.consistency();
-            let operation = Operation::Batch(batch);
+            let operation = checked_batch(vec![check], Vec::new());
             let keyspace = self.session.keyspace();
             let call =
                 Call { keyspace, key, read, write, session: None, staleness, order, operation };

@@ -9,7 +9,6 @@ use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
 use cells::Keyspace;
 
 use super::execution::World;
-use crate::refusal::Refusal;
 
 pub(crate) const SCRIPTS: &[u8] = b"scripts";
 pub(crate) const FUNCTIONS: &[u8] = b"functions";
@@ -92,13 +91,4 @@ pub(super) fn call(key: &[u8], operation: Operation) -> Call {
 /// Extracts the entries from the outcome of `MapAll`.
 pub(super) fn texts_of(outcome: Outcome) -> Texts {
     if let Outcome::Pairs(pairs) = outcome { pairs } else { Vec::new() }
-}
-
-impl From<CallError> for Refusal {
-    fn from(error: CallError) -> Self {
-        let mut text = Vec::new();
-        let mut writer = resp::Writer::new(&mut text, resp::Protocol::Resp2);
-        crate::reply::write_failure(&error, &mut writer);
-        Self::owned(text.strip_prefix(b"-").unwrap_or(&text).trim_ascii_end().to_vec())
-    }
 }

@@ -41,7 +41,7 @@ impl Scripts {
     }
 
     pub(crate) fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Refusal> {
-        self.interpreter.compile(sha, body).map_err(|problem| refused(&problem))
+        self.interpreter.compile(sha, body).map_err(Refusal::generic)
     }
 
     /// Loads the libraries that were sent with a forwarded command.
@@ -191,7 +191,3 @@ impl Scripts {
 
 pub(super) const NO_SCRIPT: Refusal =
     Refusal::text("NOSCRIPT No matching script. Please use EVAL.");
-
-pub(crate) fn refused(problem: &lua::ErrorText) -> Refusal {
-    Refusal::owned(format!("ERR {problem}"))
-}

@@ -7,8 +7,9 @@ use super::bits::BITS_COUNT_MAX;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, READ_FAST, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -6,10 +6,10 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, row};
-use crate::continuation::{Next, Then, on_each, unexpected_outcome};
+use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer};
+use crate::reply::{ReplyShape, integer, unexpected_outcome};
 use crate::request::Request;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.

@@ -15,12 +15,12 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{counted_keys, is_keyword, parse_float, parse_timeout_ms};
 use crate::command::{Command, Flag, row};
-use crate::continuation::{Next, Then, Wait, unexpected_outcome};
+use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::{BlockedKey, ClientAction, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
@@ -217,10 +217,7 @@ impl Pop {
             };
             match outcome {
                 Outcome::Failed(CallError::WrongType) if attempt == Attempt::Retry => {}
-                Outcome::Failed(error) => {
-                    write_failure(error, writer);
-                    return Ok(Next::Answered);
-                }
+                Outcome::Failed(error) => return Err(error.clone().into()),
                 taken if self.kind.write(&key.1, taken, writer) => {
                     if let Some(blocking) = &self.blocking {
                         blocking.wake_next(key.clone());

@@ -12,11 +12,12 @@ use resp::{DoubleText, Writer};
 
 use crate::Step;
 use crate::command::{Command, READ, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::families::keyspace::{ScanOptions, parse_cursor};
 use crate::glob;
 use crate::hub::{ClientHub, cursor_of};
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// The minimum page size: small collections are returned whole, as in Redis.

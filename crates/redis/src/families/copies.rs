@@ -4,19 +4,21 @@
 //! also deletes the source. Across shards, the source is deleted afterwards if it is unchanged;
 //! otherwise the rename is retried.
 
-use api::{Batch, KEYSPACE_COUNT, Operation, Outcome};
+use api::{CallError, KEYSPACE_COUNT, Operation, Outcome};
+use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::check_failures;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::session::Database;
 use crate::slot::shard_of;
-use crate::whole_value::{KeyRef, StoredValue};
+use crate::whole_value::{KeyRef, StoredValue, checked_batch};
 
 /// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;
@@ -31,34 +33,25 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(WRITE)
         .key(&["RW", "access", "delete"])
         .keys(Keys::one(2, &["OW", "update"]))
-        .run(rename),
+        .run(|request| rename(request, Kind::Rename, Target::Replaced)),
     row("renamenx", 3, "1.0.0", "Rename a key, only if the new key does not exist")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
         .keys(Keys::one(2, &["OW", "insert"]))
-        .run(renamenx),
+        .run(|request| rename(request, Kind::RenameIfAbsent, Target::Kept)),
     row("move", 3, "1.0.0", "Move a key to another database")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "update"])
         .run(move_key),
 ];
 
-/// The reply of the command.
+/// The command, which decides the reply, and whether the source is deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ReplyKind {
-    /// `OK`, or an error if the source is missing.
-    Ok,
-    /// 1 or 0.
-    Count,
-    /// 1 or 0, or an error if the source is missing.
-    CountOfKey,
-}
-
-/// Whether the source is deleted.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Kept,
-    Deleted,
+enum Kind {
+    Copy,
+    Move,
+    Rename,
+    RenameIfAbsent,
 }
 
 /// Whether an existing target is overwritten.
@@ -72,15 +65,14 @@ enum Target {
 struct Transfer {
     from: KeyRef,
     to: KeyRef,
-    source: Source,
+    kind: Kind,
     target: Target,
-    reply_kind: ReplyKind,
     shard_count: u16,
     tries: u32,
 }
 
 fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([from, to], args) = request.split_args();
+    let ([_, to], args) = request.split_args();
     let mut args = args;
     let (mut database, mut target) = (request.session.database(), Target::Kept);
     while let [word, rest @ ..] = args {
@@ -96,31 +88,18 @@ fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             _ => return Err(Refusal::Syntax),
         };
     }
-    if from == to && database == request.session.database() {
-        return Err(Refusal::text("ERR source and destination objects are the same"));
-    }
-    start(request, from, (database, to), (Source::Kept, target, ReplyKind::Count))
+    start(request, Kind::Copy, KeyRef { keyspace: database.keyspace(), key: to.to_vec() }, target)
 }
 
-fn rename(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [from, to] = request.fixed_args();
-    let to = (request.session.database(), to);
-    start(request, from, to, (Source::Deleted, Target::Replaced, ReplyKind::Ok))
-}
-
-fn renamenx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [from, to] = request.fixed_args();
-    let to = (request.session.database(), to);
-    start(request, from, to, (Source::Deleted, Target::Kept, ReplyKind::CountOfKey))
+fn rename(request: &Request<'_, '_>, kind: Kind, target: Target) -> Result<Step, Refusal> {
+    let [_, to] = request.fixed_args();
+    start(request, kind, KeyRef::of(request, to), target)
 }
 
 fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, number] = request.fixed_args();
-    let database = parse_database(number)?;
-    if database == request.session.database() {
-        return Err(Refusal::text("ERR source and destination objects are the same"));
-    }
-    start(request, key, (database, key), (Source::Deleted, Target::Kept, ReplyKind::Count))
+    let to = KeyRef { keyspace: parse_database(number)?.keyspace(), key: key.to_vec() };
+    start(request, Kind::Move, to, Target::Kept)
 }
 
 fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
@@ -131,16 +110,15 @@ fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
 
 fn start(
     request: &Request<'_, '_>,
-    from: &[u8],
-    (database, to): (Database, &[u8]),
-    (source, target, reply_kind): (Source, Target, ReplyKind),
+    kind: Kind,
+    to: KeyRef,
+    target: Target,
 ) -> Result<Step, Refusal> {
-    let from = KeyRef { keyspace: request.session.keyspace(), key: from.to_vec() };
-    let to = KeyRef { keyspace: database.keyspace(), key: to.to_vec() };
-    let shard_count = request.view.shard_count;
-    request.start(
-        Transfer { from, to, source, target, reply_kind, shard_count, tries: 0 }.read_source()?,
-    )
+    let (from, shard_count) = (KeyRef::of(request, request.first_arg()), request.view.shard_count);
+    if from == to && matches!(kind, Kind::Copy | Kind::Move) {
+        return Err(Refusal::text("ERR source and destination objects are the same"));
+    }
+    request.start(Transfer { from, to, kind, target, shard_count, tries: 0 }.read_source()?)
 }
 
 impl Transfer {
@@ -150,120 +128,72 @@ impl Transfer {
         if self.tries > TRIES_MAX {
             return Err(Refusal::text("BUSY others keep writing to the key; try again"));
         }
-        let operations = vec![(self.from.key.clone(), self.from.read_all())];
-        let then = Then::next(move |outcomes, writer| {
-            let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-            match StoredValue::read(outcome) {
-                Ok(None) => {
-                    if self.reply_kind != ReplyKind::Count {
-                        return Err(Refusal::text("ERR no such key"));
-                    }
-                    writer.integer(0);
-                    Ok(Next::Answered)
-                }
-                Ok(Some(_)) if self.from == self.to => {
-                    self.write_reply(false, writer);
-                    Ok(Next::Answered)
-                }
-                Ok(Some(held)) => Ok(self.write(held)),
-                Err(error) => {
-                    write_failure(&error, writer);
-                    Ok(Next::Answered)
-                }
+        let (key, read) = (self.from.key.clone(), self.from.read_all());
+        let then = Then::next(move |outcomes, writer| match StoredValue::read(outcomes)? {
+            None if matches!(self.kind, Kind::Rename | Kind::RenameIfAbsent) => {
+                Err(CallError::NoSuchKey.into())
             }
+            Some(source) if self.from != self.to => Ok(self.write(source)),
+            _ => Ok(self.answer(0, writer)),
         });
-        Ok(Next::Run(operations, then))
+        Ok(Next::one(key, read, then))
     }
 
     /// Writes the target, and removes the source with it where one batch can do both.
-    fn write(self, held: StoredValue) -> Next {
+    fn write(self, source: StoredValue) -> Next {
         let is_kept = self.target == Target::Kept;
-        let mut checks: Vec<_> = is_kept.then(|| self.to.check(0)).into_iter().collect();
-        let mut parts = self.to.write(held.content, held.expiry);
-        let deletes_source = self.source == Source::Deleted;
-        let is_together = deletes_source && self.shard(&self.from) == self.shard(&self.to);
+        let mut checks = Vec::from_iter(is_kept.then(|| self.to.check(0)));
+        let mut parts = self.to.write(source.content, source.expiry);
+        let deletes_source = self.kind != Kind::Copy;
+        let shard = |key| shard_of(key, self.shard_count);
+        let is_together = deletes_source && shard(&self.from.key) == shard(&self.to.key);
         if is_together {
-            checks.push(self.from.check(held.version));
+            checks.push(self.from.check(source.version));
             parts.push(self.from.part(Operation::Delete));
         }
-        let operations =
-            (self.to.key.clone(), Operation::Batch(Batch { checks, parts, idempotency_key: None }));
+        let key = self.to.key.clone();
         let then = Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] if is_kept && is_together => self.read_target(),
-            [Outcome::Nothing] if is_kept => {
-                self.write_reply(false, writer);
-                Ok(Next::Answered)
-            }
+            [Outcome::Nothing] if is_kept && is_together => Ok(self.read_target()),
+            [Outcome::Nothing] if is_kept => Ok(self.answer(0, writer)),
             [Outcome::Nothing] => self.read_source(),
             [Outcome::Batch(done)] => {
-                if let Some(error) = first_failure(done) {
-                    write_failure(error, writer);
-                } else if deletes_source && !is_together {
-                    return Ok(self.remove(held.version));
-                } else {
-                    self.write_reply(true, writer);
-                }
-                Ok(Next::Answered)
+                check_failures(done)?;
+                let is_left = deletes_source && !is_together;
+                Ok(if is_left { self.remove(source.version) } else { self.answer(1, writer) })
             }
             _ => Err(unexpected_outcome()),
         });
-        Next::Run(vec![operations], then)
+        Next::one(key, checked_batch(checks, parts), then)
     }
 
     /// Finds out whether the check on the source or on the target failed.
-    fn read_target(self) -> Result<Next, Refusal> {
-        let operations = Batch::of(vec![self.to.part(Operation::Exists)]);
-        let operations = vec![(self.to.key.clone(), Operation::Batch(operations))];
+    fn read_target(self) -> Next {
+        let (key, exists) = (self.to.key.clone(), self.to.batch([Operation::Exists]));
         let then = Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Batch(found)] if found.as_slice() == [Outcome::Integer(0)] => {
-                self.read_source()
-            }
-            _ => {
-                self.write_reply(false, writer);
-                Ok(Next::Answered)
-            }
+            [Outcome::Batch(found)] if *found == [Outcome::Integer(0)] => self.read_source(),
+            _ => Ok(self.answer(0, writer)),
         });
-        Ok(Next::Run(operations, then))
+        Next::one(key, exists, then)
     }
 
     /// Deletes the source in a separate batch, if it is unchanged.
     fn remove(self, version: i64) -> Next {
-        let (checks, parts) =
-            (vec![self.from.check(version)], vec![self.from.part(Operation::Delete)]);
-        let operations = (
-            self.from.key.clone(),
-            Operation::Batch(Batch { checks, parts, idempotency_key: None }),
-        );
+        let (key, delete) = (self.from.key.clone(), self.from.part(Operation::Delete));
+        let batch = checked_batch(vec![self.from.check(version)], vec![delete]);
         let then = Then::next(move |outcomes, writer| match outcomes {
             // This command wrote the target, so the retry may overwrite it.
             [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.read_source(),
-            [Outcome::Batch(done)] if let Some(error) = first_failure(done) => {
-                write_failure(error, writer);
-                Ok(Next::Answered)
-            }
-            _ => {
-                self.write_reply(true, writer);
-                Ok(Next::Answered)
-            }
+            [Outcome::Batch(done)] => check_failures(done).map(|()| self.answer(1, writer)),
+            _ => Ok(self.answer(1, writer)),
         });
-        Next::Run(vec![operations], then)
+        Next::one(key, batch, then)
     }
 
-    fn shard(&self, key_ref: &KeyRef) -> u16 {
-        shard_of(&key_ref.key, self.shard_count)
-    }
-
-    fn write_reply(&self, is_done: bool, writer: &mut resp::Writer<'_>) {
-        match self.reply_kind {
-            ReplyKind::Ok => writer.ok(),
-            ReplyKind::Count | ReplyKind::CountOfKey => writer.integer(i64::from(is_done)),
+    fn answer(&self, written_count: i64, writer: &mut Writer<'_>) -> Next {
+        match self.kind {
+            Kind::Rename => writer.ok(),
+            _ => writer.integer(written_count),
         }
+        Next::Answered
     }
-}
-
-pub(crate) fn first_failure(outcomes: &[Outcome]) -> Option<&api::CallError> {
-    outcomes.iter().find_map(|outcome| match outcome {
-        Outcome::Failed(error) => Some(error),
-        _ => None,
-    })
 }

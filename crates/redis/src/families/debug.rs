@@ -3,17 +3,17 @@
 //! Reload subcommands reply `OK` and do nothing, because a reload would not change the data.
 //! Subcommands that change Redis's storage or replication are refused.
 
+use api::CallError;
 use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
 
 use crate::args::{is_keyword, parse_float};
 use crate::command::{ADMIN, Command, row};
-use crate::continuation::{Next, Then, Wait, unexpected_outcome};
+use crate::continuation::{Next, Then, Wait};
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
 use crate::hub::command_stats;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
 use crate::request::Request;
 use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 use crate::{Step, dump};
@@ -65,58 +65,39 @@ fn rest(since: Millis, until: Instant) -> Next {
 }
 
 fn object(request: &Request<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
-    let key_ref = KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() };
     let hub = std::rc::Rc::clone(&request.session.hub);
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        match StoredValue::read(outcome) {
-            Ok(None) => return Err(Refusal::text("ERR no such key")),
-            Ok(Some(held)) => {
-                let (size, encoding) =
-                    (dump::encode(&held.content).len(), encoding_of(&held.content, &hub));
-                // Values have no stable address; the field is there for clients that parse it.
-                writer.simple(format!(
-                    "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{size} lru:0 \
-                     lru_seconds_idle:0"
-                ));
-            }
-            Err(error) => write_failure(&error, writer),
-        }
+        let content = StoredValue::read(outcomes)?.ok_or(CallError::NoSuchKey)?.content;
+        let (size, encoding) = (dump::encode(&content).len(), encoding_of(&content, &hub));
+        // Values have no stable address; the field is there for clients that parse it.
+        writer.simple(format!(
+            "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{size} lru:0 \
+             lru_seconds_idle:0"
+        ));
         Ok(())
     });
-    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
+    request.call(key, KeyRef::of(request, key).read_all(), then)
 }
 
 /// Replies with a digest of each key's value; zeros for a missing key.
 fn digests(request: &Request<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
-    let keyspace = request.session.keyspace();
-    let key_refs = keys.iter().map(|key| KeyRef { keyspace, key: key.to_vec() });
-    let operations = key_refs.map(|key_ref| (key_ref.key.clone(), key_ref.read_all())).collect();
+    let reads = keys.iter().map(|key| (key.to_vec(), KeyRef::of(request, key).read_all()));
     let then = Then::write(|outcomes, writer| {
-        let held: Result<Vec<_>, _> = outcomes.iter().map(StoredValue::read).collect();
-        match held {
-            Ok(all) => {
-                writer.array(all.len());
-                for held in all {
-                    writer.simple(held.map_or("0".repeat(40), |held| digest(held.content)));
-                }
-            }
-            Err(error) => write_failure(&error, writer),
+        let values = outcomes.chunks(1).map(StoredValue::read).collect::<Result<Vec<_>, _>>()?;
+        writer.array(values.len());
+        for value in values {
+            writer.simple(value.map_or("0".repeat(40), |value| digest(value.content)));
         }
         Ok(())
     });
-    request.run_round(operations, then)
+    request.run_round(reads.collect(), then)
 }
 
 fn digest(mut content: WholeValue) -> String {
     match &mut content {
         WholeValue::Set(members) => members.sort_unstable(),
         WholeValue::Map(pairs, _) => pairs.sort_unstable(),
-        WholeValue::String(_)
-        | WholeValue::List(_)
-        | WholeValue::Zset(_)
-        | WholeValue::Sketch(_)
-        | WholeValue::Stream(_) => {}
+        _ => {}
     }
     let bytes = dump::encode(&content);
     let sum = bytes.iter().rev().take(8).map(|byte| format!("{byte:02x}")).collect::<String>();

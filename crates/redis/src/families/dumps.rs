@@ -7,18 +7,17 @@
 //! Payloads use Redis's plain RDB encodings where they exist, so Redis can restore them. Its packed
 //! encodings are rejected as bad data. A `HyperLogLog` has a type of its own.
 
-use api::{Batch, Outcome};
-use causality::Millis;
+use api::Outcome;
 
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Category, Command, GROW, READ, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::expiry::TimeFormat;
-use crate::families::copies::first_failure;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::check_failures;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
-use crate::whole_value::{KeyRef, StoredValue, WholeValue};
+use crate::whole_value::{KeyRef, StoredValue, checked_batch};
 use crate::{Step, dump};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -45,17 +44,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.first_arg());
+    let key = request.first_arg();
     let then = Then::write(|outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        match StoredValue::read(outcome) {
-            Ok(None) => writer.null(),
-            Ok(Some(held)) => writer.bulk(&dump::encode(&held.content)),
-            Err(error) => write_failure(&error, writer),
-        }
+        writer.optional(StoredValue::read(outcomes)?.map(|stored| dump::encode(&stored.content)));
         Ok(())
     });
-    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
+    request.call(key, KeyRef::of(request, key).read_all(), then)
 }
 
 /// The options of `RESTORE`.
@@ -111,31 +105,16 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
         dump::DumpError::Body => Refusal::text("ERR Bad data format"),
     })?;
-    write(request, &key_ref(request, key), (content, expiry), options.replaces)
-}
-
-fn write(
-    request: &Request<'_, '_>,
-    key_ref: &KeyRef,
-    (content, expiry): (WholeValue, Option<Millis>),
-    replaces: bool,
-) -> Result<Step, Refusal> {
-    let checks = if replaces { Vec::new() } else { vec![key_ref.check(0)] };
-    let batch = Batch { checks, parts: key_ref.write(content, expiry), idempotency_key: None };
-    let then = Then::next(|outcomes, writer| {
-        match outcomes {
-            [Outcome::Nothing] => writer.error("BUSYKEY Target key name already exists."),
-            [Outcome::Batch(done)] => match first_failure(done) {
-                Some(error) => write_failure(error, writer),
-                None => writer.ok(),
-            },
-            _ => return Err(unexpected_outcome()),
+    let target = KeyRef::of(request, key);
+    let checks = if options.replaces { Vec::new() } else { vec![target.check(0)] };
+    let then = Then::next(|outcomes, writer| match outcomes {
+        [Outcome::Nothing] => Err(Refusal::text("BUSYKEY Target key name already exists.")),
+        [Outcome::Batch(done)] => {
+            check_failures(done)?;
+            writer.ok();
+            Ok(Next::Answered)
         }
-        Ok(crate::continuation::Next::Answered)
+        _ => Err(unexpected_outcome()),
     });
-    request.run_round(vec![(key_ref.key.clone(), api::Operation::Batch(batch))], then)
-}
-
-fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
-    KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() }
+    request.call(key, checked_batch(checks, target.write(content, expiry)), then)
 }

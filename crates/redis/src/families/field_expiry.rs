@@ -6,10 +6,10 @@ use causality::Millis;
 use crate::Step;
 use crate::args::{is_keyword, owned, parse_integer};
 use crate::command::{Command, GROW_FAST, READ_FAST, Run, WRITE_FAST, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::expiry::{TimeFormat, Unit};
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// The latest expiry of a field that Redis takes.

@@ -8,8 +8,7 @@ use resp::Writer;
 use super::scripts::{reading_row, running_row};
 use crate::args::is_keyword;
 use crate::atomic::{
-    FUNCTIONS, Manage, RunOptions, ScriptCommand, ScriptRef, ScriptStore, Scripts, refused,
-    send_script,
+    FUNCTIONS, Manage, RunOptions, ScriptCommand, ScriptRef, ScriptStore, Scripts, send_script,
 };
 use crate::command::{Command, Flag, row};
 use crate::families::command_info::HELP;
@@ -118,7 +117,7 @@ fn load(
     }
     let interpreter = scripts.with_libraries(store)?;
     let name = interpreter.load(code, !options.is_empty(), || store.should_yield());
-    let name = name.map_err(|problem| refused(&problem))?;
+    let name = name.map_err(Refusal::generic)?;
     // Forces a reload, which also drops the library if the write below fails.
     scripts.invalidate_libraries();
     store.set(name.as_bytes(), code)?;
@@ -216,7 +215,7 @@ fn restore(
     // Forces a reload, which drops all of them if one failed to load.
     scripts.invalidate_libraries();
     // Redis quotes the library name in this error for `LOAD`, but not for `RESTORE`.
-    let names = loaded.map_err(|problem| refused(&problem.replace('\'', "").into()))?;
+    let names = loaded.map_err(|problem| Refusal::generic(problem.replace('\'', "")))?;
     if is_flushed {
         store.clear()?;
     }

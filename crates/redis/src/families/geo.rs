@@ -10,9 +10,9 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{is_keyword, owned, parse_float};
 use crate::command::{Command, GROW, READ, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Point, STEP_MAX};
 

@@ -9,9 +9,9 @@ use crate::args::{
     check_doubled, distinct, is_keyword, owned, pairs, parse_amount, parse_float, parse_integer,
 };
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// A row of the commands that return a whole hash.

@@ -6,10 +6,10 @@ use cells::types::sketch::Sketch;
 use crate::Step;
 use crate::args::owned;
 use crate::command::{Command, GROW, GROW_FAST, READ, row};
-use crate::continuation::{Next, Then, on_each, unexpected_outcome};
+use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -10,11 +10,12 @@ use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Category, Command, READ, READ_FAST, WRITE, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::families::scan_positions::{
     FullScan, ROUND_SHARDS_MAX, ScanPosition, ShardRequest, TypedKey, page,
 };
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};

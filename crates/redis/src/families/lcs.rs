@@ -6,10 +6,10 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, READ, row};
-use crate::continuation::{Then, on_each, unexpected_outcome};
+use crate::continuation::{Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// The most pairs of bytes that are compared: the table of their lengths is held in memory.
@@ -70,10 +70,7 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
             Outcome::Failed(CallError::WrongType) => {
                 return Err(Refusal::text("ERR The specified keys must contain string values"));
             }
-            Outcome::Failed(error) => {
-                write_failure(error, writer);
-                return Ok(());
-            }
+            Outcome::Failed(error) => return Err(error.clone().into()),
             _ => return Err(unexpected_outcome()),
         });
     }

@@ -8,9 +8,9 @@ use resp::Writer;
 use crate::Step;
 use crate::args::{is_keyword, owned, parse_count, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

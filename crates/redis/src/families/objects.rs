@@ -7,17 +7,18 @@
 use std::rc::Rc;
 
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
-use api::{Batch, CallError, ListOperation, Operation, Outcome, Paged, ZsetOperation};
+use api::{CallError, ListOperation, Operation, Outcome, Paged, ZsetOperation};
+use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, READ, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::families::command_info::HELP;
 use crate::hub::ClientHub;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{integer, write_failure};
+use crate::reply::{integer, unexpected_outcome};
 use crate::request::Request;
 use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
@@ -65,73 +66,58 @@ pub(crate) const SERVER_COMMANDS: &[Command] =
     ])];
 
 /// A key's type and size.
-struct KeySummary {
+struct KeySummary<'a> {
     kind: &'static str,
     /// The string, if it is one.
-    string: Option<Vec<u8>>,
+    string: Option<&'a [u8]>,
     count: i64,
 }
 
-impl KeySummary {
-    fn read(outcome: &Outcome) -> Option<Self> {
-        let Outcome::Batch(parts) = outcome else { return None };
-        let [Outcome::Text(kind), string, counts @ ..] = parts.as_slice() else { return None };
-        let string = match string {
-            Outcome::Value(value) => Some(value.clone()),
-            _ => None,
-        };
-        let count = counts.iter().find_map(|count| match count {
-            Outcome::Integer(count) => Some(*count),
-            _ => None,
-        });
-        Some(Self { kind, string, count: count.unwrap_or(0) })
-    }
-}
-
-fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
-    KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() }
-}
-
-/// Reads a key's type and size, and passes them to `go`.
+/// Reads a key's type and size, and continues with them if the key exists.
 fn read_summary(
     request: &Request<'_, '_>,
-    go: impl FnOnce(KeySummary, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
+    next: impl FnOnce(KeySummary<'_>, &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
 ) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.first_arg());
-    let parts = [
+    let batch = KeyRef::of(request, request.first_arg()).batch([
         Operation::Type,
         Operation::Get,
         Operation::List(ListOperation::Count),
         Operation::SetCount,
         Operation::MapCount,
         Operation::Zset(ZsetOperation::Count),
-    ];
-    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
-    let batch = Batch::of(parts);
+    ]);
     let then = Then::next(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        let found = KeySummary::read(outcome).ok_or_else(unexpected_outcome)?;
-        if found.kind == "none" {
+        let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
+        let [Outcome::Text(kind), string, counts @ ..] = parts.as_slice() else {
+            return Err(unexpected_outcome());
+        };
+        if *kind == "none" {
             writer.null();
             return Ok(Next::Answered);
         }
-        go(found, writer)
+        let string = if let Outcome::Value(value) = string { Some(&value[..]) } else { None };
+        let count = counts.iter().find_map(|count| match count {
+            Outcome::Integer(count) => Some(*count),
+            _ => None,
+        });
+        next(KeySummary { kind, string, count: count.unwrap_or(0) }, writer)
     });
-    request.run_round(vec![(key_ref.key.clone(), Operation::Batch(batch))], then)
+    request.call(request.first_arg(), batch, then)
 }
 
 fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.first_arg());
+    let key_ref = KeyRef::of(request, request.first_arg());
     let hub = Rc::clone(&request.session.hub);
     read_summary(request, move |found, writer| {
-        let name = match (found.kind, &found.string) {
-            ("string", value) => encoding_of_string(value.as_deref()),
-            ("list", _) => "quicklist",
-            ("stream", _) => "stream",
-            _ => match encoding_of_size(found.kind, found.count, &hub) {
-                Some(name) => name,
-                None => return Ok(read_encoding(&key_ref, hub)),
-            },
+        let exceeds = |name| found.count > hub.settings.borrow().number(name);
+        let name = match found.kind {
+            "string" => encoding_of_string(found.string),
+            "list" => "quicklist",
+            "stream" => "stream",
+            "set" if exceeds("set-max-intset-entries") => "hashtable",
+            "hash" if exceeds("hash-max-listpack-entries") => "hashtable",
+            "zset" if exceeds("zset-max-listpack-entries") => "skiplist",
+            _ => return Ok(read_encoding(&key_ref, hub)),
         };
         writer.bulk(name.as_bytes());
         Ok(Next::Answered)
@@ -140,17 +126,11 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Reads a small collection, whose encoding depends on its elements.
 fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
-    let operations = vec![(key_ref.key.clone(), key_ref.read_all())];
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        match StoredValue::read(outcome) {
-            Ok(Some(held)) => writer.bulk(encoding_of(&held.content, &hub).as_bytes()),
-            Ok(None) => writer.null(),
-            Err(error) => write_failure(&error, writer),
-        }
+        writer.optional(StoredValue::read(outcomes)?.map(|one| encoding_of(&one.content, &hub)));
         Ok(())
     });
-    Next::Run(operations, then)
+    Next::one(key_ref.key.clone(), key_ref.read_all(), then)
 }
 
 fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
@@ -163,28 +143,10 @@ fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
     }
 }
 
-/// Returns the encoding if the size alone decides.
-fn encoding_of_size(kind: &str, count: i64, hub: &ClientHub) -> Option<&'static str> {
-    let settings = hub.settings.borrow();
-    match kind {
-        "set" => (count > settings.number("set-max-intset-entries")).then_some("hashtable"),
-        "hash" => (count > settings.number("hash-max-listpack-entries")).then_some("hashtable"),
-        "zset" => (count > settings.number("zset-max-listpack-entries")).then_some("skiplist"),
-        _ => None,
-    }
-}
-
 /// Names the encoding that Redis would choose.
 pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str {
     let settings = hub.settings.borrow();
     let number = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
-    let fits = |kind: &str, count: usize, mut sizes: &mut dyn Iterator<Item = usize>| {
-        let (entries, value) = match kind {
-            "hash" => ("hash-max-listpack-entries", "hash-max-listpack-value"),
-            _ => ("zset-max-listpack-entries", "zset-max-listpack-value"),
-        };
-        count <= number(entries) && (&mut sizes).all(|size| size <= number(value))
-    };
     match content {
         WholeValue::String(value) => encoding_of_string(Some(value)),
         WholeValue::Sketch(_) => "raw",
@@ -196,12 +158,16 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
             if is_small && all { "intset" } else { "hashtable" }
         }
         WholeValue::Map(pairs, _) => {
-            let mut sizes = pairs.iter().flat_map(|(field, value)| [field.len(), value.len()]);
-            if fits("hash", pairs.len(), &mut sizes) { "listpack" } else { "hashtable" }
+            let size_max = number("hash-max-listpack-value");
+            let is_small = pairs.len() <= number("hash-max-listpack-entries")
+                && pairs.iter().all(|(field, value)| field.len().max(value.len()) <= size_max);
+            if is_small { "listpack" } else { "hashtable" }
         }
         WholeValue::Zset(scored) => {
-            let mut sizes = scored.iter().map(|(member, _)| member.len());
-            if fits("zset", scored.len(), &mut sizes) { "listpack" } else { "skiplist" }
+            let size_max = number("zset-max-listpack-value");
+            let is_small = scored.len() <= number("zset-max-listpack-entries")
+                && scored.iter().all(|(member, _)| member.len() <= size_max);
+            if is_small { "listpack" } else { "skiplist" }
         }
     }
 }
@@ -230,7 +196,7 @@ fn idle_time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn reference_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     read_summary(request, |found, writer| {
-        let number = found.string.as_deref().and_then(resp::parse_integer);
+        let number = found.string.and_then(resp::parse_integer);
         let is_shared = number.is_some_and(|number| (0..SHARED_BELOW).contains(&number));
         writer.integer(if is_shared { SHARED_COUNT } else { 1 });
         Ok(Next::Answered)
@@ -275,7 +241,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         };
         match parts.chunks(2).find(|pair| !pair.iter().any(is_other_type)) {
             Some([Outcome::Failed(error), _] | [_, Outcome::Failed(error)]) => {
-                write_failure(error, writer);
+                return Err(error.clone().into());
             }
             Some([_, Outcome::Nothing]) => writer.null(),
             Some([Outcome::Integer(count), sample]) => {
@@ -287,7 +253,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call(key, read_sample(&key_ref(request, key), limit), then)
+    request.call(key, read_sample(&KeyRef::of(request, key), limit), then)
 }
 
 /// Builds a batch with two parts for each type: the number of elements, and the first `limit`.
@@ -304,7 +270,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
         [Operation::Zset(ZsetOperation::Count), page(Paged::Zset)],
         [StreamOperation::Length.into(), entries.into()],
     ];
-    Operation::Batch(Batch::of(pairs.into_iter().flatten().map(|one| key_ref.part(one)).collect()))
+    key_ref.batch(pairs.into_iter().flatten())
 }
 
 fn element_sizes(sample: &Outcome) -> Vec<usize> {

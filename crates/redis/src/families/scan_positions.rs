@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use api::{Operation, Outcome, Position, ShardOperation};
 
-use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 
 /// The most shards that one round reads.
 pub(super) const ROUND_SHARDS_MAX: u16 = 256;

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use api::{Operation, Outcome};
+use api::{CallError, Operation, Outcome};
 
 use crate::Step;
 use crate::args::{counted_keys, is_keyword};
 use crate::command::{Command, GROW, READ, row};
-use crate::continuation::{Next, Then, on_each, unexpected_outcome};
+use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub(crate) fn read_inputs(
             _ => 0,
         });
         if counts.sum::<usize>() > count_max {
-            return Err(Refusal::owned(format!("ERR {}", api::CallError::TooManyReads)));
+            return Err(CallError::TooManyReads.into());
         }
         then.run(outcomes, writer)
     };

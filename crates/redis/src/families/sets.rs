@@ -7,10 +7,10 @@ use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{distinct, owned, parse_amount, parse_count};
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

@@ -5,16 +5,16 @@
 
 use std::cmp::Ordering;
 
-use api::{Batch, CallError, ListOperation, Operation, Outcome, ZsetOperation};
+use api::{CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_float, parse_float_leniently, parse_integer};
 use crate::command::{Category, Command, Flag, row};
-use crate::continuation::{Next, Operations, Then, unexpected_outcome};
+use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::integer;
+use crate::reply::{integer, unexpected_outcome};
 use crate::request::Request;
 use crate::whole_value::KeyRef;
 
@@ -153,16 +153,13 @@ impl SortOptions {
 fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
     let ([key], args) = request.split_args();
     let options = SortOptions::parse(args, may_store)?;
-    let key_ref = KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() };
     let all = ListOperation::Range { start: 0, stop: -1 };
-    let parts = [
+    let batch = KeyRef::of(request, key).batch([
         Operation::Type,
         Operation::List(all),
         Operation::SetMembers,
         Operation::Zset(ZsetOperation::All),
-    ];
-    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
-    let batch = Operation::Batch(Batch::of(parts));
+    ]);
     let then = Then::next(move |outcomes, writer| {
         let elements = elements(outcomes)?;
         match options.by.clone() {
@@ -175,7 +172,7 @@ fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
             None => finish(options, elements, None, writer),
         }
     });
-    request.run_round(vec![(key_ref.key.clone(), batch)], then)
+    request.call(key, batch, then)
 }
 
 /// Extracts the elements in their stored order.
@@ -194,11 +191,8 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
         }
         ("list", Outcome::Failed(error), ..)
         | ("set", _, Outcome::Failed(error), _)
-        | ("zset", _, _, Outcome::Failed(error)) => Err(too_large(error)),
-        _ => {
-            let text = format!("WRONGTYPE {}", CallError::WrongType);
-            Err(Refusal::owned(text))
-        }
+        | ("zset", _, _, Outcome::Failed(error)) => Err(Refusal::generic(error)),
+        _ => Err(CallError::WrongType.into()),
     }
 }
 
@@ -234,7 +228,9 @@ impl LookUp {
             let at = self.found.len();
             let element = &self.elements[at / self.patterns.len()];
             let pattern = &self.patterns[at % self.patterns.len()];
-            self.size.add(LOOKUP_SIZE + pattern.size() + element.len()).map_err(too_large)?;
+            self.size
+                .add(LOOKUP_SIZE + pattern.size() + element.len())
+                .map_err(Refusal::generic)?;
             self.found.push(match pattern {
                 Pattern::Element => Some(element.clone()),
                 _ => None,
@@ -249,15 +245,12 @@ impl LookUp {
         }
         let then = Then::next_any(move |outcomes, writer| {
             for (place, outcome) in places.into_iter().zip(outcomes) {
-                self.size.add(outcome.size()).map_err(too_large)?;
+                self.size.add(outcome.size()).map_err(Refusal::generic)?;
                 self.found[place] = match outcome {
                     Outcome::Value(value) => Some(value.clone()),
                     Outcome::Optionals(values) => values.first().cloned().flatten(),
                     Outcome::Nothing | Outcome::Failed(CallError::WrongType) => None,
-                    Outcome::Failed(error) => {
-                        crate::reply::write_failure(error, writer);
-                        return Ok(Next::Answered);
-                    }
+                    Outcome::Failed(error) => return Err(error.clone().into()),
                     _ => return Err(unexpected_outcome()),
                 };
             }
@@ -265,10 +258,6 @@ impl LookUp {
         });
         Ok(Next::Run(operations, then))
     }
-}
-
-fn too_large(error: impl std::fmt::Display) -> Refusal {
-    Refusal::owned(format!("ERR {error}"))
 }
 
 /// Sorts, applies `LIMIT` and `GET`, and returns or stores the result.

@@ -1,8 +1,7 @@
 //! `STARLING`: commands with no Redis equivalent.
 
 use api::{
-    Consistency, ConsistencyError, Lifetime, Operation, SealedContext, StringOperation, Token,
-    keyspaces, parse_keyspace,
+    Consistency, ConsistencyError, Lifetime, Operation, StringOperation, keyspaces, parse_keyspace,
 };
 use resp::Writer;
 
@@ -187,7 +186,7 @@ fn pairs(args: &[&[u8]]) -> Result<Vec<(String, String)>, Refusal> {
 fn set(consistency: &mut Consistency, what: &str, value: &str) -> Result<(), Refusal> {
     consistency.set(what, value).map_err(|error| match error {
         ConsistencyError::Unknown => Refusal::Syntax,
-        error => Refusal::owned(format!("ERR {error}")),
+        error => Refusal::generic(error),
     })
 }
 
@@ -216,8 +215,7 @@ fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [] => Ok(Step::Query(Query::Token)),
         [word] if is_keyword(word, "get") => Ok(Step::Query(Query::Token)),
         [word, token] if is_keyword(word, "set") => {
-            let token: Result<Token, _> = String::from_utf8_lossy(token).parse();
-            let token = token.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
+            let token = String::from_utf8_lossy(token).parse().map_err(Refusal::generic)?;
             Ok(Step::Query(Query::AdoptToken(token)))
         }
         _ => Err(Refusal::Syntax),
@@ -230,8 +228,7 @@ fn resolve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [key, context, value] => (*key, context, Some(value.to_vec())),
         _ => return Err(Refusal::Syntax),
     };
-    let context: Result<SealedContext, _> = String::from_utf8_lossy(context).parse();
-    let context = context.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
+    let context = String::from_utf8_lossy(context).parse().map_err(Refusal::generic)?;
     let lifetime = Lifetime::Forever;
     let resolve = StringOperation::Resolve { value, lifetime, context };
     request.call(key, Operation::String(resolve), ReplyShape::Resolved)

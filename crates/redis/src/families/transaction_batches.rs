@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
-use crate::continuation::{Caller, Next, Then, unexpected_outcome};
+use crate::continuation::{Caller, Next, Then};
 use crate::refusal::Refusal;
-use crate::reply::{bound_reply, write_failure};
+use crate::reply::{bound_reply, unexpected_outcome};
 use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step};
 
@@ -133,9 +133,15 @@ impl Run {
             return self.next(writer);
         }
         let calls = self.take_checks().into_calls(&self.caller);
-        let then = Then::next_any(move |outcomes, writer| match verdict(outcomes) {
-            Verdict::Done => self.next(writer),
-            other => other.write(writer),
+        let then = Then::next_any(move |outcomes, writer| {
+            for outcome in outcomes {
+                match outcome {
+                    Outcome::Failed(error) => return Err(error.clone().into()),
+                    Outcome::Nothing => return Ok(abort(writer)),
+                    _ => {}
+                }
+            }
+            self.next(writer)
         });
         Ok(Next::Call(calls, then))
     }
@@ -194,7 +200,7 @@ impl Run {
         let calls = batches.into_calls(&self.caller);
         let then = Then::next_any(move |outcomes, writer| {
             if outcomes.contains(&Outcome::Nothing) {
-                return Verdict::Changed.write(writer);
+                return Ok(abort(writer));
             }
             let protocol = writer.protocol();
             for (reply, called) in together {
@@ -247,32 +253,10 @@ fn has_no_calls(planned: &Planned) -> bool {
     }
 }
 
-/// The result of checking the watched keys.
-enum Verdict {
-    Done,
-    Changed,
-    Failed(CallError),
-}
-
-fn verdict(outcomes: &[Outcome]) -> Verdict {
-    for outcome in outcomes {
-        match outcome {
-            Outcome::Failed(error) => return Verdict::Failed(error.clone()),
-            Outcome::Nothing => return Verdict::Changed,
-            _ => {}
-        }
-    }
-    Verdict::Done
-}
-
-impl Verdict {
-    fn write(self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
-        match self {
-            Self::Failed(error) => write_failure(&error, writer),
-            Self::Changed | Self::Done => writer.null_array(),
-        }
-        Ok(Next::Answered)
-    }
+/// Answers that a watched key has changed.
+fn abort(writer: &mut Writer<'_>) -> Next {
+    writer.null_array();
+    Next::Answered
 }
 
 /// Extracts the outcomes of one command. They are copied only if they are in several batches.

@@ -11,11 +11,11 @@ use api::{Check, Operation, Outcome};
 
 use crate::args::owned;
 use crate::command::{Command, Flag, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::families::transaction_batches::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::bound_reply;
+use crate::reply::{bound_reply, unexpected_outcome};
 use crate::request::Request;
 use crate::{Step, atomic};
 

@@ -14,9 +14,9 @@ use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{distinct, is_keyword, owned, parse_float};
 use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

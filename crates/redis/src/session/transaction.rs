@@ -8,9 +8,8 @@ use api::Check;
 use crate::args::owned;
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
-use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
-use crate::reply::integer;
+use crate::reply::{integer, unexpected_outcome};
 
 /// Commands that one transaction holds at most.
 const COMMANDS_MAX: usize = 1 << 16;

@@ -9,10 +9,11 @@ use super::{parse_point, parse_unit, score_of, write_distance, write_point};
 use crate::Step;
 use crate::args::{is_keyword, parse_float, parse_integer};
 use crate::command::{Command, GROW, READ, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::families::zsets::ranges::replace;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

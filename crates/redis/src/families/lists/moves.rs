@@ -6,11 +6,11 @@ use resp::Writer;
 
 use crate::args::is_keyword;
 use crate::command::{Command, GROW, WRITE, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::{Step, atomic};
 
@@ -210,17 +210,14 @@ impl Move {
     /// Returns an element to the source, and replies with `error`.
     fn put_back(self, value: Vec<u8>, error: CallError, tries_left: u32) -> Next {
         let operations = vec![(self.source.clone(), push(self.from, value.clone()))];
-        let then = Then::next_any(move |outcomes, writer| match outcomes {
+        let then = Then::next_any(move |outcomes, _| match outcomes {
             [Outcome::Failed(_)] if tries_left > 1 => {
                 Ok(self.put_back(value, error, tries_left - 1))
             }
             [Outcome::Failed(_)] => Err(Refusal::owned(format!(
                 "ERR the element could not be put back and may be lost: {error}"
             ))),
-            _ => {
-                write_failure(&error, writer);
-                Ok(Next::Answered)
-            }
+            _ => Err(error.into()),
         });
         Next::Run(operations, then)
     }

@@ -5,8 +5,9 @@ use api::{CallError, Outcome};
 use resp::Writer;
 
 use crate::args::parse_integer;
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 
 /// Parses an id; the sequence number is optional.
 pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {

@@ -13,11 +13,10 @@ use super::format::{
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
-use crate::continuation::unexpected_outcome;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// The default and maximum `COUNT` of `XAUTOCLAIM`.

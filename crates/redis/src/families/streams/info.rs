@@ -10,10 +10,11 @@ use super::format::{Missing, of_stream, parse_range, write_entries, write_entry,
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
 use crate::command::{Command, READ, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// The default `COUNT` of `XINFO STREAM FULL`.

@@ -10,10 +10,11 @@ use super::{Shown, write_members};
 use crate::Step;
 use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
 use crate::command::{Command, GROW, READ, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::families::set_algebra::{parse_limit, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// A row of the commands that return their result.

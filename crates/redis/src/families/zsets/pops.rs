@@ -7,10 +7,11 @@ use super::{Shown, write_scored};
 use crate::Step;
 use crate::args::{check_doubled, is_keyword, parse_amount, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST, row};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[

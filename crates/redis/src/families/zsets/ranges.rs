@@ -6,10 +6,10 @@ use super::{Shown, write_scored};
 use crate::Step;
 use crate::args::{is_keyword, parse_float_leniently, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, WRITE, row};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// A row of the commands that return a range.
