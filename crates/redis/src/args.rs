@@ -22,24 +22,23 @@ pub(crate) fn parse_count(text: &[u8]) -> Result<u64, Refusal> {
 /// The limit on random picks with repetition, which are all made in one turn.
 const REPEATED_COUNT_MAX: u64 = 65_536;
 
-/// Parses the count of `SRANDMEMBER` and similar commands; a negative one allows repeats. Values
-/// below `least` are out of range.
-pub(crate) fn parse_amount(text: &[u8], least: i64) -> Result<Amount, Refusal> {
-    let count = parse_integer(text)?;
-    if count < least {
-        let greatest = least.checked_neg().unwrap_or(i64::MAX);
-        let text = format!("ERR value is out of range, value must between {least} and {greatest}");
-        return Err(Refusal::owned(text));
-    }
-    let size = count.unsigned_abs();
-    match count < 0 {
-        true if size > REPEATED_COUNT_MAX => {
-            let text = "ERR value is out of range, at most 65536 elements may repeat";
-            Err(Refusal::text(text))
+/// Parses the count of `SRANDMEMBER` and similar commands; a negative one allows repeats.
+pub(crate) fn parse_amount(text: &[u8]) -> Result<Amount, Refusal> {
+    match parse_symmetric(text)? {
+        count @ 0.. => Ok(Amount::Distinct(count.unsigned_abs())),
+        count if count.unsigned_abs() <= REPEATED_COUNT_MAX => {
+            Ok(Amount::Repeated(count.unsigned_abs()))
         }
-        true => Ok(Amount::Repeated(size)),
-        false => Ok(Amount::Distinct(size)),
+        _ => Err(Refusal::text("ERR value is out of range, at most 65536 elements may repeat")),
     }
+}
+
+/// Parses an integer that can be negated.
+pub(crate) fn parse_symmetric(text: &[u8]) -> Result<i64, Refusal> {
+    Some(parse_integer(text)?).filter(|number| *number != i64::MIN).ok_or(Refusal::text(
+        "ERR value is out of range, value must between -9223372036854775807 and \
+         9223372036854775807",
+    ))
 }
 
 /// Parses a float as `SORT` and score ranges do: leading spaces are allowed, and empty means 0.
@@ -103,11 +102,14 @@ pub(crate) fn pairs<'a>(args: &[&'a [u8]]) -> Result<Vec<Pair<'a>>, Refusal> {
     Ok(sorted.into_iter().map(|([name, value], _)| (name, value)).collect())
 }
 
-/// Rejects a count that would overflow when doubled for a reply of pairs.
-pub(crate) fn check_doubled(amount: Amount) -> Result<(), Refusal> {
-    let (Amount::Distinct(count) | Amount::Repeated(count)) = amount;
-    let fits = count <= i64::MAX.unsigned_abs() / 2;
-    fits.then_some(()).ok_or(Refusal::text("ERR value is out of range"))
+/// Like [`parse_amount`], for a reply of pairs: twice the count must not overflow.
+pub(crate) fn parse_amount_of_pairs(text: &[u8]) -> Result<Amount, Refusal> {
+    match parse_amount(text)? {
+        Amount::Distinct(count) if count > i64::MAX.unsigned_abs() / 2 => {
+            Err(Refusal::text("ERR value is out of range"))
+        }
+        amount => Ok(amount),
+    }
 }
 
 /// Parses a timeout in milliseconds.

@@ -3,9 +3,9 @@
 //! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
 //! error, except where Redis answers otherwise (`MGET` over a key of another type).
 
-use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Sibling, Siblings};
+use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Score, Sibling, Siblings};
 use causality::Millis;
-use resp::Writer;
+use resp::{Protocol, Writer};
 
 use crate::clock::Now;
 use crate::expiry::TimeFormat;
@@ -47,16 +47,26 @@ pub(crate) enum ReplyShape {
     FirstInteger,
     /// All numbers.
     Integers,
+    /// This number, whatever the calls return.
+    Constant(i64),
     /// Strings without order.
     Set,
     /// Strings in their order.
     List,
-    /// The first string or null.
+    /// Like `List`, or a null array for no key.
+    ListOrNull,
+    /// The first element, field or member; null for none.
+    First,
+    /// The only string or null.
     FirstOptional,
     /// Each string or null.
     Optionals,
     /// Whether there is a string, as 1 or 0.
     Presence,
+    /// The only score or null.
+    Score,
+    /// Each score or null.
+    Scores,
     /// Fields and values.
     Pairs,
     /// The fields of pairs.
@@ -95,6 +105,7 @@ impl ReplyShape {
         outcomes.iter().try_for_each(|outcome| self.check(outcome))?;
         match (self, outcomes) {
             (_, []) => return Err(unexpected_outcome()),
+            (Self::Constant(number), _) => writer.integer(number),
             (Self::EachValue, all) => write_each_value(all, writer)?,
             (Self::Sum, all) => writer.integer(sum_of(all).ok_or_else(unexpected_outcome)?),
             (Self::Ok, all) if all.iter().all(|one| *one == Outcome::Done) => writer.ok(),
@@ -124,7 +135,8 @@ impl ReplyShape {
             (Self::OkOrNull | Self::Resolved, Outcome::Done)
             | (Self::Resolved, Outcome::Value(_))
             | (Self::OkCounted, Outcome::Integer(_)) => writer.ok(),
-            (Self::OkOrNull | Self::Value, Outcome::Nothing) => writer.null(),
+            (Self::OkOrNull | Self::Value | Self::First, Outcome::Nothing) => writer.null(),
+            (Self::ListOrNull, Outcome::Nothing) => writer.null_array(),
             (Self::DoneOrNot, Outcome::Done) => writer.integer(1),
             (Self::DoneOrNot | Self::Size, Outcome::Nothing) => writer.integer(0),
             (Self::Value | Self::FieldValue, Outcome::Value(value)) => writer.bulk(value),
@@ -156,8 +168,16 @@ impl ReplyShape {
                 writer.set(members.len());
                 members.iter().for_each(|member| writer.bulk(member));
             }
-            (Self::List, Outcome::Values(values)) => {
-                writer.bulks(values);
+            (Self::List | Self::ListOrNull, Outcome::Values(values)) => writer.bulks(values),
+            (Self::First, Outcome::Values(values)) => writer.optional(values.first()),
+            (Self::First, Outcome::Pairs(all)) => writer.optional(all.first().map(|one| &one.0)),
+            (Self::First, Outcome::Scored(all)) => writer.optional(all.first().map(|one| &one.0)),
+            (Self::Score, Outcome::Scores(scores)) if let [score] = scores[..] => {
+                write_score(score, writer);
+            }
+            (Self::Scores, Outcome::Scores(scores)) => {
+                writer.array(scores.len());
+                scores.iter().for_each(|score| write_score(*score, writer));
             }
             (Self::FirstOptional, Outcome::Optionals(values)) if let [value] = &values[..] => {
                 writer.optional(value.as_deref());
@@ -185,9 +205,7 @@ impl ReplyShape {
             (Self::Values, Outcome::Pairs(pairs)) => {
                 writer.bulks(pairs.iter().map(|(_, value)| value));
             }
-            (Self::Siblings, Outcome::Siblings(siblings)) => {
-                write_siblings(siblings, writer);
-            }
+            (Self::Siblings, Outcome::Siblings(siblings)) => write_siblings(siblings, writer),
             _ => return Err(unexpected_outcome()),
         }
         Ok(())
@@ -216,6 +234,30 @@ fn sum_of(outcomes: &[Outcome]) -> Option<i64> {
         Outcome::Integer(value) => sum.checked_add(*value),
         _ => None,
     })
+}
+
+/// Writes names with their values: as pairs in RESP3, and side by side in RESP2.
+pub(crate) fn write_pairs<T>(
+    pairs: &[(Vec<u8>, T)],
+    writer: &mut Writer<'_>,
+    write_value: impl Fn(&T, &mut Writer<'_>),
+) {
+    let is_flat = writer.protocol() == Protocol::Resp2;
+    writer.array(if is_flat { 2 * pairs.len() } else { pairs.len() });
+    for (name, value) in pairs {
+        if !is_flat {
+            writer.array(2);
+        }
+        writer.bulk(name);
+        write_value(value, writer);
+    }
+}
+
+fn write_score(score: Option<Score>, writer: &mut Writer<'_>) {
+    match score {
+        Some(score) => writer.double(score.get()),
+        None => writer.null(),
+    }
 }
 
 fn write_siblings(siblings: &Siblings, writer: &mut Writer<'_>) {
@@ -248,7 +290,7 @@ pub(crate) fn integer(count: impl TryInto<i64>) -> i64 {
 pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
     if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
         replies.truncate(start);
-        let mut writer = Writer::new(replies, resp::Protocol::Resp2);
+        let mut writer = Writer::new(replies, Protocol::Resp2);
         write_failure(&CallError::AnswerNotKept, &mut writer);
     }
 }

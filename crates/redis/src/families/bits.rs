@@ -1,7 +1,6 @@
 //! Bit operations on strings.
 
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
-use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
@@ -132,7 +131,7 @@ fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR BITOP NOT must be called with a single source key."));
     }
     let target = target.to_vec();
-    let then = Then::next(move |outcomes, _| store(target, &combine(join, outcomes)?));
+    let then = Then::next(move |outcomes, _| Ok(store(target, combine(join, outcomes)?)));
     request.run_round(on_each(sources, &Operation::Get), then)
 }
 
@@ -171,17 +170,9 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
 }
 
 /// Stores the result, or deletes the target if it is empty; replies with the size.
-fn store(target: Vec<u8>, result: &[u8]) -> Result<Next, Refusal> {
-    let size = integer(result.len());
-    let operation = if result.is_empty() {
-        Operation::Delete
-    } else {
-        let (lifetime, condition) = (Lifetime::Forever, SetCondition::Always);
-        Operation::Set { value: result.to_vec(), lifetime, condition }
-    };
-    let answer = move |_: &[Outcome], writer: &mut Writer<'_>| {
-        writer.integer(size);
-        Ok(())
-    };
-    Ok(Next::one(target, operation, Then::write(answer)))
+fn store(target: Vec<u8>, value: Vec<u8>) -> Next {
+    let (size, lifetime, condition) = (value.len(), Lifetime::Forever, SetCondition::Always);
+    let operation =
+        if size == 0 { Operation::Delete } else { Operation::Set { value, lifetime, condition } };
+    Next::one(target, operation, ReplyShape::Constant(integer(size)))
 }

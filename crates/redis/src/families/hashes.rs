@@ -1,17 +1,18 @@
 //! Hashes: fields with a value each, and counters in fields.
 
 use api::{Amount, Operation, Outcome, Paged, Pick};
-use resp::{Protocol, Writer};
+use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{
-    check_doubled, distinct, is_keyword, owned, pairs, parse_amount, parse_float, parse_integer,
+    distinct, is_keyword, owned, pairs, parse_amount, parse_amount_of_pairs, parse_float,
+    parse_integer,
 };
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, unexpected_outcome};
+use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
 use crate::request::Request;
 
 /// A row of the commands that return a whole hash.
@@ -129,44 +130,19 @@ fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn hrandfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
     let (key, amount, then) = match request.args {
-        [_, key] => {
-            let pick = Pick { amount: Amount::Distinct(1), seed };
-            return request.call(key, Operation::MapPick { pick }, Then::write(write_field));
-        }
-        [_, key, amount] => {
-            (key, parse_amount(amount, i64::MIN + 1)?, Then::Reply(ReplyShape::Names))
-        }
+        [_, key] => (key, Amount::Distinct(1), ReplyShape::First.into()),
+        [_, key, amount] => (key, parse_amount(amount)?, ReplyShape::Names.into()),
         [_, key, amount, word] if is_keyword(word, "withvalues") => {
-            let amount = parse_amount(amount, i64::MIN + 1)?;
-            check_doubled(amount)?;
-            (key, amount, Then::write(write_pairs))
+            (key, parse_amount_of_pairs(amount)?, Then::write(write_picked))
         }
         _ => return Err(Refusal::Syntax),
     };
-    let pick = Pick { amount, seed };
-    request.call(key, Operation::MapPick { pick }, then)
+    request.call(key, Operation::MapPick { pick: Pick { amount, seed } }, then)
 }
 
-fn write_field(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+/// Fields may repeat, so the reply is an array and not a map.
+fn write_picked(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let [Outcome::Pairs(pairs)] = outcomes else { return Err(unexpected_outcome()) };
-    match pairs.first() {
-        Some((field, _)) => writer.bulk(field),
-        None => writer.null(),
-    }
-    Ok(())
-}
-
-/// Fields may repeat, so the reply is an array: of pairs in RESP3, flat in RESP2.
-fn write_pairs(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Pairs(pairs)] = outcomes else { return Err(unexpected_outcome()) };
-    let is_flat = writer.protocol() == Protocol::Resp2;
-    writer.array(if is_flat { 2 * pairs.len() } else { pairs.len() });
-    for (field, value) in pairs {
-        if !is_flat {
-            writer.array(2);
-        }
-        writer.bulk(field);
-        writer.bulk(value);
-    }
+    write_pairs(pairs, writer, |value, writer| writer.bulk(value));
     Ok(())
 }

@@ -3,10 +3,9 @@
 pub(crate) mod moves;
 
 use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
-use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, owned, parse_count, parse_integer};
+use crate::args::{is_keyword, owned, parse_count, parse_integer, parse_symmetric};
 use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
@@ -76,33 +75,12 @@ fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step,
 }
 
 fn pop(request: &Request<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {
-    let (key, limit, write): (_, _, fn(&[Outcome], &mut Writer<'_>) -> _) = match request.args {
-        [_, key] => (key, 1, write_first),
-        [_, key, limit] => (key, parse_count(limit)?, write_popped),
+    let (key, limit, shape) = match request.args {
+        [_, key] => (key, 1, ReplyShape::First),
+        [_, key, limit] => (key, parse_count(limit)?, ReplyShape::ListOrNull),
         _ => return Err(Refusal::Arity),
     };
-    let operation = Operation::List(ListOperation::Pop { end, limit });
-    request.call(key, operation, Then::write(write))
-}
-
-fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Nothing] => writer.null(),
-        [Outcome::Values(values)] => writer.bulk(values.first().ok_or_else(unexpected_outcome)?),
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
-}
-
-fn write_popped(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Nothing] => writer.null_array(),
-        [Outcome::Values(values)] => {
-            writer.bulks(values);
-        }
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
+    request.call(key, Operation::List(ListOperation::Pop { end, limit }), shape)
 }
 
 fn llen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -200,14 +178,10 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn parse_rank(text: &[u8]) -> Result<i64, Refusal> {
-    match parse_integer(text)? {
+    match parse_symmetric(text)? {
         0 => Err(Refusal::text(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
              or use negative to start from the end of the list",
-        )),
-        i64::MIN => Err(Refusal::text(
-            "ERR value is out of range, value must between -9223372036854775807 and \
-             9223372036854775807",
         )),
         rank => Ok(rank),
     }

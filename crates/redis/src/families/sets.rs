@@ -80,50 +80,30 @@ fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusa
 
 fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
-    match request.args {
-        [_, key] => {
-            request.call(key, Operation::SetPop { limit: 1, seed }, Then::write(write_first))
-        }
-        [_, key, limit] => {
-            let limit = parse_count(limit)?;
-            request.call(key, Operation::SetPop { limit, seed }, ReplyShape::Set)
-        }
-        _ => Err(Refusal::Syntax),
-    }
+    let (key, limit, shape) = match request.args {
+        [_, key] => (key, 1, ReplyShape::First),
+        [_, key, limit] => (key, parse_count(limit)?, ReplyShape::Set),
+        _ => return Err(Refusal::Syntax),
+    };
+    request.call(key, Operation::SetPop { limit, seed }, shape)
 }
 
 fn srandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
-    match request.args {
-        [_, key] => {
-            let pick = Pick { amount: Amount::Distinct(1), seed };
-            request.call(key, Operation::SetPick { pick }, Then::write(write_first))
-        }
-        [_, key, amount] => {
-            let pick = Pick { amount: parse_amount(amount, i64::MIN + 1)?, seed };
-            request.call(key, Operation::SetPick { pick }, ReplyShape::List)
-        }
-        _ => Err(Refusal::Syntax),
-    }
-}
-
-fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Values(members)] => match members.as_slice() {
-            [] => writer.null(),
-            [member, ..] => writer.bulk(member),
-        },
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
+    let (key, amount, shape) = match request.args {
+        [_, key] => (key, Amount::Distinct(1), ReplyShape::First),
+        [_, key, amount] => (key, parse_amount(amount)?, ReplyShape::List),
+        _ => return Err(Refusal::Syntax),
+    };
+    request.call(key, Operation::SetPick { pick: Pick { amount, seed } }, shape)
 }
 
 /// Adds before it removes, so that a failure does not lose the member. Unless the command runs
 /// atomically, two concurrent moves in opposite directions can remove it from both sets.
 fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [source, target, member] = request.fixed_args();
-    let (source, target, member) = (source.to_vec(), target.to_vec(), member.to_vec());
-    let contains = Operation::SetContains { members: vec![member.clone()] };
+    let (source, target, members) = (source.to_vec(), target.to_vec(), vec![member.to_vec()]);
+    let contains = Operation::SetContains { members: members.clone() };
     let operations = vec![(source.clone(), Operation::Exists), (source.clone(), contains.clone())];
     let then = Then::next(move |outcomes, writer| match outcomes {
         [Outcome::Integer(0), _] => Ok(reply_with(0, writer)),
@@ -131,26 +111,22 @@ fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             Ok(reply_with(found.iter().sum(), writer))
         }
         [_, Outcome::Integers(found)] => {
-            let is_member = found == &[1];
-            let operations = target.clone();
-            let then = Then::next(move |outcomes, writer| match (is_member, outcomes) {
-                (false, _) => Ok(reply_with(0, writer)),
+            let (is_member, checked) = (found == &[1], target.clone());
+            let then = Then::next(move |outcomes, writer| match outcomes {
+                _ if !is_member => Ok(reply_with(0, writer)),
                 // An existing member is not rewritten, so watches are not triggered.
-                (true, [Outcome::Integers(found)]) if found == &[1] => {
-                    Ok(remove_from(source, vec![member]))
-                }
-                (true, _) => Ok(add_to(target, source, member)),
+                [Outcome::Integers(found)] if found == &[1] => Ok(remove_from(source, members)),
+                _ => Ok(add_to(target, source, members)),
             });
             // The target's type is checked even when there is nothing to move.
-            Ok(Next::one(operations, contains, then))
+            Ok(Next::one(checked, contains, then))
         }
         _ => Err(unexpected_outcome()),
     });
     request.run_round(operations, then)
 }
 
-fn add_to(target: Vec<u8>, source: Vec<u8>, member: Vec<u8>) -> Next {
-    let members = vec![member];
+fn add_to(target: Vec<u8>, source: Vec<u8>, members: Vec<Vec<u8>>) -> Next {
     let add = Operation::SetAdd { members: members.clone() };
     let then = Then::next(move |_, _| Ok(remove_from(source, members)));
     Next::one(target, add, then)

@@ -14,7 +14,7 @@ use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::{integer, unexpected_outcome};
+use crate::reply::{ReplyShape, integer, unexpected_outcome};
 use crate::request::Request;
 use crate::whole_value::KeyRef;
 
@@ -328,13 +328,5 @@ fn answer(
         return Ok(Next::Answered);
     };
     let values = found.into_iter().map(Option::unwrap_or_default).collect();
-    let operations = vec![(key, Operation::List(ListOperation::Replace { values }))];
-    let then = Then::write(|outcomes, writer| match outcomes {
-        [Outcome::Integer(count)] => {
-            writer.integer(*count);
-            Ok(())
-        }
-        _ => Err(unexpected_outcome()),
-    });
-    Ok(Next::Run(operations, then))
+    Ok(Next::one(key, Operation::List(ListOperation::Replace { values }), ReplyShape::Integer))
 }

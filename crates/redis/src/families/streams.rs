@@ -218,5 +218,5 @@ fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         ));
     }
     let operation = StreamOperation::SetLastId { last, added_count, max_deleted };
-    request.call(key, operation.into(), Then::write(format::write_plain))
+    request.call(key, operation.into(), ReplyShape::Ok)
 }

@@ -271,11 +271,7 @@ pub(super) fn set_all(
     lifetime: Lifetime,
     condition: SetCondition,
 ) -> Result<Step, Refusal> {
-    let written = Then::write(|_, writer| {
-        writer.integer(1);
-        Ok(())
-    });
-    let writes = Next::Run(set_each(pairs, lifetime), written);
+    let writes = Next::Run(set_each(pairs, lifetime), ReplyShape::Constant(1).into());
     if condition == SetCondition::Always {
         return request.start(writes);
     }

@@ -8,7 +8,7 @@ use api::{
     Comparison, Counted, Operation, Order, Outcome, Paged, Presence, Score, ScoreRule,
     ZsetOperation,
 };
-use resp::{Protocol, Writer};
+use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
 use crate::Step;
@@ -16,7 +16,7 @@ use crate::args::{distinct, is_keyword, owned, parse_float};
 use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, unexpected_outcome};
+use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -40,11 +40,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zscore", 3, "1.2.0", "Get the score associated with the given member in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(|request| scores(request, Then::write(write_score))),
+        .run(|request| scores(request, ReplyShape::Score)),
     row("zmscore", -3, "6.2.0", "Get the score associated with the given members in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(zmscore),
+        .run(|request| scores(request, ReplyShape::Scores)),
     row("zcard", 2, "1.2.0", "Get the number of members in a sorted set")
         .flags(READ_FAST)
         .key(&["RO"])
@@ -135,7 +135,7 @@ fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if options.increments {
         let (by, member) = members.into_iter().next().ok_or(Refusal::Syntax)?;
         let operation = ZsetOperation::Increment { member, by, rule };
-        return request.call(key, Operation::Zset(operation), Then::write(write_score));
+        return request.call(key, Operation::Zset(operation), ReplyShape::Score);
     }
     let operation = ZsetOperation::Add { members, rule, counted: options.counted };
     request.call(key, Operation::Zset(operation), ReplyShape::Integer)
@@ -145,7 +145,7 @@ fn zincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, by, member] = request.fixed_args();
     let (by, rule) = (parse_score(by)?, ScoreRule::default());
     let operation = ZsetOperation::Increment { member: member.to_vec(), by, rule };
-    request.call(key, Operation::Zset(operation), Then::write(write_score))
+    request.call(key, Operation::Zset(operation), ReplyShape::Score)
 }
 
 fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -154,34 +154,9 @@ fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
-fn zmscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let then = Then::write(|outcomes, writer| {
-        let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
-        writer.array(scores.len());
-        scores.iter().for_each(|score| write_optional(*score, writer));
-        Ok(())
-    });
-    scores(request, then)
-}
-
-fn scores(request: &Request<'_, '_>, then: Then) -> Result<Step, Refusal> {
+fn scores(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
     let ([key], members) = request.split_args();
-    request.call(key, Operation::Zset(ZsetOperation::Scores { members: owned(members) }), then)
-}
-
-fn write_score(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Scores(scores)] if scores.len() == 1 => write_optional(scores[0], writer),
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
-}
-
-fn write_optional(score: Option<Score>, writer: &mut Writer<'_>) {
-    match score {
-        Some(score) => writer.double(score.get()),
-        None => writer.null(),
-    }
+    request.call(key, Operation::Zset(ZsetOperation::Scores { members: owned(members) }), shape)
 }
 
 fn zcard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -200,15 +175,11 @@ fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
         match (outcomes, shown) {
             ([Outcome::Nothing], Shown::Members) => writer.null(),
             ([Outcome::Nothing], Shown::WithScores) => writer.null_array(),
-            ([Outcome::Rank(before, score)], _) => {
-                let before = i64::try_from(*before).unwrap_or(i64::MAX);
-                if shown == Shown::WithScores {
-                    writer.array(2);
-                }
-                writer.integer(before);
-                if shown == Shown::WithScores {
-                    writer.double(score.get());
-                }
+            ([Outcome::Rank(rank, _)], Shown::Members) => writer.count(*rank),
+            ([Outcome::Rank(rank, score)], Shown::WithScores) => {
+                writer.array(2);
+                writer.count(*rank);
+                writer.double(score.get());
             }
             _ => return Err(unexpected_outcome()),
         }
@@ -225,30 +196,17 @@ pub(crate) enum Shown {
 }
 
 /// Writes members. With scores, they are pairs in RESP3 and a flat array in RESP2.
-pub(crate) fn write_members<'m>(
-    members: impl ExactSizeIterator<Item = (&'m [u8], Score)>,
-    shown: Shown,
-    writer: &mut Writer<'_>,
-) {
-    let is_flat = writer.protocol() == Protocol::Resp2;
-    let per_member = if shown == Shown::WithScores && is_flat { 2 } else { 1 };
-    writer.array(members.len() * per_member);
-    for (member, score) in members {
-        if shown == Shown::WithScores && !is_flat {
-            writer.array(2);
-        }
-        writer.bulk(member);
-        if shown == Shown::WithScores {
-            writer.double(score.get());
-        }
+pub(crate) fn write_members(members: &[(Vec<u8>, Score)], shown: Shown, writer: &mut Writer<'_>) {
+    if shown == Shown::Members {
+        return writer.bulks(members.iter().map(|(member, _)| member));
     }
+    write_pairs(members, writer, |score, writer| writer.double(score.get()));
 }
 
 /// Writes the members of one outcome.
 pub(crate) fn write_scored(shown: Shown) -> Then {
     Then::write(move |outcomes, writer| {
         let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
-        let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
         write_members(members, shown, writer);
         Ok(())
     })

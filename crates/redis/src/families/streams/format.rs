@@ -7,7 +7,6 @@ use resp::Writer;
 use crate::args::parse_integer;
 use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::unexpected_outcome;
 
 /// Parses an id; the sequence number is optional.
 pub(super) fn parse_id(text: &[u8]) -> Result<StreamId, Refusal> {
@@ -102,16 +101,6 @@ impl Missing {
             _ => write(outcomes, writer),
         })
     }
-}
-
-/// Writes `OK` or a number.
-pub(super) fn write_plain(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Done] => writer.ok(),
-        [Outcome::Integer(count)] => writer.integer(*count),
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
 }
 
 pub(super) fn write_id(id: StreamId, writer: &mut Writer<'_>) {

@@ -1,5 +1,6 @@
 //! Consumer groups: `XGROUP`, `XACK`, `XCLAIM`, `XAUTOCLAIM`.
 
+use api::Outcome;
 use api::streams::{
     Claim, Claimed, Consumer, Deliveries, GroupStart, StreamId, StreamOperation, StreamOutcome,
 };
@@ -8,7 +9,6 @@ use resp::Writer;
 
 use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
-    write_plain,
 };
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
@@ -77,7 +77,16 @@ fn manage(request: &Request<'_, '_>, operation: StreamOperation) -> Result<Step,
     let no_stream = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you \
                      may want to use the MKSTREAM option to create an empty stream automatically.";
     let missing = Missing::each(no_stream, request.args[2], request.args[3]);
-    request.call(request.args[2], operation.into(), missing.or(write_plain))
+    request.call(request.args[2], operation.into(), missing.or(write_ok_or_count))
+}
+
+fn write_ok_or_count(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    match outcomes {
+        [Outcome::Done] => writer.ok(),
+        [Outcome::Integer(count)] => writer.integer(*count),
+        _ => return Err(unexpected_outcome()),
+    }
+    Ok(())
 }
 
 /// `XGROUP CREATE` and `XGROUP SETID`.

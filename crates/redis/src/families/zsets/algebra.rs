@@ -233,9 +233,7 @@ fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> 
     let (keys, words) = keys_of(request, request.args_after_name())?;
     let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
     let then = Then::write(move |outcomes, writer| {
-        let members = plan.combine(outcomes)?;
-        let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
-        write_members(members, plan.shown, writer);
+        write_members(&plan.combine(outcomes)?, plan.shown, writer);
         Ok(())
     });
     read_inputs(request, keys, &READ_ALL, then)

@@ -5,13 +5,13 @@ use resp::Writer;
 
 use super::{Shown, write_scored};
 use crate::Step;
-use crate::args::{check_doubled, is_keyword, parse_amount, parse_count};
+use crate::args::{is_keyword, parse_amount, parse_amount_of_pairs, parse_count};
 use crate::command::{Command, READ, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::unexpected_outcome;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -40,17 +40,12 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn pop(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
-    match request.args {
-        [_, key] => {
-            let operation = ZsetOperation::Pop { order, limit: 1 };
-            request.call(key, Operation::Zset(operation), Then::write(write_one))
-        }
-        [_, key, limit] => {
-            let operation = ZsetOperation::Pop { order, limit: parse_count(limit)? };
-            request.call(key, Operation::Zset(operation), write_scored(Shown::WithScores))
-        }
-        _ => Err(Refusal::Syntax),
-    }
+    let (key, limit, then) = match request.args {
+        [_, key] => (key, 1, Then::write(write_one)),
+        [_, key, limit] => (key, parse_count(limit)?, write_scored(Shown::WithScores)),
+        _ => return Err(Refusal::Syntax),
+    };
+    request.call(key, Operation::Zset(ZsetOperation::Pop { order, limit }), then)
 }
 
 /// One member and its score side by side, in either protocol.
@@ -66,32 +61,13 @@ fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusa
 
 fn zrandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
-    let (key, amount, shown) = match request.args {
-        [_, key] => {
-            let pick = Pick { amount: Amount::Distinct(1), seed };
-            return request.call(
-                key,
-                Operation::Zset(ZsetOperation::Pick { pick }),
-                Then::write(write_member),
-            );
-        }
-        [_, key, amount] => (key, parse_amount(amount, i64::MIN + 1)?, Shown::Members),
+    let (key, amount, then) = match request.args {
+        [_, key] => (key, Amount::Distinct(1), ReplyShape::First.into()),
+        [_, key, amount] => (key, parse_amount(amount)?, write_scored(Shown::Members)),
         [_, key, amount, word] if is_keyword(word, "withscores") => {
-            let amount = parse_amount(amount, i64::MIN + 1)?;
-            check_doubled(amount)?;
-            (key, amount, Shown::WithScores)
+            (key, parse_amount_of_pairs(amount)?, write_scored(Shown::WithScores))
         }
         _ => return Err(Refusal::Syntax),
     };
-    let operation = ZsetOperation::Pick { pick: Pick { amount, seed } };
-    request.call(key, Operation::Zset(operation), write_scored(shown))
-}
-
-fn write_member(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
-    match members.first() {
-        Some((member, _)) => writer.bulk(member),
-        None => writer.null(),
-    }
-    Ok(())
+    request.call(key, Operation::Zset(ZsetOperation::Pick { pick: Pick { amount, seed } }), then)
 }
