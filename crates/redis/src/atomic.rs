@@ -198,10 +198,7 @@ fn call_of(caller: &Caller, key: Vec<u8>, forwarded: &ForwardedCommand, is_write
 
 /// A pending command whose calls are internal and skip the permission check.
 fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
-    let mut caller = request.caller();
-    caller.permissions = None;
-    let (command, protocol) = (request.command, request.session.protocol());
-    Pending { then, caller, command, protocol, is_silent: false }
+    Pending { then, caller: Caller { permissions: None, ..request.caller() } }
 }
 
 /// Relays the reply that the executing node has encoded.

@@ -76,12 +76,24 @@ pub(crate) struct Wait {
     pub(crate) since: Millis,
     /// The deadline, if any.
     pub(crate) until: Option<Instant>,
-    /// Retries the command.
-    pub(crate) retry: Box<dyn FnOnce() -> Next>,
+    /// Retries the command; `None` if it only waits on.
+    pub(crate) retry: Option<Box<dyn FnOnce() -> Next>>,
     /// Writes the timeout reply.
     pub(crate) on_timeout: Act,
     /// Set by `WAIT` and `WAITAOF`, which the driver completes.
     pub(crate) acks_wanted: Option<AcksWanted>,
+}
+
+impl Wait {
+    /// A wait that no key ends.
+    pub(crate) fn new(
+        since: Millis,
+        until: Option<Instant>,
+        on_timeout: impl FnOnce(&mut Writer<'_>) + 'static,
+    ) -> Self {
+        let on_timeout = Box::new(on_timeout);
+        Self { keys: Vec::new(), since, until, retry: None, on_timeout, acks_wanted: None }
+    }
 }
 
 /// How many owners must have the writes of a connection, and how many do.
@@ -102,10 +114,6 @@ pub struct AcksWanted {
 pub struct Blocked {
     pub(crate) wait: Wait,
     pub(crate) caller: Caller,
-    pub(crate) command: &'static Command,
-    pub(crate) protocol: Protocol,
-    /// The client wants no reply.
-    pub(crate) is_silent: bool,
 }
 
 impl Blocked {
@@ -134,20 +142,18 @@ impl Blocked {
     }
 
     /// Retries the command.
-    pub fn retry(self) -> Step {
-        let Self { wait, caller, command, protocol, is_silent } = self;
-        match into_step((wait.retry)(), caller, command, protocol) {
-            Ok(step) if is_silent => silenced(step),
-            Ok(step) => step,
-            Err(_) => unreachable!("it has asked the same before"),
+    pub fn retry(mut self) -> Step {
+        match self.wait.retry.take() {
+            Some(retry) => self.caller.start(retry()).expect("it has made the same calls before"),
+            None => Step::Wait(self),
         }
     }
 
     /// Writes the timeout reply.
     pub fn write_timeout(self, writer: &mut Writer<'_>) {
-        writer.set_protocol(self.protocol);
-        if self.is_silent {
-            (self.wait.on_timeout)(&mut Writer::new(&mut Vec::new(), self.protocol));
+        writer.set_protocol(self.caller.protocol);
+        if self.caller.is_silent {
+            (self.wait.on_timeout)(&mut Writer::new(&mut Vec::new(), self.caller.protocol));
         } else {
             (self.wait.on_timeout)(writer);
         }
@@ -156,7 +162,7 @@ impl Blocked {
     /// Writes the empty reply inside a transaction or script, where commands cannot block.
     pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
         // There these answer as `LMOVE` does.
-        if matches!(self.command.name, "blmove" | "brpoplpush") {
+        if matches!(self.caller.command.name, "blmove" | "brpoplpush") {
             self.wait.on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null());
         }
         self.write_timeout(writer);
@@ -166,7 +172,7 @@ impl Blocked {
     pub fn unblock(self, how: UnblockReason, writer: &mut Writer<'_>) {
         match how {
             UnblockReason::Timeout => self.write_timeout(writer),
-            UnblockReason::Error if self.is_silent => {}
+            UnblockReason::Error if self.caller.is_silent => {}
             UnblockReason::Error => {
                 writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
             }
@@ -180,9 +186,13 @@ impl fmt::Debug for Blocked {
     }
 }
 
-/// The session settings that apply to all calls of a command.
+/// A command, and the session settings that apply to all its calls and to its reply.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
+    pub(crate) command: &'static Command,
+    pub(crate) protocol: Protocol,
+    /// The client wants no reply.
+    pub(crate) is_silent: bool,
     /// Its permissions; `None` if unrestricted.
     pub(crate) permissions: Option<Rc<Permissions>>,
     pub(crate) keyspace: Keyspace,
@@ -268,6 +278,26 @@ impl Next {
 }
 
 impl Caller {
+    /// Turns what the command does next into a step for the driver. Every call is checked against
+    /// the user's permissions.
+    pub(crate) fn start(self, next: Next) -> Result<Step, Refusal> {
+        let (calls, then) = match next {
+            Next::Answered => return Ok(Step::Reply),
+            Next::Wait(wait) => return Ok(Step::Wait(Blocked { wait, caller: self })),
+            Next::Call(calls, then) => (calls, then),
+            Next::Run(operations, then) => {
+                let calls =
+                    operations.into_iter().map(|(key, operation)| self.call(key, operation));
+                (calls.collect::<Result<_, _>>()?, then)
+            }
+        };
+        assert!(!calls.is_empty() || matches!(then, Then::Act(_)), "only an action makes no call");
+        if let Some(permissions) = &self.permissions {
+            permissions.admit(&calls)?;
+        }
+        Ok(Step::Calls { calls, pending: Pending { then, caller: self } })
+    }
+
     /// Builds a call, rejecting the empty key.
     pub(crate) fn call(&self, key: Vec<u8>, operation: Operation) -> Result<Call, Refusal> {
         if key.is_empty() && !matches!(operation, Operation::OnShard { .. }) {
@@ -288,12 +318,7 @@ impl Caller {
 
 impl fmt::Debug for Then {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Reply(shape) => shape.fmt(f),
-            Self::Write(..) => f.write_str("Write"),
-            Self::Continue(..) => f.write_str("Go"),
-            Self::Act(..) => f.write_str("Act"),
-        }
+        f.debug_struct("Then").field("is_last", &self.is_last()).finish_non_exhaustive()
     }
 }
 
@@ -303,10 +328,6 @@ impl fmt::Debug for Then {
 pub struct Pending {
     pub(crate) then: Then,
     pub(crate) caller: Caller,
-    pub(crate) command: &'static Command,
-    pub(crate) protocol: Protocol,
-    /// The client wants no reply.
-    pub(crate) is_silent: bool,
 }
 
 impl Pending {
@@ -323,82 +344,31 @@ impl Pending {
     #[must_use]
     pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
         matches!(outcomes, [Outcome::Failed(CallError::Unanswered)])
-            && [Flag::Blocking, Flag::Write].iter().all(|flag| self.command.flags.contains(flag))
+            && [Flag::Blocking, Flag::Write]
+                .iter()
+                .all(|flag| self.caller.command.flags.contains(flag))
     }
 
     /// Returns the command's table row.
     #[must_use]
     pub const fn command(&self) -> Named {
-        Named(self.command)
+        Named(self.caller.command)
     }
 
-    fn run_round(self, operations: Operations) -> Result<Step, Refusal> {
-        let is_turn_only = matches!(self.then, Then::Act(_));
-        assert!(is_turn_only || !operations.is_empty(), "a command that asks nothing is answered");
-        let calls = operations.into_iter().map(|(key, operation)| self.caller.call(key, operation));
-        let calls = calls.collect::<Result<Vec<_>, _>>()?;
-        self.make(calls)
-    }
-
-    /// Checks the calls against the user's permissions.
-    fn make(self, calls: Vec<Call>) -> Result<Step, Refusal> {
-        if let Some(permissions) = &self.caller.permissions {
-            permissions.admit(&calls)?;
-        }
-        Ok(Step::Calls { calls, pending: self })
+    fn resume(self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
+        let command = self.caller.command;
+        writer.set_protocol(self.caller.protocol);
+        let step = self.then.run(outcomes, writer).and_then(|next| self.caller.start(next));
+        step.unwrap_or_else(|refusal| refusal.answer(command, writer))
     }
 }
 
 /// Continues a command with the outcomes of its calls, in call order: writes its reply, or returns
 /// the next step.
 pub fn finish(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
-    if !pending.is_silent {
-        return run_continuation(pending, outcomes, writer);
-    }
-    let mut unread = Vec::new();
-    silenced(run_continuation(pending, outcomes, &mut Writer::new(&mut unread, writer.protocol())))
-}
-
-fn run_continuation(pending: Pending, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
-    let Pending { then, caller, command, protocol, .. } = pending;
-    writer.set_protocol(protocol);
-    let next = then.run(outcomes, writer);
-    let step = next.and_then(|next| into_step(next, caller, command, protocol));
-    step.unwrap_or_else(|refusal| {
-        refusal.write(&command.full_name(), writer);
-        Step::Reply
-    })
-}
-
-/// Converts a handler's result into a step for the driver.
-pub(crate) fn into_step(
-    next: Next,
-    caller: Caller,
-    command: &'static Command,
-    protocol: Protocol,
-) -> Result<Step, Refusal> {
-    match next {
-        Next::Answered => Ok(Step::Reply),
-        Next::Run(operations, then) => {
-            Pending { then, caller, command, protocol, is_silent: false }.run_round(operations)
-        }
-        Next::Call(calls, then) => {
-            assert!(!calls.is_empty(), "a command that asks nothing is answered at once");
-            Pending { then, caller, command, protocol, is_silent: false }.make(calls)
-        }
-        Next::Wait(wait) => {
-            Ok(Step::Wait(Blocked { wait, caller, command, protocol, is_silent: false }))
-        }
-    }
-}
-
-/// Marks a step so that its eventual reply is discarded.
-pub(crate) fn silenced(step: Step) -> Step {
-    match step {
-        Step::Calls { calls, pending } => {
-            Step::Calls { calls, pending: Pending { is_silent: true, ..pending } }
-        }
-        Step::Wait(blocked) => Step::Wait(Blocked { is_silent: true, ..blocked }),
-        step => step,
+    if pending.caller.is_silent {
+        pending.resume(outcomes, &mut Writer::new(&mut Vec::new(), writer.protocol()))
+    } else {
+        pending.resume(outcomes, writer)
     }
 }

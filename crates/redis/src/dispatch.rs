@@ -6,7 +6,6 @@ use resp::Writer;
 
 use crate::args::is_keyword;
 use crate::command::{Command, Flag, Group};
-use crate::continuation::silenced;
 use crate::families::{monitoring, pubsub, tracking, transactions};
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
 use crate::request::Request;
@@ -40,7 +39,7 @@ pub fn begin(
     // With replies turned off, they go to a buffer that is discarded.
     let mut unread = Vec::new();
     let mut nowhere = Writer::new(&mut unread, session.protocol());
-    let step = look_up(session, args, now, view, &mut nowhere);
+    let mut step = look_up(session, args, now, view, &mut nowhere);
     // `CLIENT REPLY ON` is itself answered. Subscription confirmations are pushes, which are always
     // sent.
     if session.reply_mode == ReplyMode::On || is_subscribing(args) {
@@ -49,7 +48,8 @@ pub fn begin(
     if session.reply_mode == ReplyMode::Skip {
         session.reply_mode = ReplyMode::On;
     }
-    silenced(step)
+    step.silence();
+    step
 }
 
 /// Looks up a command and dispatches it.
@@ -93,8 +93,7 @@ fn run_or_queue(
         Ok(permissions) => permissions,
         Err(refusal) => {
             session.transaction.mark_failed();
-            refusal.write(&found.full_name(), writer);
-            return Step::Reply;
+            return refusal.answer(found, writer);
         }
     };
     if !session.is_atomic {
@@ -117,15 +116,13 @@ fn run_or_queue(
             session.transaction.end();
             let text = "EXECABORT Transaction discarded because of: wrong number of arguments for \
                         'exec' command";
-            Refusal::text(text).write("exec", writer);
-            Step::Reply
+            Refusal::text(text).answer(found, writer)
         }
         Err(refusal) => {
             if is_queued {
                 session.transaction.mark_failed();
             }
-            refusal.write(&found.full_name(), writer);
-            Step::Reply
+            refusal.answer(found, writer)
         }
     }
 }

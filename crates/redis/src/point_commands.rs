@@ -98,10 +98,7 @@ impl Session {
         writer.set_protocol(self.protocol());
         let step =
             Request { session: self, command, args, now, view, writer, permissions: None }.run();
-        step.unwrap_or_else(|refusal| {
-            refusal.write(command.name, writer);
-            Step::Reply
-        })
+        step.unwrap_or_else(|refusal| refusal.answer(command, writer))
     }
 
     /// Whether no session or hub state requires the full dispatch path.

@@ -6,6 +6,9 @@ use std::fmt::Display;
 use api::CallError;
 use resp::Writer;
 
+use crate::Step;
+use crate::command::Command;
+
 /// The error with which a command is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
@@ -42,6 +45,12 @@ impl Refusal {
     /// Builds an error that quotes client input.
     pub(crate) fn quoting(before: &str, quoted: &[u8], after: &str) -> Self {
         Self::owned([before.as_bytes(), quoted, after.as_bytes()].concat())
+    }
+
+    /// Ends a command with this error.
+    pub(crate) fn answer(&self, command: &Command, writer: &mut Writer<'_>) -> Step {
+        self.write(&command.full_name(), writer);
+        Step::Reply
     }
 
     /// Writes the error reply of the command `name`.

@@ -81,12 +81,14 @@ impl<'t> Request<'t, '_> {
 
     /// Starts the command's first round.
     pub(crate) fn start(&self, next: Next) -> Result<Step, Refusal> {
-        let (caller, protocol) = (self.caller(), self.session.protocol());
-        crate::continuation::into_step(next, caller, self.command, protocol)
+        self.caller().start(next)
     }
 
     pub(crate) fn caller(&self) -> Caller {
         Caller {
+            command: self.command,
+            protocol: self.session.protocol(),
+            is_silent: false,
             permissions: self.permissions.clone(),
             keyspace: self.session.keyspace(),
             consistency: self.session.consistency(),

@@ -4,6 +4,7 @@ use std::fmt;
 
 use api::{Call, Token};
 use cells::Keyspace;
+use resp::Writer;
 
 use crate::continuation::{Blocked, Pending};
 
@@ -26,6 +27,29 @@ pub enum Step {
     Query(Query),
     /// Send the reply, then close the connection.
     Close,
+}
+
+impl Step {
+    /// Marks the step so that the eventual reply is discarded.
+    pub(crate) const fn silence(&mut self) {
+        match self {
+            Self::Calls { pending, .. } => pending.caller.is_silent = true,
+            Self::Wait(blocked) => blocked.caller.is_silent = true,
+            Self::Reply | Self::Query(_) | Self::Close => {}
+        }
+    }
+
+    /// Returns the calls of a command in a transaction or script, where it can neither block nor
+    /// ask the driver. Without calls, its reply is written.
+    pub(crate) fn into_calls(self, writer: &mut Writer<'_>) -> Option<(Vec<Call>, Pending)> {
+        match self {
+            Self::Calls { calls, pending } => return Some((calls, pending)),
+            Self::Wait(blocked) => blocked.skip_wait(writer),
+            Self::Query(_) => writer.error("ERR this command cannot be part of a transaction"),
+            Self::Reply | Self::Close => {}
+        }
+        None
+    }
 }
 
 /// A request that only the driver can answer.

@@ -6,7 +6,6 @@ use resp::Writer;
 use smallvec::SmallVec;
 
 use super::execution::World;
-use crate::refusal::Refusal;
 use crate::{Pending, Step, finish};
 
 /// A command that has calls left to run.
@@ -55,17 +54,8 @@ impl RunningCommand {
 
     /// Returns `None` if the step needs no call; its reply is written then.
     fn of(step: Step, writer: &mut Writer<'_>) -> Option<Self> {
-        match step {
-            Step::Calls { calls, pending } => {
-                let outcomes = SmallVec::with_capacity(calls.len());
-                return Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 });
-            }
-            Step::Wait(blocked) => blocked.skip_wait(writer),
-            Step::Query(_) => {
-                Refusal::text("ERR this command cannot be part of a transaction").write("", writer);
-            }
-            Step::Reply | Step::Close => {}
-        }
-        None
+        let (calls, pending) = step.into_calls(writer)?;
+        let outcomes = SmallVec::with_capacity(calls.len());
+        Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 })
     }
 }

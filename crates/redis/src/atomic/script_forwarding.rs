@@ -116,8 +116,7 @@ fn send_with_text(
     mut forwarded: ForwardedCommand,
 ) -> Step {
     let (hub, name) = (Rc::clone(&request.session.hub), request.args[1].to_vec());
-    let mut caller = request.caller();
-    caller.permissions = None;
+    let caller = request.caller();
     let sha = match options.by {
         ScriptRef::Text => Some(Sha::of(&name)),
         ScriptRef::Sha | ScriptRef::Function => Sha::parse(&name),

@@ -156,16 +156,9 @@ impl Blocking {
         keys: Vec<BlockedKey>,
         retry: impl FnOnce() -> Next + 'static,
     ) -> Next {
-        let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null_array());
-        let (since, until) = (self.since, self.until);
-        Next::Wait(Wait {
-            keys,
-            since,
-            until,
-            retry: Box::new(retry),
-            on_timeout,
-            acks_wanted: None,
-        })
+        let on_timeout = |writer: &mut Writer<'_>| writer.null_array();
+        let wait = Wait::new(self.since, self.until, on_timeout);
+        Next::Wait(Wait { keys, retry: Some(Box::new(retry)), ..wait })
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.

@@ -4,7 +4,6 @@
 //! Subcommands that change Redis's storage or replication are refused.
 
 use api::CallError;
-use causality::{Instant, Millis};
 use resp::{Aggregate, Writer};
 
 use crate::args::{is_keyword, parse_float};
@@ -48,20 +47,8 @@ fn sleep(request: &Request<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
     let (hub, shown) = (&request.session.hub, command_stats::shown(request.args));
     let micros = millis.saturating_mul(1000);
     hub.statistics.borrow_mut().log_if_slow(micros, request.now.date, shown, &request.session.info);
-    request.start(rest(request.now.time, until))
-}
-
-fn rest(since: Millis, until: Instant) -> Next {
-    let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.ok());
-    let retry = Box::new(move || rest(since, until));
-    Next::Wait(Wait {
-        keys: Vec::new(),
-        since,
-        until: Some(until),
-        retry,
-        on_timeout,
-        acks_wanted: None,
-    })
+    let on_timeout = |writer: &mut Writer<'_>| writer.ok();
+    request.start(Next::Wait(Wait::new(request.now.time, Some(until), on_timeout)))
 }
 
 fn object(request: &Request<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {

@@ -171,18 +171,12 @@ impl Run {
             let protocol = writer.protocol();
             let start = self.replies.len();
             let mut own = Writer::new(&mut self.replies, protocol);
-            match crate::finish(pending, outcomes, &mut own) {
-                Step::Calls { calls, pending } => Ok(self.rounds(calls, pending)),
-                Step::Wait(blocked) => {
-                    // Commands do not block inside a transaction.
-                    blocked.skip_wait(&mut own);
-                    self.next(writer)
-                }
-                _ => {
-                    bound_reply(&mut self.replies, start, start);
-                    self.next(writer)
-                }
+            let step = crate::finish(pending, outcomes, &mut own);
+            if let Some((calls, pending)) = step.into_calls(&mut own) {
+                return Ok(self.rounds(calls, pending));
             }
+            bound_reply(&mut self.replies, start, start);
+            self.next(writer)
         });
         Next::Call(calls, then)
     }

@@ -155,16 +155,8 @@ fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
     request.session.is_batching = true;
     let step = crate::begin(request.session, &args, request.now, request.view, &mut writer);
     request.session.is_batching = false;
-    match step {
-        Step::Calls { calls, pending } => Planned::Calls(calls, pending),
-        Step::Reply | Step::Close => Planned::Replied(reply),
-        Step::Wait(blocked) => {
-            blocked.skip_wait(&mut writer);
-            Planned::Replied(reply)
-        }
-        Step::Query(_) => {
-            writer.error("ERR this command cannot be part of a transaction");
-            Planned::Replied(reply)
-        }
+    match step.into_calls(&mut writer) {
+        Some((calls, pending)) => Planned::Calls(calls, pending),
+        None => Planned::Replied(reply),
     }
 }

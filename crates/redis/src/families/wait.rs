@@ -3,10 +3,8 @@
 //! The owner that accepted a write counts as Redis's master and the others as its replicas. The
 //! node counts the acknowledgements; see [`AcksWanted`].
 
-use std::cell::Cell;
 use std::rc::Rc;
 
-use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
@@ -47,7 +45,8 @@ fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [others, timeout] = request.fixed_args();
     let others = u64::try_from(parse_integer(others)?).unwrap_or(0);
     let write: Write = |reached, writer| writer.count(reached.saturating_sub(1));
-    start(request, (others.saturating_add(1), false), timeout, write)
+    let count = others.saturating_add(1);
+    start(request, AcksWanted { count, is_durable: false, reached: Rc::default() }, timeout, write)
 }
 
 fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -65,31 +64,18 @@ fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.count(reached.min(1));
         writer.count(reached.saturating_sub(1));
     };
-    start(request, (count, true), timeout, write)
+    start(request, AcksWanted { count, is_durable: true, reached: Rc::default() }, timeout, write)
 }
 
 fn start(
     request: &Request<'_, '_>,
-    (count, is_durable): (u64, bool),
+    wanted: AcksWanted,
     timeout: &[u8],
     write: Write,
 ) -> Result<Step, Refusal> {
     let timeout = parse_timeout_ms(timeout)?;
     let until = (timeout > 0).then(|| request.now.instant.plus(timeout));
-    let wanted = AcksWanted { count, is_durable, reached: Rc::new(Cell::new(0)) };
-    request.start(block(request.now.time, until, wanted, write))
-}
-
-fn block(since: Millis, until: Option<Instant>, wanted: AcksWanted, write: Write) -> Next {
-    let (retry, reached) = (wanted.clone(), Rc::clone(&wanted.reached));
-    let on_timeout = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
-    let retry = Box::new(move || block(since, until, retry, write));
-    Next::Wait(Wait {
-        keys: Vec::new(),
-        since,
-        until,
-        retry,
-        on_timeout,
-        acks_wanted: Some(wanted),
-    })
+    let reached = Rc::clone(&wanted.reached);
+    let wait = Wait::new(request.now.time, until, move |writer| write(reached.get(), writer));
+    request.start(Next::Wait(Wait { acks_wanted: Some(wanted), ..wait }))
 }

@@ -161,8 +161,8 @@ impl User {
 
     /// Whether the user may still run a blocked command.
     pub(crate) fn may_resume(&self, blocked: &Blocked, database: u32) -> bool {
-        let is_write = blocked.command.flags.contains(&crate::command::Flag::Write);
-        self.may_run(blocked.command)
+        let is_write = blocked.caller.command.flags.contains(&crate::command::Flag::Write);
+        self.may_run(blocked.caller.command)
             && self.may_use_database(database)
             && blocked.keys().iter().all(|(_, key)| self.check_key(key, true, is_write).is_ok())
     }
