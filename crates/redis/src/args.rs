@@ -12,6 +12,14 @@ pub(crate) fn parse_integer(text: &[u8]) -> Result<i64, Refusal> {
     resp::parse_integer(text).ok_or(Refusal::NotAnInteger)
 }
 
+/// Parses an integer that must not be negative.
+pub(crate) fn parse_unsigned<T: TryFrom<i64>>(
+    text: &[u8],
+    if_negative: &'static str,
+) -> Result<T, Refusal> {
+    T::try_from(parse_integer(text)?).map_err(|_| Refusal::text(if_negative))
+}
+
 /// Parses a non-negative count.
 pub(crate) fn parse_count(text: &[u8]) -> Result<u64, Refusal> {
     let refusal = Refusal::text("ERR value is out of range, must be positive");

@@ -8,7 +8,7 @@
 use std::rc::Rc;
 
 use api::{Operation, Outcome, Paged};
-use resp::{DoubleText, Writer};
+use resp::DoubleText;
 
 use crate::Step;
 use crate::command::{Command, READ, row};
@@ -65,92 +65,62 @@ pub(super) fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal
 }
 
 impl Scan {
-    fn ask(&self, after: Option<Vec<u8>>, limit: u64) -> Vec<(Vec<u8>, Operation)> {
-        vec![(self.key.clone(), Operation::Page { of: self.of, after, limit })]
-    }
-
     /// Replies with the page after an element.
     fn page(self, after: Option<Vec<u8>>) -> Next {
-        let operations = self.ask(after, self.limit);
+        let (key, read) =
+            (self.key.clone(), Operation::Page { of: self.of, after, limit: self.limit });
         let then = Then::write(move |outcomes, writer| {
-            let [page] = outcomes else { return Err(unexpected_outcome()) };
-            let (count, last) = extent(page).ok_or_else(unexpected_outcome)?;
-            let goes_on = last.filter(|_| count as u64 >= self.limit);
+            let names = names(outcomes)?;
+            let last = names.last().filter(|_| names.len() as u64 >= self.limit);
             let cursor =
-                goes_on.map_or(0, |name| self.hub.cursors.borrow_mut().issue(&self.key, name));
+                last.map_or(0, |name| self.hub.cursors.borrow_mut().issue(&self.key, name));
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
-            self.write(page, writer);
+            let matching: Vec<_> = (0..).zip(names).filter(|(_, name)| self.fits(name)).collect();
+            writer.array(matching.len() * if matches!(self.of, Paged::Set) { 1 } else { 2 });
+            for (index, name) in matching {
+                writer.bulk(name);
+                match outcomes {
+                    [Outcome::Pairs(pairs)] => writer.bulk(&pairs[index].1),
+                    [Outcome::Scored(all)] => {
+                        writer.bulk(DoubleText::new(all[index].1.get()).as_bytes());
+                    }
+                    _ => {}
+                }
+            }
             Ok(())
         });
-        Next::Run(operations, then)
+        Next::one(key, read, then)
     }
 
     /// Searches for the element of a cursor that is not cached.
     fn look_for(self, cursor: u64, after: Option<Vec<u8>>) -> Next {
-        let operations = self.ask(after, PAGE_COUNT_MAX);
+        let (key, read) =
+            (self.key.clone(), Operation::Page { of: self.of, after, limit: PAGE_COUNT_MAX });
         let then = Then::next(move |outcomes, _| {
-            let [page] = outcomes else { return Err(unexpected_outcome()) };
-            let found = names(page).find(|name| cursor_of(&self.key, name) == cursor);
-            let found = found.map(<[u8]>::to_vec);
-            let (count, last) = extent(page).ok_or_else(unexpected_outcome)?;
-            let last = last.map(<[u8]>::to_vec);
-            Ok(match (found, last) {
-                (Some(name), _) => self.page(Some(name)),
-                (None, Some(last)) if count as u64 >= PAGE_COUNT_MAX => {
-                    self.look_for(cursor, Some(last))
+            let names = names(outcomes)?;
+            let found = names.iter().find(|name| cursor_of(&self.key, name) == cursor);
+            Ok(match (found, names.last()) {
+                (None, Some(last)) if names.len() as u64 >= PAGE_COUNT_MAX => {
+                    self.look_for(cursor, Some(last.to_vec()))
                 }
-                _ => self.page(None),
+                _ => self.page(found.map(|name| name.to_vec())),
             })
         });
-        Next::Run(operations, then)
+        Next::one(key, read, then)
     }
 
     fn fits(&self, name: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| glob::matches_exactly(pattern, name))
     }
-
-    fn write(&self, page: &Outcome, writer: &mut Writer<'_>) {
-        let count = names(page).filter(|name| self.fits(name)).count();
-        match page {
-            Outcome::Pairs(pairs) => {
-                writer.array(2 * count);
-                for (field, value) in pairs.iter().filter(|(field, _)| self.fits(field)) {
-                    writer.bulk(field);
-                    writer.bulk(value);
-                }
-            }
-            Outcome::Scored(scored) => {
-                writer.array(2 * count);
-                for (member, score) in scored.iter().filter(|(member, _)| self.fits(member)) {
-                    writer.bulk(member);
-                    writer.bulk(DoubleText::new(score.get()).as_bytes());
-                }
-            }
-            _ => {
-                writer.array(count);
-                names(page).filter(|name| self.fits(name)).for_each(|name| writer.bulk(name));
-            }
-        }
-    }
 }
 
 /// Returns the names of a page's elements.
-fn names(page: &Outcome) -> Box<dyn Iterator<Item = &[u8]> + '_> {
-    match page {
-        Outcome::Values(values) => Box::new(values.iter().map(Vec::as_slice)),
-        Outcome::Pairs(pairs) => Box::new(pairs.iter().map(|(field, _)| field.as_slice())),
-        Outcome::Scored(scored) => Box::new(scored.iter().map(|(member, _)| member.as_slice())),
-        _ => Box::new(std::iter::empty()),
-    }
-}
-
-/// Returns a page's size and last element; `None` for another kind of outcome.
-fn extent(page: &Outcome) -> Option<(usize, Option<&[u8]>)> {
-    match page {
-        Outcome::Values(_) | Outcome::Pairs(_) | Outcome::Scored(_) => {
-            Some((names(page).count(), names(page).last()))
-        }
-        _ => None,
-    }
+fn names(outcomes: &[Outcome]) -> Result<Vec<&[u8]>, Refusal> {
+    Ok(match outcomes {
+        [Outcome::Values(values)] => values.iter().map(Vec::as_slice).collect(),
+        [Outcome::Pairs(pairs)] => pairs.iter().map(|(field, _)| field.as_slice()).collect(),
+        [Outcome::Scored(scored)] => scored.iter().map(|(member, _)| member.as_slice()).collect(),
+        _ => return Err(unexpected_outcome()),
+    })
 }

@@ -4,20 +4,21 @@
 //! shares. So a key that exists throughout is returned once, whichever owner answers and despite
 //! concurrent writes. A cursor holds only the scan's position, so any node can continue it.
 
-use api::{KEYSPACE_COUNT, Operation, Outcome, Position, ShardOperation};
+use std::collections::VecDeque;
+
+use api::{Outcome, Position, ShardOperation};
 use cells::Keyspace;
 use resp::Writer;
 
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{is_keyword, parse_integer, parse_unsigned};
 use crate::command::{Category, Command, READ, READ_FAST, WRITE, row};
 use crate::continuation::{Next, Then};
 use crate::families::scan_positions::{
-    FullScan, ROUND_SHARDS_MAX, ScanPosition, ShardRequest, TypedKey, page,
+    ROUND_SHARDS_MAX, ScanPosition, TypedKey, on_shard, page, take_round,
 };
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
-use crate::session::Database;
 use crate::slot::{SLOT_COUNT, Slot};
 use crate::{Step, glob};
 
@@ -47,17 +48,17 @@ pub(crate) const SERVER_COMMANDS: &[Command] = &[
         .flags(READ_FAST)
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
-        .run(database_size),
+        .run(|request| request.start(count_from(0, request.view.shard_count, 0))),
     row("flushdb", -1, "1.0.0", "Remove all keys from the current database")
         .flags(WRITE)
         .categories(&[Category::Keyspace, Category::Dangerous])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .run(flush_database),
+        .run(|request| flush(request, vec![request.session.keyspace()])),
     row("flushall", -1, "1.0.0", "Remove all keys from all databases")
         .flags(WRITE)
         .categories(&[Category::Keyspace, Category::Dangerous])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .run(flush_all),
+        .run(|request| flush(request, api::keyspaces().map(|(one, _)| one).collect())),
 ];
 
 /// A key filter.
@@ -94,24 +95,27 @@ fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         seen: 0,
         found: Vec::new(),
     };
-    match scan.next()? {
-        Next::Answered => {
-            write_page(0, &[], request.writer);
-            Ok(Step::Reply)
-        }
-        next => request.start(next),
-    }
+    let next = scan.next(request.writer);
+    request.start(next)
 }
 
 impl Scan {
-    /// Requests the whole remaining count from each of the next shards, since most have fewer keys.
-    fn next(self) -> Result<Next, Refusal> {
-        let Some(at) = self.at else { return Ok(Next::Answered) };
+    /// Replies, or requests the whole remaining count from each of the next shards, since most have
+    /// fewer keys.
+    fn next(mut self, writer: &mut Writer<'_>) -> Next {
+        let is_enough = self.seen >= self.wanted || self.pages_count >= ROUND_SHARDS_MAX;
+        let Some(at) = self.at.filter(|_| !is_enough) else {
+            writer.array(2);
+            writer.bulk(self.at.map_or(0, ScanPosition::cursor).to_string().as_bytes());
+            writer.bulks(&self.found);
+            return Next::Answered;
+        };
         let count = u32::try_from(self.wanted - self.seen).unwrap_or(u32::MAX);
         let end = at.shard.saturating_add(self.width).min(self.shard_count);
-        let rest = (at.shard + 1..end).map(|shard| ScanPosition::start_of(shard).keys(count));
-        let operations = std::iter::once(at.keys(count)).chain(rest).collect();
-        Ok(Next::Run(operations, Then::next(|outcomes, writer| self.take(outcomes, writer))))
+        self.width = (self.width * 4).min(ROUND_SHARDS_MAX);
+        let later = (at.shard + 1..end).map(|shard| ScanPosition::start_of(shard).keys(count));
+        let operations = std::iter::once(at.keys(count)).chain(later).collect();
+        Next::Run(operations, Then::next(|outcomes, writer| self.take(outcomes, writer)))
     }
 
     /// Consumes pages until the count is reached. The rest are dropped and read again later.
@@ -132,13 +136,7 @@ impl Scan {
                 break;
             }
         }
-        let is_enough = self.seen >= self.wanted || self.pages_count >= ROUND_SHARDS_MAX;
-        if self.at.is_some() && !is_enough {
-            self.width = (self.width * 4).min(ROUND_SHARDS_MAX);
-            return self.next();
-        }
-        write_page(self.at.map_or(0, ScanPosition::cursor), &self.found, writer);
-        Ok(Next::Answered)
+        Ok(self.next(writer))
     }
 
     fn fits(&self, (key, kind): &TypedKey) -> bool {
@@ -149,25 +147,15 @@ impl Scan {
 
 /// Parses a cursor as Redis does: empty means 0, and negative values wrap around.
 pub(super) fn parse_cursor(text: &[u8]) -> Result<u64, Refusal> {
-    let refusal = Refusal::text("ERR invalid cursor");
-    let (sign, digits) = match text {
-        [] => return Ok(0),
-        [b'-', digits @ ..] => (-1, digits),
-        digits => (1, digits),
+    let parse = |digits: &[u8]| {
+        let digits = str::from_utf8(digits).ok().filter(|digits| !digits.starts_with('+'));
+        digits.and_then(|digits| digits.parse().ok()).ok_or(Refusal::text("ERR invalid cursor"))
     };
-    let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
-    let digits = std::str::from_utf8(digits).ok().filter(|_| is_number);
-    let Some(cursor) = digits.and_then(|digits| digits.parse::<u64>().ok()) else {
-        return Err(refusal);
-    };
-    Ok(if sign < 0 { cursor.wrapping_neg() } else { cursor })
-}
-
-/// Writes a `SCAN` reply.
-fn write_page(cursor: u64, found: &[Vec<u8>], writer: &mut Writer<'_>) {
-    writer.array(2);
-    writer.bulk(cursor.to_string().as_bytes());
-    writer.bulks(found);
+    match text {
+        [] => Ok(0),
+        [b'-', digits @ ..] => parse(digits).map(u64::wrapping_neg),
+        digits => parse(digits),
+    }
 }
 
 pub(super) struct ScanOptions<'a> {
@@ -199,118 +187,91 @@ impl<'a> ScanOptions<'a> {
 
 /// A full scan that collects the matching keys.
 struct KeyCollector {
-    places: FullScan,
+    remaining: VecDeque<ScanPosition>,
     found: Vec<Vec<u8>>,
     count_max: usize,
     fits: KeyFilter,
-    write: fn(&[Vec<u8>], &mut Writer<'_>),
+    write: WriteKeys,
 }
 
+type WriteKeys = fn(&[Vec<u8>], &mut Writer<'_>);
+
 impl KeyCollector {
-    fn next(mut self) -> (Vec<ShardRequest>, Then) {
-        let round = self.places.round();
-        let operations = round.iter().map(|place| place.keys(PAGE_COUNT_MAX)).collect();
-        let go = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-            for (place, outcome) in round.into_iter().zip(outcomes) {
+    fn next(mut self) -> Next {
+        let round = take_round(&mut self.remaining, usize::MAX);
+        let operations = round.iter().map(|at| at.keys(PAGE_COUNT_MAX)).collect();
+        let then = Then::next(move |outcomes, writer| {
+            for (at, outcome) in round.into_iter().zip(outcomes) {
                 let (keys, next) = page(outcome)?;
                 let fitting = keys.iter().map(|(key, _)| key).filter(|key| (self.fits)(key));
                 self.found.extend(fitting.cloned());
-                self.places.requeue(place, next);
+                self.remaining.extend(next.map(|position| ScanPosition { position, ..at }));
             }
             if self.found.len() > REPLY_KEYS_MAX {
                 return Err(Refusal::text("ERR too many keys for one reply; use SCAN"));
             }
-            if self.places.remaining.is_empty() || self.found.len() >= self.count_max {
+            if self.remaining.is_empty() || self.found.len() >= self.count_max {
                 self.found.truncate(self.count_max);
                 (self.write)(&self.found, writer);
                 return Ok(Next::Answered);
             }
-            let (operations, then) = self.next();
-            Ok(Next::Run(operations, then))
-        };
-        (operations, Then::next(go))
+            Ok(self.next())
+        });
+        Next::Run(operations, then)
     }
-}
-
-fn write_keys(found: &[Vec<u8>], writer: &mut Writer<'_>) {
-    writer.bulks(found);
-}
-
-fn write_count(found: &[Vec<u8>], writer: &mut Writer<'_>) {
-    writer.count(found.len());
 }
 
 fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let pattern = request.first_arg().to_vec();
     let collector = KeyCollector {
-        places: FullScan::of(0..request.view.shard_count),
+        remaining: (0..request.view.shard_count).map(ScanPosition::start_of).collect(),
         found: Vec::new(),
         count_max: usize::MAX,
         fits: Box::new(move |key| glob::matches_exactly(&pattern, key)),
-        write: write_keys,
+        write: |keys, writer| writer.bulks(keys),
     };
-    let (operations, then) = collector.next();
-    request.run_round(operations, then)
+    request.start(collector.next())
 }
 
 pub(super) fn count_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let slot = request.first_arg();
-    in_slot(request, slot, usize::MAX, write_count)
+    in_slot(request, usize::MAX, |keys, writer| writer.count(keys.len()))
 }
 
 pub(super) fn get_keys_in_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [slot, count] = request.fixed_args();
-    let count = parse_integer(count)?;
-    match usize::try_from(count) {
-        Ok(count) => in_slot(request, slot, count, write_keys),
-        Err(_) => Err(Refusal::text("ERR Invalid number of keys")),
-    }
+    let [_, count] = request.fixed_args();
+    let count = parse_unsigned(count, "ERR Invalid number of keys")?;
+    in_slot(request, count, |keys, writer| writer.bulks(keys))
 }
 
-fn in_slot(
-    request: &Request<'_, '_>,
-    slot: &[u8],
-    count_max: usize,
-    write: fn(&[Vec<u8>], &mut Writer<'_>),
-) -> Result<Step, Refusal> {
-    let slot = u16::try_from(parse_integer(slot)?).ok().filter(|slot| *slot < SLOT_COUNT);
-    let slot = slot.ok_or(Refusal::text("ERR Invalid slot"))?;
+fn in_slot(request: &Request<'_, '_>, count_max: usize, write: WriteKeys) -> Result<Step, Refusal> {
+    let slot = u16::try_from(parse_integer(request.first_arg())?).ok();
+    let slot = slot.filter(|slot| *slot < SLOT_COUNT).ok_or(Refusal::text("ERR Invalid slot"))?;
     let shard = slot / (SLOT_COUNT / request.view.shard_count.max(1));
     let collector = KeyCollector {
-        places: FullScan::of([shard]),
+        remaining: [ScanPosition::start_of(shard)].into(),
         found: Vec::new(),
         count_max,
         fits: Box::new(move |key| Slot::of(key).0 == slot),
         write,
     };
-    let (operations, then) = collector.next();
-    request.run_round(operations, then)
-}
-
-fn database_size(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (operations, then) = count_from(0, request.view.shard_count, 0);
-    request.run_round(operations, then)
+    request.start(collector.next())
 }
 
 /// Adds the key counts of all shards from `shard` on to `sum`.
-fn count_from(shard: u16, shard_count: u16, sum: i64) -> (Vec<ShardRequest>, Then) {
+fn count_from(shard: u16, shard_count: u16, mut sum: i64) -> Next {
     let end = shard.saturating_add(ROUND_SHARDS_MAX).min(shard_count);
-    let count =
-        |shard| (Vec::new(), Operation::OnShard { shard, operation: ShardOperation::Count });
-    let go = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        let mut sum = sum;
+    let then = Then::next(move |outcomes, writer| {
         for outcome in outcomes {
             let Outcome::Integer(count) = outcome else { return Err(unexpected_outcome()) };
             sum = sum.saturating_add(*count);
         }
-        if end == shard_count {
-            writer.integer(sum);
-            return Ok(Next::Answered);
+        if end < shard_count {
+            return Ok(count_from(end, shard_count, sum));
         }
-        let (operations, then) = count_from(end, shard_count, sum);
-        Ok(Next::Run(operations, then))
-    };
-    ((shard..end).map(count).collect(), Then::next(go))
+        writer.integer(sum);
+        Ok(Next::Answered)
+    });
+    Next::Run((shard..end).map(|shard| on_shard(shard, ShardOperation::Count)).collect(), then)
 }
 
 /// Returns the first key after a random position, wrapping around.
@@ -320,47 +281,31 @@ fn random_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let shard = u16::try_from((seed >> 48) % u64::from(shard_count)).unwrap_or(0);
     let first = ScanPosition { shard, position: Position::of_hash(seed << 16) };
     let others = (shard + 1..shard_count).chain(0..=shard).map(ScanPosition::start_of);
-    let remaining = std::iter::once(first).chain(others).collect();
-    let (operations, then) = first_key(FullScan { remaining }, 1);
-    request.run_round(operations, then)
+    request.start(first_key(std::iter::once(first).chain(others).collect(), 1))
 }
 
-fn first_key(mut places: FullScan, width: usize) -> (Vec<ShardRequest>, Then) {
-    let count = width.min(places.remaining.len()).min(usize::from(ROUND_SHARDS_MAX));
-    let round: Vec<ScanPosition> = places.remaining.drain(..count).collect();
-    let operations = round.iter().map(|place| place.keys(1)).collect();
-    let go = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        let mut left = Vec::new();
-        for (place, outcome) in round.into_iter().zip(outcomes) {
+fn first_key(mut remaining: VecDeque<ScanPosition>, width: usize) -> Next {
+    let round = take_round(&mut remaining, width);
+    let operations = round.iter().map(|at| at.keys(1)).collect();
+    let then = Then::next(move |outcomes, writer| {
+        let mut unfinished = VecDeque::new();
+        for (at, outcome) in round.into_iter().zip(outcomes) {
             let (keys, next) = page(outcome)?;
             if let Some((key, _)) = keys.first() {
                 writer.bulk(key);
                 return Ok(Next::Answered);
             }
             // The page held only expired keys; continue after it.
-            left.extend(next.map(|position| ScanPosition { position, ..place }));
+            unfinished.extend(next.map(|position| ScanPosition { position, ..at }));
         }
-        for place in left.into_iter().rev() {
-            places.remaining.push_front(place);
-        }
-        if places.remaining.is_empty() {
+        unfinished.extend(remaining);
+        if unfinished.is_empty() {
             writer.null();
             return Ok(Next::Answered);
         }
-        let (operations, then) = first_key(places, width * 4);
-        Ok(Next::Run(operations, then))
-    };
-    (operations, Then::next(go))
-}
-
-fn flush_database(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keyspace = request.session.keyspace();
-    flush(request, vec![keyspace])
-}
-
-fn flush_all(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let all = (0..KEYSPACE_COUNT).map(|number| Database(number).keyspace()).collect();
-    flush(request, all)
+        Ok(first_key(unfinished, width.saturating_mul(4)))
+    });
+    Next::Run(operations, then)
 }
 
 fn flush(request: &Request<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Refusal> {
@@ -371,23 +316,19 @@ fn flush(request: &Request<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Re
     }
     // Clearing an empty shard reports no change, but clients still expect an invalidation.
     request.session.hub.invalidate_all();
-    let (operations, then) = clear(FullScan::of(0..request.view.shard_count), keyspaces);
-    request.run_round(operations, then)
+    request.start(clear_from(0, request.view.shard_count, ShardOperation::Clear { keyspaces }))
 }
 
-fn clear(mut places: FullScan, keyspaces: Vec<Keyspace>) -> (Vec<ShardRequest>, Then) {
-    let clear_one = |place: ScanPosition| {
-        let operation = ShardOperation::Clear { keyspaces: keyspaces.clone() };
-        (Vec::new(), Operation::OnShard { shard: place.shard, operation })
-    };
-    let operations = places.round().into_iter().map(clear_one).collect();
-    let go = move |_: &[Outcome], writer: &mut Writer<'_>| {
-        if places.remaining.is_empty() {
-            writer.ok();
-            return Ok(Next::Answered);
+/// Runs `clear` on all shards from `shard` on.
+fn clear_from(shard: u16, shard_count: u16, clear: ShardOperation) -> Next {
+    let end = shard.saturating_add(ROUND_SHARDS_MAX).min(shard_count);
+    let operations = (shard..end).map(|shard| on_shard(shard, clear.clone())).collect();
+    let then = Then::next(move |_, writer| {
+        if end < shard_count {
+            return Ok(clear_from(end, shard_count, clear));
         }
-        let (operations, then) = clear(places, keyspaces);
-        Ok(Next::Run(operations, then))
-    };
-    (operations, Then::next(go))
+        writer.ok();
+        Ok(Next::Answered)
+    });
+    Next::Run(operations, then)
 }

@@ -35,14 +35,10 @@ impl ScanPosition {
         (u64::from(self.shard) << Self::POSITION_BITS) | self.position.number()
     }
 
-    pub(super) fn keys(self, count_max: u32) -> ShardRequest {
-        let operation = ShardOperation::Keys { from: self.position, count_max };
-        (Vec::new(), Operation::OnShard { shard: self.shard, operation })
+    pub(super) fn keys(self, count_max: u32) -> (Vec<u8>, Operation) {
+        on_shard(self.shard, ShardOperation::Keys { from: self.position, count_max })
     }
 }
-
-/// A shard operation, paired with the empty key.
-pub(super) type ShardRequest = (Vec<u8>, Operation);
 
 /// A key and its type name.
 pub(super) type TypedKey = (Vec<u8>, &'static str);
@@ -57,23 +53,15 @@ pub(super) fn page(outcome: &Outcome) -> Result<Page<'_>, Refusal> {
     }
 }
 
-/// The remaining positions of a full scan.
-pub(super) struct FullScan {
-    pub(super) remaining: VecDeque<ScanPosition>,
+/// Pairs a shard operation with the empty key.
+pub(super) fn on_shard(shard: u16, operation: ShardOperation) -> (Vec<u8>, Operation) {
+    (Vec::new(), Operation::OnShard { shard, operation })
 }
 
-impl FullScan {
-    pub(super) fn of(shards: impl IntoIterator<Item = u16>) -> Self {
-        Self { remaining: shards.into_iter().map(ScanPosition::start_of).collect() }
-    }
-
-    /// Takes the positions for one round.
-    pub(super) fn round(&mut self) -> Vec<ScanPosition> {
-        let count = self.remaining.len().min(usize::from(ROUND_SHARDS_MAX));
-        self.remaining.drain(..count).collect()
-    }
-
-    pub(super) fn requeue(&mut self, place: ScanPosition, next: Option<Position>) {
-        self.remaining.extend(next.map(|position| ScanPosition { position, ..place }));
-    }
+/// Takes the first `count` positions for one round, or as many as fit.
+pub(super) fn take_round(
+    remaining: &mut VecDeque<ScanPosition>,
+    count: usize,
+) -> Vec<ScanPosition> {
+    remaining.drain(..count.min(remaining.len()).min(usize::from(ROUND_SHARDS_MAX))).collect()
 }

@@ -9,15 +9,13 @@ use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
-use crate::args::{is_keyword, owned, parse_integer};
+use crate::args::{is_keyword, owned, parse_integer, parse_unsigned};
 use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
-use format::{
-    of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id,
-};
+use format::{of_stream, parse_id, parse_ids, parse_range, write_entries, write_id};
 
 /// The default `LIMIT` of an approximate trim, in steps, as in Redis.
 const STEPS_COUNT: u64 = 100;

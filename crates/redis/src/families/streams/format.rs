@@ -4,7 +4,6 @@ use api::streams::{Entry, IdRange, StreamError, StreamId, StreamOutcome};
 use api::{CallError, Outcome};
 use resp::Writer;
 
-use crate::args::parse_integer;
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 
@@ -47,10 +46,6 @@ pub(super) fn parse_range(first: &[u8], last: &[u8]) -> Result<IdRange, Refusal>
         None => Some(parse_bound(last, u64::MAX)?),
     };
     Ok(IdRange { first, last: last.ok_or(Refusal::text("ERR invalid end ID for the interval"))? })
-}
-
-pub(super) fn parse_unsigned(text: &[u8], if_negative: &'static str) -> Result<u64, Refusal> {
-    u64::try_from(parse_integer(text)?).map_err(|_| Refusal::text(if_negative))
 }
 
 pub(super) fn of_stream(outcome: &Outcome) -> Option<&StreamOutcome> {
