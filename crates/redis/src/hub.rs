@@ -374,8 +374,4 @@ impl ClientHub {
         }
         (writes || !pause.is_write_only).then_some(pause.until)
     }
-
-    pub(crate) fn blocked_count(&self) -> usize {
-        self.waiters.borrow().count()
-    }
 }

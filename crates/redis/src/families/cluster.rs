@@ -4,8 +4,6 @@
 //! range is reported as its master and the others as replicas. Clients are never redirected, so a
 //! stale map only costs a hop.
 
-use std::fmt::Write as _;
-
 use causality::NodeId;
 use resp::Writer;
 
@@ -112,49 +110,39 @@ fn my_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let view = request.view;
     let assigned: u32 = view.ranges.iter().map(SlotRange::count).sum();
-    let is_reachable = |range: &&SlotRange| {
-        let mut owners = owners(view, range);
-        owners.any(|node| node.liveness == Liveness::Up)
-    };
+    let is_reachable =
+        |range: &&SlotRange| owners(view, range).any(|node| node.liveness == Liveness::Up);
     let reachable: u32 = view.ranges.iter().filter(is_reachable).map(SlotRange::count).sum();
     let state = if reachable == u32::from(SLOT_COUNT) { "ok" } else { "fail" };
-    let masters = view.nodes.iter().filter(|node| is_first_anywhere(view, node.id)).count();
-    let lines = [
-        ("cluster_state", state.to_owned()),
-        ("cluster_slots_assigned", assigned.to_string()),
-        ("cluster_slots_ok", reachable.to_string()),
-        ("cluster_slots_pfail", "0".to_owned()),
-        ("cluster_slots_fail", assigned.saturating_sub(reachable).to_string()),
-        ("cluster_known_nodes", view.nodes.len().to_string()),
-        ("cluster_size", masters.to_string()),
-        // Redis Cluster's epochs have no equivalent here.
-        ("cluster_current_epoch", "0".to_owned()),
-        ("cluster_my_epoch", "0".to_owned()),
-    ];
-    let mut text = String::new();
-    for (name, value) in lines {
-        write!(text, "{name}:{value}\r\n").expect("writing to memory cannot fail");
-    }
+    let masters =
+        view.nodes.iter().filter(|node| ranges_led_by(view, node.id).next().is_some()).count();
+    let (failed, known) = (assigned.saturating_sub(reachable), view.nodes.len());
+    // Redis Cluster's epochs have no equivalent here.
+    let text = format!(
+        "cluster_state:{state}\r\n\
+         cluster_slots_assigned:{assigned}\r\n\
+         cluster_slots_ok:{reachable}\r\n\
+         cluster_slots_pfail:0\r\n\
+         cluster_slots_fail:{failed}\r\n\
+         cluster_known_nodes:{known}\r\n\
+         cluster_size:{masters}\r\n\
+         cluster_current_epoch:0\r\n\
+         cluster_my_epoch:0\r\n"
+    );
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mut text = String::new();
-    for node in &request.view.nodes {
-        write_node_line(request.view, node, &mut text).expect("writing to memory cannot fail");
-    }
+    let text: String =
+        request.view.nodes.iter().map(|node| node_line(request.view, node)).collect();
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 /// `id host:port@peer-port flags master ping pong epoch link slots...`: a node that is first for no
 /// slot is shown as a replica of the first owner of slots it holds.
-fn write_node_line(
-    view: &ClusterView,
-    node: &ClusterNode,
-    text: &mut String,
-) -> Result<(), std::fmt::Error> {
+fn node_line(view: &ClusterView, node: &ClusterNode) -> String {
     let myself = if node.id == view.me { "myself," } else { "" };
     let (failed, link) = match node.liveness {
         Liveness::Up => ("", "connected"),
@@ -164,20 +152,14 @@ fn write_node_line(
     let name = NodeName(*id);
     let holds = |range: &&SlotRange| range.owners.contains(id);
     let master = view.ranges.iter().find(holds).and_then(|range| owners(view, range).next());
-    let master = master.filter(|_| !is_first_anywhere(view, *id));
+    let master = master.filter(|_| ranges_led_by(view, *id).next().is_none());
     let role = if master.is_some() { "slave" } else { "master" };
     let of = master.map_or_else(|| "-".to_owned(), |master| NodeName(master.id).to_string());
-    write!(text, "{name} {host}:{port}@{peer_port} {myself}{role}{failed} {of} 0 0 0 {link}")?;
-    let is_first = |range: &&SlotRange| owners(view, range).next().map(|one| one.id) == Some(*id);
-    for range in view.ranges.iter().filter(is_first) {
-        if range.first == range.last {
-            write!(text, " {}", range.first)?;
-        } else {
-            write!(text, " {}-{}", range.first, range.last)?;
-        }
-    }
-    text.push('\n');
-    Ok(())
+    let slots = ranges_led_by(view, *id).map(|SlotRange { first, last, .. }| {
+        if first == last { format!(" {first}") } else { format!(" {first}-{last}") }
+    });
+    let slots: String = slots.collect();
+    format!("{name} {host}:{port}@{peer_port} {myself}{role}{failed} {of} 0 0 0 {link}{slots}\n")
 }
 
 fn slots(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -253,6 +235,9 @@ fn owners<'a>(
     known().filter(is_up).chain(known().filter(move |node| !is_up(node)))
 }
 
-fn is_first_anywhere(view: &ClusterView, id: NodeId) -> bool {
-    view.ranges.iter().any(|range| owners(view, range).next().map(|first| first.id) == Some(id))
+/// The ranges of which a node is reported as the master.
+fn ranges_led_by(view: &ClusterView, id: NodeId) -> impl Iterator<Item = &SlotRange> {
+    view.ranges
+        .iter()
+        .filter(move |range| owners(view, range).next().is_some_and(|one| one.id == id))
 }

@@ -1,6 +1,6 @@
 //! Describes a connection for `CLIENT LIST`, `CLIENT INFO` and `ACL LOG`.
 
-use std::fmt::Write as _;
+use std::cell::RefCell;
 
 use causality::Instant;
 
@@ -9,51 +9,35 @@ use crate::command::Command;
 use crate::hub::{ClientHub, Kind};
 use crate::session::login::protocol_number;
 
+/// Not tracked per connection, but client libraries expect these fields.
+const UNTRACKED: &str =
+    "qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0";
+
 /// Formats one line of `CLIENT LIST`.
 pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> String {
-    let text =
-        |bytes: &std::cell::RefCell<Vec<u8>>| String::from_utf8_lossy(&bytes.borrow()).into_owned();
-    let seconds = |from: Instant| (now.since(from) / 1000).to_string();
-    let channels = hub.channels.borrow();
-    let count = |kind| channels.count(info.id, &[kind]).to_string();
-    let command = info.command.get().map_or("NULL".to_owned(), Command::full_name);
+    let text = |bytes: &RefCell<Vec<u8>>| String::from_utf8_lossy(&bytes.borrow()).into_owned();
+    let subscriptions = |kind| hub.channels.borrow().count(info.id, &[kind]);
     let fields = [
-        ("id", info.id.0.to_string()),
-        ("addr", info.peer.clone()),
-        ("laddr", info.local.clone()),
-        ("name", text(&info.name)),
-        ("age", seconds(info.since)),
-        ("idle", seconds(info.active.get())),
-        ("flags", flags_of(info, hub)),
-        ("db", info.database.get().to_string()),
-        ("sub", count(Kind::Channel)),
-        ("psub", count(Kind::Pattern)),
-        ("ssub", count(Kind::Shard)),
-        ("multi", info.multi.get().to_string()),
-        // Not tracked per connection, but client libraries expect these fields.
-        ("qbuf", "0".to_owned()),
-        ("qbuf-free", "0".to_owned()),
-        ("argv-mem", "0".to_owned()),
-        ("multi-mem", "0".to_owned()),
-        ("rbs", "0".to_owned()),
-        ("rbp", "0".to_owned()),
-        ("obl", "0".to_owned()),
-        ("oll", "0".to_owned()),
-        ("omem", "0".to_owned()),
-        ("tot-mem", "0".to_owned()),
-        ("cmd", command),
-        ("user", info.user.borrow().clone().unwrap_or_default()),
-        ("resp", protocol_number(info.protocol.get()).to_string()),
-        ("lib-name", text(&info.library_name)),
-        ("lib-ver", text(&info.library_version)),
+        format!("id={}", info.id.0),
+        format!("addr={}", info.peer),
+        format!("laddr={}", info.local),
+        format!("name={}", text(&info.name)),
+        format!("age={}", now.since(info.since) / 1000),
+        format!("idle={}", now.since(info.active.get()) / 1000),
+        format!("flags={}", flags_of(info, hub)),
+        format!("db={}", info.database.get()),
+        format!("sub={}", subscriptions(Kind::Channel)),
+        format!("psub={}", subscriptions(Kind::Pattern)),
+        format!("ssub={}", subscriptions(Kind::Shard)),
+        format!("multi={}", info.multi.get()),
+        UNTRACKED.into(),
+        format!("cmd={}", info.command.get().map_or("NULL".into(), Command::full_name)),
+        format!("user={}", info.user.borrow().as_deref().unwrap_or_default()),
+        format!("resp={}", protocol_number(info.protocol.get())),
+        format!("lib-name={}", text(&info.library_name)),
+        format!("lib-ver={}", text(&info.library_version)),
     ];
-    let mut line = String::new();
-    for (index, (name, value)) in fields.iter().enumerate() {
-        let gap = if index == 0 { "" } else { " " };
-        write!(line, "{gap}{name}={value}").expect("writing to memory cannot fail");
-    }
-    line.push('\n');
-    line
+    fields.join(" ") + "\n"
 }
 
 fn flags_of(info: &ClientInfo, hub: &ClientHub) -> String {
@@ -65,6 +49,6 @@ fn flags_of(info: &ClientInfo, hub: &ClientHub) -> String {
         ('b', is_blocked),
         ('t', hub.tracking.borrow().trackers.contains_key(&info.id)),
     ];
-    let held: String = flags.iter().filter(|(_, is)| *is).map(|(flag, _)| *flag).collect();
-    if held.is_empty() { "N".to_owned() } else { held }
+    let letters: String = flags.iter().filter(|(_, is)| *is).map(|(flag, _)| *flag).collect();
+    if letters.is_empty() { "N".to_owned() } else { letters }
 }
