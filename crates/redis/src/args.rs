@@ -1,8 +1,9 @@
 //! Argument parsers that several command families share.
 
 use std::cmp::Reverse;
+use std::ops::RangeBounds;
 
-use api::Amount;
+use api::{Amount, Comparison, Presence};
 pub(crate) use cells::types::float::parse_in_range as parse_float;
 use smallvec::SmallVec;
 
@@ -12,19 +13,31 @@ pub(crate) fn parse_integer(text: &[u8]) -> Result<i64, Refusal> {
     resp::parse_integer(text).ok_or(Refusal::NotAnInteger)
 }
 
-/// Parses an integer that must not be negative.
+/// Parses an integer; `None` if it is malformed or outside `range`.
+pub(crate) fn integer_in<T: TryFrom<i64> + Ord>(
+    text: &[u8],
+    range: impl RangeBounds<T>,
+) -> Option<T> {
+    T::try_from(resp::parse_integer(text)?).ok().filter(|number| range.contains(number))
+}
+
+/// Parses an integer that must fit an unsigned type.
 pub(crate) fn parse_unsigned<T: TryFrom<i64>>(
     text: &[u8],
-    if_negative: &'static str,
+    out_of_range: &'static str,
 ) -> Result<T, Refusal> {
-    T::try_from(parse_integer(text)?).map_err(|_| Refusal::text(if_negative))
+    T::try_from(parse_integer(text)?).map_err(|_| Refusal::text(out_of_range))
 }
 
 /// Parses a non-negative count.
 pub(crate) fn parse_count(text: &[u8]) -> Result<u64, Refusal> {
-    let refusal = Refusal::text("ERR value is out of range, must be positive");
-    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
-    count.ok_or(refusal)
+    integer_in(text, 0..).ok_or(Refusal::text("ERR value is out of range, must be positive"))
+}
+
+/// Parses a limit, where 0 means none.
+pub(crate) fn parse_limit(text: &[u8], invalid: &'static str) -> Result<u64, Refusal> {
+    let limit = integer_in(text, 0..).ok_or(Refusal::text(invalid))?;
+    Ok(if limit == 0 { u64::MAX } else { limit })
 }
 
 /// The limit on random picks with repetition, which are all made in one turn.
@@ -60,17 +73,80 @@ pub(crate) type KeysAndRest<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
 /// count that is not a number, is below 1, or exceeds the arguments.
 pub(crate) fn counted_keys<'a>(
     args: &'a [&'a [u8]],
-    [odd, least, most]: [Refusal; 3],
+    [malformed, too_few, too_many]: [Refusal; 3],
 ) -> Result<KeysAndRest<'a>, Refusal> {
     let (count, rest) = args.split_first().ok_or(Refusal::Arity)?;
-    let count = resp::parse_integer(count).ok_or(odd)?;
+    let count = resp::parse_integer(count).ok_or(malformed)?;
     let count = usize::try_from(count).ok().filter(|count| *count > 0);
-    rest.split_at_checked(count.ok_or(least)?).ok_or(most)
+    rest.split_at_checked(count.ok_or(too_few)?).ok_or(too_many)
 }
 
 /// Whether an argument equals a keyword, ignoring case.
 pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// Lowercases an argument on the stack, to match it with keywords. They all have under 16 bytes.
+pub(crate) fn lowercase(text: &[u8]) -> SmallVec<[u8; 16]> {
+    text.iter().take(16).map(u8::to_ascii_lowercase).collect()
+}
+
+/// Looks up an argument among keywords, ignoring case.
+pub(crate) fn keyword<T: Copy>(text: &[u8], meanings: &[(&str, T)]) -> Option<T> {
+    meanings.iter().find(|(word, _)| is_keyword(text, word)).map(|(_, meaning)| *meaning)
+}
+
+/// Takes the value of an option from the front of `args`.
+pub(crate) fn next_arg<'a>(args: &mut &[&'a [u8]]) -> Result<&'a [u8], Refusal> {
+    args.split_off_first().copied().ok_or(Refusal::Syntax)
+}
+
+/// Takes the `N` values of an option from the front of `args`.
+pub(crate) fn next_args<'a, const N: usize>(
+    args: &mut &[&'a [u8]],
+) -> Result<[&'a [u8]; N], Refusal> {
+    let (values, later) = args.split_first_chunk().ok_or(Refusal::Syntax)?;
+    *args = later;
+    Ok(*values)
+}
+
+/// The options `NX`, `XX`, `GT` and `LT`. Commands differ in which of them may be combined.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Conditions {
+    pub(crate) nx: bool,
+    pub(crate) xx: bool,
+    pub(crate) gt: bool,
+    pub(crate) lt: bool,
+}
+
+impl Conditions {
+    /// Sets the option that `word` names; returns false if it is none of them.
+    pub(crate) fn set(&mut self, word: &[u8]) -> bool {
+        let options = [
+            ("nx", &mut self.nx),
+            ("xx", &mut self.xx),
+            ("gt", &mut self.gt),
+            ("lt", &mut self.lt),
+        ];
+        let option = options.into_iter().find(|(name, _)| is_keyword(word, name));
+        option.map(|(_, is_set)| *is_set = true).is_some()
+    }
+
+    pub(crate) const fn presence(self) -> Presence {
+        match (self.nx, self.xx) {
+            (true, _) => Presence::Absent,
+            (_, true) => Presence::Present,
+            _ => Presence::Any,
+        }
+    }
+
+    pub(crate) const fn comparison(self) -> Comparison {
+        match (self.gt, self.lt) {
+            (true, _) => Comparison::Greater,
+            (_, true) => Comparison::Less,
+            _ => Comparison::Any,
+        }
+    }
 }
 
 /// Copies arguments.

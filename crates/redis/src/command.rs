@@ -4,6 +4,7 @@
 //! takes its keys from the positions that its row declares.
 
 use crate::Step;
+use crate::args::is_keyword;
 use crate::keyspec::{Keys, Specs};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -289,9 +290,9 @@ impl Flag {
 }
 
 impl Category {
-    /// Finds a category by its name in lowercase.
-    pub(crate) fn find(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|category| category.name() == name)
+    /// Finds a category by its name, ignoring case.
+    pub(crate) fn find(name: &[u8]) -> Option<Self> {
+        Self::ALL.into_iter().find(|category| is_keyword(name, category.name()))
     }
 
     pub(crate) const ALL: [Self; 21] = [

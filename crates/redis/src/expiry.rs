@@ -1,8 +1,9 @@
 //! The four formats of expiry times: seconds or milliseconds, relative or absolute.
 
+use api::Lifetime;
 use causality::Millis;
 
-use crate::args::is_keyword;
+use crate::args::{keyword, parse_integer};
 use crate::clock::Now;
 use crate::refusal::Refusal;
 
@@ -45,7 +46,7 @@ impl TimeFormat {
             ("exat", Self::UNIX_SECONDS),
             ("pxat", Self::UNIX_MILLIS),
         ];
-        forms.into_iter().find(|(name, _)| is_keyword(word, name)).map(|(_, form)| form)
+        keyword(word, &forms)
     }
 
     /// Returns the origin in cluster time.
@@ -67,12 +68,12 @@ impl TimeFormat {
         Ok(Millis(u64::try_from(moment).unwrap_or(0)))
     }
 
-    /// Like [`Self::to_cluster_time`], but the argument must be positive, as in `SET`.
-    pub(crate) fn positive_to_cluster_time(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
-        if amount <= 0 {
-            return Err(Refusal::InvalidExpire);
+    /// Parses an expiry that must be positive, as in `SET`.
+    pub(crate) fn parse_lifetime(self, amount: &[u8], now: Now) -> Result<Lifetime, Refusal> {
+        match parse_integer(amount)? {
+            ..=0 => Err(Refusal::InvalidExpire),
+            amount => self.to_cluster_time(amount, now).map(Lifetime::Until),
         }
-        self.to_cluster_time(amount, now)
     }
 
     /// Converts cluster time for a reply. Seconds are rounded, and negative results become 0.
@@ -102,9 +103,9 @@ mod tests {
             TimeFormat::UNIX_MILLIS,
         ] {
             for amount in [1, 7, 2_000_000_000] {
-                let moment = form.positive_to_cluster_time(amount, NOW).unwrap();
-                let publication = form.to_reply(moment, NOW);
-                assert_eq!(publication, amount, "{form:?}");
+                let moment = form.to_cluster_time(amount, NOW).unwrap();
+                let reply = form.to_reply(moment, NOW);
+                assert_eq!(reply, amount, "{form:?}");
             }
         }
         assert_eq!(TimeFormat::SECONDS.to_cluster_time(3, NOW), Ok(TIME.plus(3000)));
@@ -131,7 +132,7 @@ mod tests {
         assert_eq!(TimeFormat::SECONDS.to_cluster_time(i64::MAX / 1000 + 1, NOW), refused);
         assert_eq!(TimeFormat::SECONDS.to_cluster_time(i64::MIN / 1000 - 1, NOW), refused);
         assert_eq!(TimeFormat::MILLIS.to_cluster_time(i64::MAX, NOW), refused);
-        assert_eq!(TimeFormat::UNIX_MILLIS.positive_to_cluster_time(0, NOW), refused);
+        assert_eq!(TimeFormat::UNIX_MILLIS.parse_lifetime(b"0", NOW), Err(Refusal::InvalidExpire));
         assert_eq!(
             TimeFormat::UNIX_MILLIS.to_cluster_time(i64::MAX, NOW),
             Ok(Millis(i64::MAX as u64))

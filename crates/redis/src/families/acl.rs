@@ -6,7 +6,7 @@
 use causality::Millis;
 use resp::Writer;
 
-use crate::args::{is_keyword, parse_count};
+use crate::args::{integer_in, is_keyword, parse_count};
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, row};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
@@ -15,8 +15,8 @@ use crate::users::{Entry, User, is_name, names_of_commands};
 use crate::{Query, Step, UsersChange, table};
 
 /// The default and maximum bits of `ACL GENPASS`.
-const BITS: u64 = 256;
-const BITS_MAX: u64 = 4096;
+const BITS: usize = 256;
+const BITS_MAX: usize = 4096;
 /// The default count of `ACL LOG`.
 const ENTRIES_COUNT: u64 = 10;
 
@@ -123,9 +123,8 @@ fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let names: Vec<String> = match request.args_after_name() {
         [] => Category::ALL.into_iter().map(|category| category.name().to_owned()).collect(),
         [name] => {
-            let found = Category::find(&String::from_utf8_lossy(name).to_ascii_lowercase());
             let unknown = || Refusal::quoting("ERR Unknown category '", name, "'");
-            names_of_commands(found.ok_or_else(unknown)?)
+            names_of_commands(Category::find(name).ok_or_else(unknown)?)
         }
         _ => return Err(Refusal::Arity),
     };
@@ -134,20 +133,16 @@ fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn genpass(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let range = Refusal::text(
+    let out_of_range = Refusal::text(
         "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
          number up to 4096",
     );
     let bits = match request.args_after_name() {
         [] => BITS,
-        [bits] => parse_count(bits).map_err(|_| range.clone())?,
+        [bits] => integer_in(bits, 1..=BITS_MAX).ok_or(out_of_range)?,
         _ => return Err(Refusal::Arity),
     };
-    if !(1..=BITS_MAX).contains(&bits) {
-        return Err(range);
-    }
-    let digits = usize::try_from(bits.div_ceil(4)).expect("at most 1024");
-    Ok(Step::Query(Query::Password { digits }))
+    Ok(Step::Query(Query::Password { digits: bits.div_ceil(4) }))
 }
 
 fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -3,7 +3,7 @@
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{integer_in, keyword, parse_integer};
 use crate::command::{Command, GROW, READ, READ_FAST, row};
 use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
@@ -12,7 +12,7 @@ use crate::reply::{ReplyShape, integer, unexpected_outcome};
 use crate::request::Request;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
-pub(crate) const BITS_COUNT_MAX: u64 = 1 << 32;
+const BITS_COUNT_MAX: u64 = 1 << 32;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("setbit", 4, "2.2.0", "Sets or clears the bit at offset in the string value stored at key")
@@ -38,9 +38,9 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(bitop),
 ];
 
-fn parse_offset(text: &[u8]) -> Result<u64, Refusal> {
-    let offset = resp::parse_integer(text).and_then(|offset| u64::try_from(offset).ok());
-    let offset = offset.filter(|offset| *offset < BITS_COUNT_MAX);
+/// Parses an offset in units of `width` bits; returns it in bits.
+pub(super) fn parse_offset(text: &[u8], width: u64) -> Result<u64, Refusal> {
+    let offset = integer_in(text, 0..BITS_COUNT_MAX.div_ceil(width)).map(|index| index * width);
     offset.ok_or(Refusal::text("ERR bit offset is not an integer or out of range"))
 }
 
@@ -53,16 +53,12 @@ fn parse_bit(text: &[u8], refusal: Refusal) -> Result<Bit, Refusal> {
 }
 
 fn parse_unit(word: &[u8]) -> Result<BitUnit, Refusal> {
-    match () {
-        () if is_keyword(word, "byte") => Ok(BitUnit::Byte),
-        () if is_keyword(word, "bit") => Ok(BitUnit::Bit),
-        () => Err(Refusal::Syntax),
-    }
+    keyword(word, &[("byte", BitUnit::Byte), ("bit", BitUnit::Bit)]).ok_or(Refusal::Syntax)
 }
 
 fn setbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, offset, bit] = request.fixed_args();
-    let offset = parse_offset(offset)?;
+    let offset = parse_offset(offset, 1)?;
     let bit = parse_bit(bit, Refusal::text("ERR bit is not an integer or out of range"))?;
     let operation = StringOperation::SetBit { offset, bit };
     request.call(key, Operation::String(operation), ReplyShape::Integer)
@@ -70,48 +66,42 @@ fn setbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn getbit(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, offset] = request.fixed_args();
-    let offset = parse_offset(offset)?;
+    let offset = parse_offset(offset, 1)?;
     request.call(key, Operation::String(StringOperation::GetBit { offset }), ReplyShape::Integer)
 }
 
 fn bitcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (key, range) = match request.args {
-        [_, key] => (key, None),
-        [_, key, start, end] => (key, Some((start, end, BitUnit::Byte))),
-        [_, key, start, end, unit] => (key, Some((start, end, parse_unit(unit)?))),
-        _ => return Err(Refusal::Syntax),
+    let ([key], args) = request.split_args();
+    let range = |start, end, unit| -> Result<_, Refusal> {
+        Ok(BitRange { start: parse_integer(start)?, end: parse_integer(end)?, unit })
     };
-    let range = match range {
-        None => None,
-        Some((start, end, unit)) => {
-            Some(BitRange { start: parse_integer(start)?, end: parse_integer(end)?, unit })
-        }
+    let range = match *args {
+        [] => None,
+        [start, end] => Some(range(start, end, BitUnit::Byte)?),
+        [start, end, unit] => Some(range(start, end, parse_unit(unit)?)?),
+        _ => return Err(Refusal::Syntax),
     };
     request.call(key, Operation::String(StringOperation::CountBits { range }), ReplyShape::Integer)
 }
 
 fn bitpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key, bit], places) = request.split_args();
-    if resp::parse_integer(bit).is_none() {
-        return Err(Refusal::NotAnInteger);
-    }
+    let ([key, bit], range) = request.split_args();
+    parse_integer(bit)?;
     let bit = parse_bit(bit, Refusal::text("ERR The bit argument must be 1 or 0."))?;
-    let (start, end, unit) = match places {
-        [] => (None, None, BitUnit::Byte),
-        [start] => (Some(start), None, BitUnit::Byte),
-        [start, end] => (Some(start), Some(end), BitUnit::Byte),
-        [start, end, unit] => (Some(start), Some(end), parse_unit(unit)?),
+    let unit = match range {
+        [] | [_] | [_, _] => BitUnit::Byte,
+        [_, _, unit] => parse_unit(unit)?,
         _ => return Err(Refusal::Syntax),
     };
-    let start = start.map(|start| parse_integer(start)).transpose()?;
-    let end = end.map(|end| parse_integer(end)).transpose()?;
+    let bound = |index| range.get(index).copied().map(parse_integer).transpose();
+    let (start, end) = (bound(0)?, bound(1)?);
     let operation = StringOperation::FindBit { bit, start, end, unit };
     request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 /// The operator of `BITOP`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Join {
+enum Operator {
     And,
     Or,
     Xor,
@@ -120,22 +110,22 @@ enum Join {
 
 fn bitop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([word, target], sources) = request.split_args();
-    let join = match () {
-        () if is_keyword(word, "and") => Join::And,
-        () if is_keyword(word, "or") => Join::Or,
-        () if is_keyword(word, "xor") => Join::Xor,
-        () if is_keyword(word, "not") => Join::Not,
-        () => return Err(Refusal::Syntax),
-    };
-    if join == Join::Not && sources.len() != 1 {
+    let operators = [
+        ("and", Operator::And),
+        ("or", Operator::Or),
+        ("xor", Operator::Xor),
+        ("not", Operator::Not),
+    ];
+    let operator = keyword(word, &operators).ok_or(Refusal::Syntax)?;
+    if operator == Operator::Not && sources.len() != 1 {
         return Err(Refusal::text("ERR BITOP NOT must be called with a single source key."));
     }
     let target = target.to_vec();
-    let then = Then::next(move |outcomes, _| Ok(store(target, combine(join, outcomes)?)));
+    let then = Then::next(move |outcomes, _| Ok(store(target, combine(operator, outcomes)?)));
     request.run_round(on_each(sources, &Operation::Get), then)
 }
 
-fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
+fn combine(operator: Operator, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
     let mut strings: Vec<&[u8]> = Vec::new();
     for outcome in outcomes {
         strings.push(match outcome {
@@ -148,20 +138,20 @@ fn combine(join: Join, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal> {
     let (first, rest) = strings.split_first().ok_or_else(unexpected_outcome)?;
     let mut result = first.to_vec();
     result.resize(size, 0);
-    if join == Join::Not {
+    if operator == Operator::Not {
         result.iter_mut().for_each(|byte| *byte = !*byte);
     }
     for string in rest {
         // Truncating instead of zeroing keeps the work proportional to this string's size.
-        if join == Join::And {
+        if operator == Operator::And {
             result.truncate(string.len());
         }
         for (byte, other) in result.iter_mut().zip(*string) {
-            match join {
-                Join::And => *byte &= other,
-                Join::Or => *byte |= other,
-                Join::Xor => *byte ^= other,
-                Join::Not => {}
+            match operator {
+                Operator::And => *byte &= other,
+                Operator::Or => *byte |= other,
+                Operator::Xor => *byte ^= other,
+                Operator::Not => {}
             }
         }
     }

@@ -8,16 +8,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, Score, ZsetOperation};
+use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, ZsetOperation};
 use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{counted_keys, is_keyword, parse_float, parse_timeout_ms};
+use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
-use crate::hub::{BlockedKey, ClientAction, ClientHub, Wakes};
+use crate::hub::{BlockedKey, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
@@ -117,7 +117,14 @@ impl PopKind {
                 }
             }
             (Self::Members(..), Outcome::Scored(members)) if !members.is_empty() => {
-                write_key_and_members(key, members, writer);
+                writer.array(2);
+                writer.bulk(key);
+                writer.array(members.len());
+                for (member, score) in members {
+                    writer.array(2);
+                    writer.bulk(member);
+                    writer.double(score.get());
+                }
             }
             _ => return false,
         }
@@ -137,17 +144,13 @@ impl Blocking {
     fn parse(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
         let seconds =
             parse_float(text).ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
-        Self::of(request, millis_of(seconds))
+        Ok(Self::of(request, millis_of(seconds).ok_or(Refusal::text("ERR timeout is negative"))?))
     }
 
-    pub(crate) fn parse_millis(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
-        Self::of(request, Some(parse_timeout_ms(text)?))
-    }
-
-    fn of(request: &Request<'_, '_>, millis: Option<u64>) -> Result<Self, Refusal> {
-        let millis = millis.ok_or(Refusal::text("ERR timeout is negative"))?;
+    /// Starts waiting now; a timeout of 0 means for ever.
+    pub(crate) fn of(request: &Request<'_, '_>, millis: u64) -> Self {
         let until = (millis > 0).then(|| request.now.instant.plus(millis));
-        Ok(Self { since: request.now.time, until, hub: Rc::clone(&request.session.hub) })
+        Self { since: request.now.time, until, hub: Rc::clone(&request.session.hub) }
     }
 
     /// Blocks on `keys`; `retry` builds the retry.
@@ -163,7 +166,7 @@ impl Blocking {
 
     /// Wakes the next waiter after a pop, because the key may have more elements.
     pub(crate) fn wake_next(&self, key: BlockedKey) {
-        self.hub.add_action(ClientAction::Feed((key, Wakes::First)));
+        self.hub.wake_later((key, Wakes::First));
     }
 }
 
@@ -245,16 +248,15 @@ pub(super) fn pop_lists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> 
 
 /// `ZMPOP` and `BZMPOP`.
 pub(super) fn pop_zsets(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_counted(request, |word, limit| match () {
-        () if is_keyword(word, "min") => Ok(PopKind::Members(Order::Rising, limit)),
-        () if is_keyword(word, "max") => Ok(PopKind::Members(Order::Falling, limit)),
-        () => Err(Refusal::Syntax),
+    pop_counted(request, |word, limit| {
+        let order = keyword(word, &[("min", Order::Rising), ("max", Order::Falling)]);
+        Ok(PopKind::Members(order.ok_or(Refusal::Syntax)?, limit))
     })
 }
 
 fn pop_counted(
     request: &Request<'_, '_>,
-    parse: impl FnOnce(&[u8], u64) -> Result<PopKind, Refusal>,
+    parse: impl Fn(&[u8], u64) -> Result<PopKind, Refusal>,
 ) -> Result<Step, Refusal> {
     let (blocking, args) = match request.args_after_name() {
         [seconds, args @ ..] if request.command.flags.contains(&Flag::Blocking) => {
@@ -269,43 +271,26 @@ fn pop_counted(
     let one = parse(word, 1)?;
     let kind = match words {
         [] => one,
-        [option, count] if is_keyword(option, "count") => match one {
-            PopKind::Elements(end, _) => PopKind::Elements(end, parse_positive(count)?),
-            PopKind::Members(order, _) => PopKind::Members(order, parse_positive(count)?),
-            other => other,
-        },
+        [option, count] if is_keyword(option, "count") => {
+            let limit = integer_in(count, 1..);
+            parse(word, limit.ok_or(Refusal::text("ERR count should be greater than 0"))?)?
+        }
         _ => return Err(Refusal::Syntax),
     };
     Pop::start(request, keys, kind, blocking)
 }
 
 fn blmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [source, target, from, to, seconds] = request.fixed_args();
-    let (from, to) = (parse_end(from)?, parse_end(to)?);
-    let blocking = Blocking::parse(request, seconds)?;
-    moves::start(request, (source, from), (target, to), Some(blocking))
+    let [_, _, from, to, seconds] = request.fixed_args();
+    moves::start(
+        request,
+        parse_end(from)?,
+        parse_end(to)?,
+        Some(Blocking::parse(request, seconds)?),
+    )
 }
 
 fn brpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [source, target, seconds] = request.fixed_args();
-    let blocking = Blocking::parse(request, seconds)?;
-    moves::start(request, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
-}
-
-/// Parses the count of a pop.
-fn parse_positive(text: &[u8]) -> Result<u64, Refusal> {
-    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
-    let count = count.filter(|count| *count > 0);
-    count.ok_or(Refusal::text("ERR count should be greater than 0"))
-}
-
-fn write_key_and_members(key: &[u8], members: &[(Vec<u8>, Score)], writer: &mut Writer<'_>) {
-    writer.array(2);
-    writer.bulk(key);
-    writer.array(members.len());
-    for (member, score) in members {
-        writer.array(2);
-        writer.bulk(member);
-        writer.double(score.get());
-    }
+    let [_, _, seconds] = request.fixed_args();
+    moves::start(request, ListEnd::Back, ListEnd::Front, Some(Blocking::parse(request, seconds)?))
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer, parse_timeout_ms};
+use crate::args::{
+    integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_timeout_ms,
+};
 use crate::client_info::ClientInfo;
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, row};
 use crate::families::command_info::HELP;
@@ -137,24 +139,12 @@ fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn reply(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mode = request.first_arg();
-    match () {
-        () if is_keyword(mode, "on") => {
-            request.session.reply_mode = ReplyMode::On;
-            request.ok()
-        }
-        () if is_keyword(mode, "off") => {
-            request.session.reply_mode = ReplyMode::Off;
-            Ok(Step::Reply)
-        }
-        () if is_keyword(mode, "skip") => {
-            if request.session.reply_mode != ReplyMode::Off {
-                request.session.reply_mode = ReplyMode::SkipNext;
-            }
-            Ok(Step::Reply)
-        }
-        () => Err(Refusal::Syntax),
+    let modes = [("on", ReplyMode::On), ("off", ReplyMode::Off), ("skip", ReplyMode::SkipNext)];
+    let mode = keyword(request.first_arg(), &modes).ok_or(Refusal::Syntax)?;
+    if (request.session.reply_mode, mode) != (ReplyMode::Off, ReplyMode::SkipNext) {
+        request.session.reply_mode = mode;
     }
+    if mode == ReplyMode::On { request.ok() } else { Ok(Step::Reply) }
 }
 
 fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -183,11 +173,9 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             wanted.retain(|info| is_of_type(info, &hub, kind) == Ok(true));
         }
         [word, ids @ ..] if is_keyword(word, "id") && !ids.is_empty() => {
-            let mut named_ids = BTreeSet::new();
-            for id in ids {
-                named_ids.insert(parse_id(id).ok_or(Refusal::text("ERR Invalid client ID"))?);
-            }
-            wanted.retain(|info| named_ids.contains(&info.id));
+            let ids: Option<BTreeSet<u64>> = ids.iter().map(|id| integer_in(id, 1..)).collect();
+            let ids = ids.ok_or(Refusal::text("ERR Invalid client ID"))?;
+            wanted.retain(|info| ids.contains(&info.id.0));
         }
         _ => return Err(Refusal::Syntax),
     }
@@ -195,11 +183,6 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         wanted.iter().map(|info| client_line(info, &hub, request.now.instant)).collect();
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
-}
-
-fn parse_id(text: &[u8]) -> Option<ClientId> {
-    let id = resp::parse_integer(text).and_then(|id| u64::try_from(id).ok());
-    id.filter(|id| *id > 0).map(ClientId)
 }
 
 /// The filters of `CLIENT KILL`.
@@ -216,28 +199,23 @@ struct KillFilter<'a> {
 impl<'a> KillFilter<'a> {
     fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut filter = Self { skips_me: true, ..Self::default() };
-        while let [word, value, rest @ ..] = args {
-            match () {
-                () if is_keyword(word, "id") => {
+        while !args.is_empty() {
+            let [word, value] = next_args(&mut args)?;
+            match lowercase(word).as_slice() {
+                b"id" => {
                     let refusal = Refusal::text("ERR client-id should be greater than 0");
-                    filter.id = Some(parse_id(value).ok_or(refusal)?);
+                    filter.id = Some(ClientId(integer_in(value, 1..).ok_or(refusal)?));
                 }
-                () if is_keyword(word, "addr") => filter.peer = Some(value),
-                () if is_keyword(word, "laddr") => filter.local = Some(value),
-                () if is_keyword(word, "type") => filter.kind = Some(value),
-                () if is_keyword(word, "user") => filter.user = Some(value),
-                () if is_keyword(word, "skipme") => {
-                    let is_yes = is_keyword(value, "yes");
-                    if !is_yes && !is_keyword(value, "no") {
-                        return Err(Refusal::Syntax);
-                    }
-                    filter.skips_me = is_yes;
-                }
-                () => return Err(Refusal::Syntax),
+                b"addr" => filter.peer = Some(value),
+                b"laddr" => filter.local = Some(value),
+                b"type" => filter.kind = Some(value),
+                b"user" => filter.user = Some(value),
+                b"skipme" if is_keyword(value, "yes") => filter.skips_me = true,
+                b"skipme" if is_keyword(value, "no") => filter.skips_me = false,
+                _ => return Err(Refusal::Syntax),
             }
-            args = rest;
         }
-        if args.is_empty() { Ok(filter) } else { Err(Refusal::Syntax) }
+        Ok(filter)
     }
 
     fn matches(&self, info: &ClientInfo, hub: &ClientHub) -> Result<bool, Refusal> {

@@ -2,7 +2,7 @@
 
 use resp::Writer;
 
-use crate::args::is_keyword;
+use crate::args::{is_keyword, lowercase};
 use crate::command::{ANYTIME, Category, Command, row};
 use crate::keyspec::{Keys, Legacy, Span, legacy};
 use crate::refusal::Refusal;
@@ -81,16 +81,6 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_details(command: &Command, writer: &mut Writer<'_>) {
-    write_details_alone(command, writer);
-    writer.set(command.subcommands.len());
-    for subcommand in command.subcommands {
-        write_details_alone(subcommand, writer);
-        writer.set(0);
-    }
-}
-
-/// Writes all of a command but its subcommands.
-fn write_details_alone(command: &Command, writer: &mut Writer<'_>) {
     let Legacy { first, last, step } = legacy(&command.keys);
     let is_movable = command.key_specs().any(|keys| !keys.is_fixed());
     writer.array(10);
@@ -111,6 +101,8 @@ fn write_details_alone(command: &Command, writer: &mut Writer<'_>) {
     command.tips.iter().for_each(|tip| writer.bulk(tip.as_bytes()));
     writer.set(command.key_specs().count());
     command.key_specs().for_each(|keys| write_key_specification(keys, writer));
+    writer.set(command.subcommands.len());
+    command.subcommands.iter().for_each(|subcommand| write_details(subcommand, writer));
 }
 
 fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
@@ -177,65 +169,36 @@ fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn write_document(command: &Command, writer: &mut Writer<'_>) {
     let has_subcommands = !command.subcommands.is_empty();
-    write_document_alone(command, 3 + usize::from(has_subcommands), writer);
-    if has_subcommands {
-        writer.field("subcommands").map(command.subcommands.len());
-        command.subcommands.iter().for_each(|one| write_document_alone(one, 3, writer));
-    }
-}
-
-/// Writes the name, and the first three entries of a map of `count`.
-fn write_document_alone(command: &Command, count: usize, writer: &mut Writer<'_>) {
-    writer.bulk(command.full_name().as_bytes());
-    writer.map(count);
+    writer.field(&command.full_name()).map(3 + usize::from(has_subcommands));
     writer.field("summary").bulk(command.summary.as_bytes());
     writer.field("since").bulk(command.since.as_bytes());
     writer.field("group").bulk(command.group.name().as_bytes());
+    if has_subcommands {
+        writer.field("subcommands").map(command.subcommands.len());
+        command.subcommands.iter().for_each(|subcommand| write_document(subcommand, writer));
+    }
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let words = request.args_after_name();
-    let filter = Filter::parse(words)?;
-    let names = table::rows().filter(|command| filter.takes(command)).map(Command::full_name);
-    request.writer.bulks(names.collect::<Vec<_>>());
-    Ok(Step::Reply)
-}
-
-/// The filter of `COMMAND LIST`.
-enum Filter<'a> {
-    All,
-    /// There are no modules.
-    Module,
-    Category(&'a [u8]),
-    Pattern(&'a [u8]),
-}
-
-impl<'a> Filter<'a> {
-    fn parse(words: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let [filter_by, kind, value] = words else {
-            return if words.is_empty() { Ok(Self::All) } else { Err(Refusal::Syntax) };
-        };
-        if !is_keyword(filter_by, "filterby") {
-            return Err(Refusal::Syntax);
-        }
-        match () {
-            () if is_keyword(kind, "module") => Ok(Self::Module),
-            () if is_keyword(kind, "aclcat") => Ok(Self::Category(value)),
-            () if is_keyword(kind, "pattern") => Ok(Self::Pattern(value)),
-            () => Err(Refusal::Syntax),
-        }
-    }
-
-    fn takes(&self, command: &Command) -> bool {
-        match self {
-            Self::All => true,
-            Self::Module => false,
-            Self::Category(wanted) => {
-                command.all_categories().iter().any(|category| is_keyword(wanted, category.name()))
+    let mut rows: Vec<_> = table::rows().collect();
+    match request.args_after_name() {
+        [] => {}
+        [word, kind, value] if is_keyword(word, "filterby") => {
+            match lowercase(kind).as_slice() {
+                // There are no modules.
+                b"module" => rows.clear(),
+                b"aclcat" => {
+                    let category = Category::find(value);
+                    rows.retain(|row| category.is_some_and(|category| row.is_in(category)));
+                }
+                b"pattern" => rows.retain(|row| glob::matches(value, row.full_name().as_bytes())),
+                _ => return Err(Refusal::Syntax),
             }
-            Self::Pattern(pattern) => glob::matches(pattern, command.full_name().as_bytes()),
         }
+        _ => return Err(Refusal::Syntax),
     }
+    request.writer.bulks(rows.into_iter().map(Command::full_name));
+    Ok(Step::Reply)
 }
 
 fn get_keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -3,15 +3,14 @@
 //! `AUTH` and `HELLO` authenticate the connection. The driver verifies the password, which is
 //! deliberately slow, and then calls [`crate::finish_login`].
 
-use api::KEYSPACE_COUNT;
 use resp::Protocol;
 
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{lowercase, next_arg, next_args, parse_integer};
 use crate::command::{ANYTIME_FAST, Command, Flag, row};
 use crate::families::client::check_name;
+use crate::families::copies::parse_database;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::session::Database;
 use crate::session::login::{Greeting, Login, WRONG};
 use crate::users::DEFAULT_USER;
 use crate::{Query, Secret, Step};
@@ -55,20 +54,28 @@ fn echo(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn hello(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let hello = Hello::parse(request.args_after_name())?;
-    if let Some(name) = hello.name {
-        check_name(name)?;
+    let mut args = request.args_after_name();
+    let protocol = args.split_off_first().copied().map(parse_protocol).transpose()?;
+    let (mut credentials, mut name) = (None, None);
+    while let Some(word) = args.split_off_first() {
+        let invalid = |_| Refusal::quoting("ERR Syntax error in HELLO option '", word, "'");
+        match lowercase(word).as_slice() {
+            b"auth" => credentials = Some(next_args(&mut args).map_err(invalid)?),
+            b"setname" => name = Some(next_arg(&mut args).map_err(invalid)?),
+            _ => return Err(invalid(Refusal::Syntax)),
+        }
     }
-    let rest = Greeting { protocol: hello.protocol, name: hello.name.map(<[u8]>::to_vec) };
-    match hello.credentials {
-        Some((user, password)) => log_in(request, user, password, Some(rest)),
+    name.map(check_name).transpose()?;
+    let greeting = Greeting { protocol, name: name.map(<[u8]>::to_vec) };
+    match credentials {
+        Some([user, password]) => log_in(request, user, password, Some(greeting)),
         None if request.session.user().is_none() => Err(Refusal::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the \
              HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and \
              select the RESP protocol version at the same time",
         )),
         None => {
-            rest.execute(request.session, request.writer);
+            greeting.execute(request.session, request.writer);
             Ok(Step::Reply)
         }
     }
@@ -95,38 +102,6 @@ fn log_in(
     // Unknown names take as long as known ones, so timing reveals nothing.
     request.session.login = Some(login);
     Ok(Step::Query(Query::Login { user, password: Secret::new(password) }))
-}
-
-/// The arguments of `HELLO`, as typed.
-#[derive(Default)]
-struct Hello<'a> {
-    protocol: Option<Protocol>,
-    credentials: Option<(&'a [u8], &'a [u8])>,
-    name: Option<&'a [u8]>,
-}
-
-impl<'a> Hello<'a> {
-    fn parse(args: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let mut hello = Self::default();
-        let Some((version, mut words)) = args.split_first() else {
-            return Ok(hello);
-        };
-        hello.protocol = Some(parse_protocol(version)?);
-        while let [word, rest @ ..] = words {
-            words = match rest {
-                [user, password, rest @ ..] if is_keyword(word, "auth") => {
-                    hello.credentials = Some((user, password));
-                    rest
-                }
-                [name, rest @ ..] if is_keyword(word, "setname") => {
-                    hello.name = Some(name);
-                    rest
-                }
-                _ => return Err(Refusal::quoting("ERR Syntax error in HELLO option '", word, "'")),
-            };
-        }
-        Ok(hello)
-    }
 }
 
 fn parse_protocol(text: &[u8]) -> Result<Protocol, Refusal> {
@@ -156,12 +131,11 @@ fn auth(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn select(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let number = i32::try_from(parse_integer(request.first_arg())?).map_err(|_| {
+    let number = request.first_arg();
+    i32::try_from(parse_integer(number)?).map_err(|_| {
         Refusal::text("ERR value is out of range, value must between -2147483648 and 2147483647")
     })?;
-    let index = u32::try_from(number).ok().filter(|index| *index < KEYSPACE_COUNT);
-    let index = index.ok_or(Refusal::text("ERR DB index is out of range"))?;
-    request.session.set_database(Database(index));
+    request.session.set_database(parse_database(number)?);
     request.ok()
 }
 

@@ -8,7 +8,7 @@ use api::{CallError, KEYSPACE_COUNT, Operation, Outcome};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{lowercase, next_arg, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
@@ -72,21 +72,14 @@ struct Transfer {
 }
 
 fn copy(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([_, to], args) = request.split_args();
-    let mut args = args;
+    let ([_, to], mut args) = request.split_args();
     let (mut database, mut target) = (request.session.database(), Target::Kept);
-    while let [word, rest @ ..] = args {
-        args = match rest {
-            [number, rest @ ..] if is_keyword(word, "db") => {
-                database = parse_database(number)?;
-                rest
-            }
-            rest if is_keyword(word, "replace") => {
-                target = Target::Replaced;
-                rest
-            }
+    while let Some(word) = args.split_off_first() {
+        match lowercase(word).as_slice() {
+            b"db" => database = parse_database(next_arg(&mut args)?)?,
+            b"replace" => target = Target::Replaced,
             _ => return Err(Refusal::Syntax),
-        };
+        }
     }
     start(request, Kind::Copy, KeyRef { keyspace: database.keyspace(), key: to.to_vec() }, target)
 }
@@ -102,7 +95,7 @@ fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     start(request, Kind::Move, to, Target::Kept)
 }
 
-fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
+pub(super) fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
     let number = u32::try_from(parse_integer(number)?).ok();
     let number = number.filter(|number| *number < KEYSPACE_COUNT);
     number.map(Database).ok_or(Refusal::text("ERR DB index is out of range"))

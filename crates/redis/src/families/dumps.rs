@@ -9,7 +9,7 @@
 
 use api::Outcome;
 
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{lowercase, next_arg, parse_unsigned};
 use crate::command::{Category, Command, GROW, READ, row};
 use crate::continuation::{Next, Then};
 use crate::expiry::TimeFormat;
@@ -52,61 +52,34 @@ fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, KeyRef::of(request, key).read_all(), then)
 }
 
-/// The options of `RESTORE`.
-#[derive(Default)]
-struct RestoreOptions {
-    replaces: bool,
-    is_absolute: bool,
-}
-
-impl RestoreOptions {
-    fn parse(mut args: &[&[u8]]) -> Result<Self, Refusal> {
-        let mut options = Self::default();
-        while let [word, rest @ ..] = args {
-            args = match rest {
-                rest if is_keyword(word, "replace") => {
-                    options.replaces = true;
-                    rest
-                }
-                rest if is_keyword(word, "absttl") => {
-                    options.is_absolute = true;
-                    rest
-                }
-                [seconds, rest @ ..] if is_keyword(word, "idletime") => {
-                    if parse_integer(seconds)? < 0 {
-                        return Err(Refusal::text("ERR Invalid IDLETIME value, must be >= 0"));
-                    }
-                    rest
-                }
-                [uses, rest @ ..] if is_keyword(word, "freq") => {
-                    if !(0..=255).contains(&parse_integer(uses)?) {
-                        let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
-                        return Err(Refusal::text(text));
-                    }
-                    rest
-                }
-                _ => return Err(Refusal::Syntax),
-            };
-        }
-        Ok(options)
-    }
-}
-
 fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key, ttl, payload], args) = request.split_args();
-    let options = RestoreOptions::parse(args)?;
-    let ttl = parse_integer(ttl)?;
-    if ttl < 0 {
-        return Err(Refusal::text("ERR Invalid TTL value, must be >= 0"));
+    let ([key, ttl, payload], mut args) = request.split_args();
+    let (mut replaces, mut form) = (false, TimeFormat::MILLIS);
+    while let Some(word) = args.split_off_first() {
+        match lowercase(word).as_slice() {
+            b"replace" => replaces = true,
+            b"absttl" => form = TimeFormat::UNIX_MILLIS,
+            // These two are only checked: accesses are not tracked.
+            b"idletime" => {
+                let text = "ERR Invalid IDLETIME value, must be >= 0";
+                parse_unsigned::<u64>(next_arg(&mut args)?, text)?;
+            }
+            b"freq" => {
+                let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
+                parse_unsigned::<u8>(next_arg(&mut args)?, text)?;
+            }
+            _ => return Err(Refusal::Syntax),
+        }
     }
-    let form = if options.is_absolute { TimeFormat::UNIX_MILLIS } else { TimeFormat::MILLIS };
-    let expiry = (ttl > 0).then(|| form.to_cluster_time(ttl, request.now)).transpose()?;
+    let ttl: u64 = parse_unsigned(ttl, "ERR Invalid TTL value, must be >= 0")?;
+    let expiry =
+        (ttl > 0).then(|| form.to_cluster_time(ttl.cast_signed(), request.now)).transpose()?;
     let content = dump::decode(payload).map_err(|error| match error {
         dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
         dump::DumpError::Body => Refusal::text("ERR Bad data format"),
     })?;
     let target = KeyRef::of(request, key);
-    let checks = if options.replaces { Vec::new() } else { vec![target.check(0)] };
+    let checks = if replaces { Vec::new() } else { vec![target.check(0)] };
     let then = Then::next(|outcomes, writer| match outcomes {
         [Outcome::Nothing] => Err(Refusal::text("BUSYKEY Target key name already exists.")),
         [Outcome::Batch(done)] => {

@@ -1,10 +1,10 @@
 //! Hash field expiry: `HEXPIRE` and the related commands of Redis 7.4 and 8.0.
 
-use api::{Comparison, FieldAction, Lifetime, Outcome, Presence, SetCondition};
+use api::{FieldAction, Lifetime, Outcome, SetCondition};
 use causality::Millis;
 
 use crate::Step;
-use crate::args::{is_keyword, owned, parse_integer};
+use crate::args::{Conditions, integer_in, is_keyword, owned, parse_unsigned};
 use crate::command::{Command, GROW_FAST, READ_FAST, Run, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::expiry::{TimeFormat, Unit};
@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         expire(request, TimeFormat::UNIX_MILLIS)
     }),
     writing("hpersist", -5, "Remove the expiry of fields", |request| {
-        call(request, FieldAction::Persist, Then::Reply(ReplyShape::Integers))
+        call(request, FieldAction::Persist, ReplyShape::Integers)
     }),
     reading("httl", "Get the seconds that fields have left", |request| {
         read_expiries(request, TimeFormat::SECONDS)
@@ -82,10 +82,8 @@ impl<'a> FieldArgs<'a> {
     fn split(args: &[&'a [u8]], each: usize) -> Result<Self, Refusal> {
         let at = args.iter().position(|word| is_keyword(word, "fields")).ok_or(NO_FIELDS)?;
         let [count, rest @ ..] = &args[at + 1..] else { return Err(Refusal::Arity) };
-        let count = resp::parse_integer(count).and_then(|count| usize::try_from(count).ok());
-        let count = count.filter(|count| *count > 0);
-        let count =
-            count.ok_or(Refusal::text("ERR Number of fields must be a positive integer"))?;
+        let not_positive = Refusal::text("ERR Number of fields must be a positive integer");
+        let count: usize = integer_in(count, 1..).ok_or(not_positive)?;
         let (counted, behind) =
             rest.split_at_checked(count.saturating_mul(each)).ok_or(MISCOUNTED)?;
         let counted = owned(counted);
@@ -97,7 +95,11 @@ const MISCOUNTED: Refusal =
     Refusal::text("ERR The `numfields` parameter must match the number of arguments");
 
 /// Runs a command that has no options.
-fn call(request: &Request<'_, '_>, action: FieldAction, then: Then) -> Result<Step, Refusal> {
+fn call(
+    request: &Request<'_, '_>,
+    action: FieldAction,
+    then: impl Into<Then>,
+) -> Result<Step, Refusal> {
     let FieldArgs { options, counted } = FieldArgs::split(&request.args[2..], 1)?;
     if !options.is_empty() {
         return Err(if is_keyword(request.args[2], "fields") { MISCOUNTED } else { NO_FIELDS });
@@ -110,11 +112,8 @@ fn parse_expiry(
     form: TimeFormat,
     amount: &[u8],
 ) -> Result<Millis, Refusal> {
-    let amount = parse_integer(amount)?;
-    if amount < 0 {
-        return Err(Refusal::text("ERR invalid expire time, must be >= 0"));
-    }
-    Some(form.to_cluster_time(amount, request.now)?)
+    let amount: u64 = parse_unsigned(amount, "ERR invalid expire time, must be >= 0")?;
+    Some(form.to_cluster_time(amount.cast_signed(), request.now)?)
         .filter(|at| *at <= EXPIRY_MAX)
         .ok_or(Refusal::InvalidExpire)
 }
@@ -122,14 +121,11 @@ fn parse_expiry(
 fn expire(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let at = parse_expiry(request, form, request.args[2])?;
     let FieldArgs { options, counted } = FieldArgs::split(&request.args[3..], 1)?;
-    let (presence, comparison) = match options[..] {
-        [] => (Presence::Any, Comparison::Any),
-        [word] if is_keyword(word, "nx") => (Presence::Absent, Comparison::Any),
-        [word] if is_keyword(word, "xx") => (Presence::Present, Comparison::Any),
-        [word] if is_keyword(word, "gt") => (Presence::Any, Comparison::Greater),
-        [word] if is_keyword(word, "lt") => (Presence::Any, Comparison::Less),
-        [.., word] => return Err(Refusal::quoting("ERR unknown argument: ", word, "")),
-    };
+    let mut conditions = Conditions::default();
+    if let Some(word) = options.last().filter(|word| options.len() > 1 || !conditions.set(word)) {
+        return Err(Refusal::quoting("ERR unknown argument: ", word, ""));
+    }
+    let (presence, comparison) = (conditions.presence(), conditions.comparison());
     let action = FieldAction::Expire { at, presence, comparison };
     request.call(request.args[1], action.on(counted), ReplyShape::Integers)
 }
@@ -141,9 +137,9 @@ fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Re
         let [Outcome::Integers(numbers)] = outcomes else { return Err(unexpected_outcome()) };
         writer.array(numbers.len());
         for number in numbers {
-            let publication =
+            let time =
                 u64::try_from(*number).map(|at| form.to_reply(Millis(at + rounding_ms), now));
-            writer.integer(publication.unwrap_or(*number));
+            writer.integer(time.unwrap_or(*number));
         }
         Ok(())
     });
@@ -151,11 +147,7 @@ fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Re
 }
 
 fn hgetdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(
-        request,
-        FieldAction::Touch(Lifetime::Until(Millis(0))),
-        Then::Reply(ReplyShape::Optionals),
-    )
+    call(request, FieldAction::Touch(Lifetime::Until(Millis(0))), ReplyShape::Optionals)
 }
 
 /// Parses an `EX`, `PX`, `EXAT` or `PXAT` option.

@@ -4,11 +4,11 @@ mod hash;
 pub(crate) mod search;
 mod shape;
 
-use api::{Comparison, Counted, Operation, Outcome, Presence, Score, ScoreRule, ZsetOperation};
+use api::{Comparison, Counted, Operation, Outcome, Score, ScoreRule, ZsetOperation};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, owned, parse_float};
+use crate::args::{Conditions, is_keyword, keyword, owned, parse_float};
 use crate::command::{Command, GROW, READ, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
@@ -42,7 +42,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .flags(READ)
     .key(&["RO", "access"])
-    .run(geohash),
+    .run(|request| describe(request, |point, writer| writer.optional(point.map(hash::text)))),
 ];
 
 /// Parses and validates coordinates.
@@ -59,13 +59,8 @@ fn parse_point(longitude: &[u8], latitude: &[u8]) -> Result<Point, Refusal> {
 
 /// Parses a unit into its length in meters.
 fn parse_unit(text: &[u8]) -> Result<f64, Refusal> {
-    match () {
-        () if is_keyword(text, "m") => Ok(1.0),
-        () if is_keyword(text, "km") => Ok(1000.0),
-        () if is_keyword(text, "ft") => Ok(0.3048),
-        () if is_keyword(text, "mi") => Ok(1609.34),
-        () => Err(Refusal::text("ERR unsupported unit provided. please use M, KM, FT, MI")),
-    }
+    let meters = keyword(text, &[("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)]);
+    meters.ok_or(Refusal::text("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 
 /// Converts a 52-bit geohash to a score, without loss.
@@ -75,73 +70,68 @@ fn score_of(bits: u64) -> Result<Score, Refusal> {
 }
 
 fn geoadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], args) = request.split_args();
-    let (mut args, mut counted) = (args, Counted::New);
-    let (mut has_nx, mut has_xx) = (false, false);
-    while let [word, rest @ ..] = args {
+    let ([key], mut args) = request.split_args();
+    let (mut conditions, mut counted) = (Conditions::default(), Counted::New);
+    while let [word, later @ ..] = args {
         match () {
-            () if is_keyword(word, "nx") => has_nx = true,
-            () if is_keyword(word, "xx") => has_xx = true,
+            () if is_keyword(word, "nx") => conditions.nx = true,
+            () if is_keyword(word, "xx") => conditions.xx = true,
             () if is_keyword(word, "ch") => counted = Counted::Changed,
             () => break,
         }
-        args = rest;
+        args = later;
     }
-    let (points, []) = args.as_chunks::<3>() else {
-        return Err(Refusal::Syntax);
-    };
-    if has_nx && has_xx {
+    let (points, []) = args.as_chunks::<3>() else { return Err(Refusal::Syntax) };
+    if conditions.nx && conditions.xx {
         return Err(Refusal::Syntax);
     }
-    let presence = match (has_nx, has_xx) {
-        (true, _) => Presence::Absent,
-        (_, true) => Presence::Present,
-        _ => Presence::Any,
-    };
     let member = |[longitude, latitude, member]: &[&[u8]; 3]| {
         let cell = Cell::of(parse_point(longitude, latitude)?, STEP_MAX);
         Ok((score_of(cell.bits())?, member.to_vec()))
     };
     let members = points.iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
-    let rule = ScoreRule { presence, comparison: Comparison::Any };
+    let rule = ScoreRule { presence: conditions.presence(), comparison: Comparison::Any };
     let operation = Operation::Zset(ZsetOperation::Add { members, rule, counted });
     request.call(key, operation, ReplyShape::Integer)
 }
 
-/// Reads the scores of members.
-fn call(
+/// Reads where members are, and replies with `write`.
+fn read_points(
     request: &Request<'_, '_>,
-    key: &[u8],
     members: &[&[u8]],
-    then: Then,
+    write: impl FnOnce(&[Option<Point>], &mut Writer<'_>) + 'static,
 ) -> Result<Step, Refusal> {
-    request.call(key, Operation::Zset(ZsetOperation::Scores { members: owned(members) }), then)
-}
-
-fn points(outcomes: &[Outcome]) -> Result<Vec<Option<Point>>, Refusal> {
-    let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
-    let point = |score: &Option<Score>| score.map(|score| Cell::of_score(score.get()).point());
-    Ok(scores.iter().map(point).collect())
-}
-
-fn geopos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], members) = request.split_args();
-    let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        let points = points(outcomes)?;
-        writer.array(points.len());
-        for point in points {
-            match point {
-                Some(point) => write_point(point, writer),
-                None => writer.null_array(),
-            }
-        }
+    let then = Then::write(|outcomes, writer| {
+        let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
+        let point = |score: &Option<Score>| score.map(|score| Cell::of_score(score.get()).point());
+        write(&scores.iter().map(point).collect::<Vec<_>>(), writer);
         Ok(())
-    };
+    });
+    let operation = Operation::Zset(ZsetOperation::Scores { members: owned(members) });
+    request.call(request.first_arg(), operation, then)
+}
+
+/// Replies with an array in which `write` describes each member.
+fn describe(
+    request: &mut Request<'_, '_>,
+    write: fn(Option<Point>, &mut Writer<'_>),
+) -> Result<Step, Refusal> {
+    let ([_], members) = request.split_args();
     if members.is_empty() {
         request.writer.array(0);
         return Ok(Step::Reply);
     }
-    call(request, key, members, Then::write(write))
+    read_points(request, members, move |points, writer| {
+        writer.array(points.len());
+        points.iter().for_each(|point| write(*point, writer));
+    })
+}
+
+fn geopos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    describe(request, |point, writer| match point {
+        Some(point) => write_point(point, writer),
+        None => writer.null_array(),
+    })
 }
 
 /// Writes coordinates with up to 17 decimals, as Redis does.
@@ -162,34 +152,13 @@ fn write_distance(meters: f64, unit: f64, writer: &mut Writer<'_>) {
 }
 
 fn geodist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (key, members, unit) = match request.args {
-        [_, key, left, right] => (key, [*left, *right], 1.0),
-        [_, key, left, right, unit] => (key, [*left, *right], parse_unit(unit)?),
+    let unit = match request.args {
+        [_, _, _, _] => 1.0,
+        [_, _, _, _, unit] => parse_unit(unit)?,
         _ => return Err(Refusal::Syntax),
     };
-    let write = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        match points(outcomes)?[..] {
-            [Some(left), Some(right)] => {
-                write_distance(hash::distance(left, right), unit, writer);
-            }
-            _ => writer.null(),
-        }
-        Ok(())
-    };
-    call(request, key, &members, Then::write(write))
-}
-
-fn geohash(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], members) = request.split_args();
-    let write = |outcomes: &[Outcome], writer: &mut Writer<'_>| {
-        let points = points(outcomes)?;
-        writer.array(points.len());
-        points.into_iter().for_each(|point| writer.optional(point.map(hash::text)));
-        Ok(())
-    };
-    if members.is_empty() {
-        request.writer.array(0);
-        return Ok(Step::Reply);
-    }
-    call(request, key, members, Then::write(write))
+    read_points(request, &request.args[2..4], move |points, writer| match *points {
+        [Some(from), Some(to)] => write_distance(hash::distance(from, to), unit, writer),
+        _ => writer.null(),
+    })
 }

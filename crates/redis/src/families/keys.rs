@@ -1,9 +1,9 @@
 //! Keys of any type: existence, type and expiry.
 
-use api::{Comparison, Operation, Presence};
+use api::Operation;
 
 use crate::Step;
-use crate::args::{distinct_slices, is_keyword, parse_integer};
+use crate::args::{Conditions, distinct_slices, parse_integer};
 use crate::command::{Command, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::on_each;
 use crate::expiry::TimeFormat;
@@ -93,7 +93,8 @@ fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let ([key, amount], args) = request.split_args();
-    let (presence, comparison) = parse_conditions(args)?;
+    let conditions = parse_conditions(args)?;
+    let (presence, comparison) = (conditions.presence(), conditions.comparison());
     let at = form.to_cluster_time(parse_integer(amount)?, request.now)?;
     if args.is_empty() {
         return request.call(key, Operation::ExpireAt { at }, ReplyShape::Integer);
@@ -102,12 +103,12 @@ fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusa
 }
 
 /// Parses the `NX`, `XX`, `GT` and `LT` options.
-fn parse_conditions(args: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
-    let known = ["nx", "xx", "gt", "lt"];
-    if let Some(odd) = args.iter().find(|word| !known.iter().any(|one| is_keyword(word, one))) {
-        return Err(Refusal::quoting("ERR Unsupported option ", odd, ""));
+fn parse_conditions(args: &[&[u8]]) -> Result<Conditions, Refusal> {
+    let mut conditions = Conditions::default();
+    if let Some(unknown) = args.iter().find(|word| !conditions.set(word)) {
+        return Err(Refusal::quoting("ERR Unsupported option ", unknown, ""));
     }
-    let [nx, xx, gt, lt] = known.map(|one| args.iter().any(|word| is_keyword(word, one)));
+    let Conditions { nx, xx, gt, lt } = conditions;
     if nx && (xx || gt || lt) {
         return Err(Refusal::text(
             "ERR NX and XX, GT or LT options at the same time are not compatible",
@@ -116,17 +117,7 @@ fn parse_conditions(args: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
     if gt && lt {
         return Err(Refusal::text("ERR GT and LT options at the same time are not compatible"));
     }
-    let presence = match (nx, xx) {
-        (true, _) => Presence::Absent,
-        (_, true) => Presence::Present,
-        _ => Presence::Any,
-    };
-    let comparison = match (gt, lt) {
-        (true, _) => Comparison::Greater,
-        (_, true) => Comparison::Less,
-        _ => Comparison::Any,
-    };
-    Ok((presence, comparison))
+    Ok(conditions)
 }
 
 fn read_expiry(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {

@@ -4,7 +4,7 @@ use api::{CallError, Operation, Outcome};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{lowercase, next_arg, parse_integer};
 use crate::command::{Command, READ, row};
 use crate::continuation::{Then, on_each};
 use crate::keyspec::Keys;
@@ -32,18 +32,13 @@ struct Options {
 impl Options {
     fn parse(mut args: &[&[u8]]) -> Result<Self, Refusal> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = args {
-            args = rest;
-            match () {
-                () if is_keyword(word, "idx") => options.matches = true,
-                () if is_keyword(word, "len") => options.length = true,
-                () if is_keyword(word, "withmatchlen") => options.match_sizes = true,
-                () if is_keyword(word, "minmatchlen") => {
-                    let [size, rest @ ..] = args else { return Err(Refusal::Syntax) };
-                    options.match_size_min = parse_integer(size)?.max(0);
-                    args = rest;
-                }
-                () => return Err(Refusal::Syntax),
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"idx" => options.matches = true,
+                b"len" => options.length = true,
+                b"withmatchlen" => options.match_sizes = true,
+                b"minmatchlen" => options.match_size_min = parse_integer(next_arg(&mut args)?)?,
+                _ => return Err(Refusal::Syntax),
             }
         }
         if options.matches && options.length {
@@ -139,7 +134,7 @@ impl Common {
     }
 
     fn write_matches(&self, options: Options, writer: &mut Writer<'_>) {
-        let least = usize::try_from(options.match_size_min).unwrap_or(usize::MAX);
+        let least = usize::try_from(options.match_size_min).unwrap_or(0);
         writer.map(2);
         let wanted = self.matches.iter().filter(|one| one.size() >= least);
         writer.field("matches").array(wanted.clone().count());

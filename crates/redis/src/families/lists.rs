@@ -5,7 +5,9 @@ pub(crate) mod moves;
 use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
 
 use crate::Step;
-use crate::args::{is_keyword, owned, parse_count, parse_integer, parse_symmetric};
+use crate::args::{
+    is_keyword, keyword, owned, parse_count, parse_integer, parse_limit, parse_symmetric,
+};
 use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
@@ -125,11 +127,8 @@ fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, word, pivot, value] = request.fixed_args();
-    let side = match () {
-        () if is_keyword(word, "before") => ListSide::Before,
-        () if is_keyword(word, "after") => ListSide::Behind,
-        () => return Err(Refusal::Syntax),
-    };
+    let sides = [("before", ListSide::Before), ("after", ListSide::Behind)];
+    let side = keyword(word, &sides).ok_or(Refusal::Syntax)?;
     let (pivot, value) = (pivot.to_vec(), value.to_vec());
     let operation = ListOperation::Insert { side, pivot, value };
     request.call(key, Operation::List(operation), ReplyShape::Integer)
@@ -151,11 +150,9 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         if is_keyword(word, "rank") {
             rank = parse_rank(number)?;
         } else if is_keyword(word, "count") {
-            let wanted = parse_natural(number, "ERR COUNT can't be negative")?;
-            count = Some(if wanted == 0 { u64::MAX } else { wanted });
+            count = Some(parse_limit(number, "ERR COUNT can't be negative")?);
         } else if is_keyword(word, "maxlen") {
-            let most = parse_natural(number, "ERR MAXLEN can't be negative")?;
-            looked_at_max = if most == 0 { u64::MAX } else { most };
+            looked_at_max = parse_limit(number, "ERR MAXLEN can't be negative")?;
         } else {
             return Err(Refusal::Syntax);
         }
@@ -185,9 +182,4 @@ fn parse_rank(text: &[u8]) -> Result<i64, Refusal> {
         )),
         rank => Ok(rank),
     }
-}
-
-fn parse_natural(text: &[u8], refusal: &'static str) -> Result<u64, Refusal> {
-    let number = resp::parse_integer(text).and_then(|number| u64::try_from(number).ok());
-    number.ok_or(Refusal::text(refusal))
 }

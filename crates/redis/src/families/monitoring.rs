@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use crate::args::is_keyword;
+use crate::args::{integer_in, is_keyword};
 use crate::clock::Now;
 use crate::command::{ADMIN, Command, row};
 use crate::command_timer::has_secret;
@@ -92,7 +92,7 @@ fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let wanted = match request.args {
         [_, _] => Some(SLOW_COUNT_USUAL),
         [_, _, count] => {
-            let count = resp::parse_integer(count).filter(|count| *count >= -1);
+            let count = integer_in(count, -1_i64..);
             let text = "ERR count should be greater than or equal to -1";
             usize::try_from(count.ok_or(Refusal::text(text))?).ok()
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use api::{CallError, Operation, Outcome};
 
 use crate::Step;
-use crate::args::{counted_keys, is_keyword};
+use crate::args::{counted_keys, is_keyword, parse_limit};
 use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
@@ -14,7 +14,7 @@ use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Algebra {
+pub(crate) enum Algebra {
     Union,
     Intersection,
     Difference,
@@ -138,7 +138,7 @@ fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let most = Refusal::text("ERR Number of keys can't be greater than number of args");
     let args = request.args_after_name();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
-    let limit = parse_limit(words)?;
+    let limit = parse_limit_option(words)?;
     let then = Then::write(move |outcomes, writer| {
         let count = Algebra::Intersection.combine(outcomes)?.len();
         writer.count(count.min(limit));
@@ -148,17 +148,16 @@ fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// Parses `LIMIT n`, where 0 means no limit. The last occurrence wins.
-pub(crate) fn parse_limit(words: &[&[u8]]) -> Result<usize, Refusal> {
+pub(crate) fn parse_limit_option(words: &[&[u8]]) -> Result<usize, Refusal> {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };
-    let mut limit = 0;
+    let mut limit = u64::MAX;
     for [word, value] in pairs {
         if !is_keyword(word, "limit") {
             return Err(Refusal::Syntax);
         }
-        let value = resp::parse_integer(value).and_then(|value| usize::try_from(value).ok());
-        limit = value.ok_or(Refusal::text("ERR LIMIT can't be negative"))?;
+        limit = parse_limit(value, "ERR LIMIT can't be negative")?;
     }
-    Ok(if limit == 0 { usize::MAX } else { limit })
+    Ok(usize::try_from(limit).unwrap_or(usize::MAX))
 }

@@ -7,14 +7,17 @@ use std::cmp::Ordering;
 
 use api::{CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
+use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_float, parse_float_leniently, parse_integer};
+use crate::args::{
+    lowercase, next_arg, next_args, parse_float, parse_float_leniently, parse_integer,
+};
 use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer, unexpected_outcome};
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 use crate::whole_value::KeyRef;
 
@@ -53,10 +56,10 @@ enum Pattern {
 }
 
 /// The options of `SORT`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct SortOptions {
+    /// A pattern that names no key leaves the elements unsorted.
     by: Option<Pattern>,
-    is_sorted: bool,
     gets: Vec<Pattern>,
     skip: i64,
     limit: i64,
@@ -88,7 +91,7 @@ impl Pattern {
     }
 
     /// Builds the lookup for an element.
-    fn ask(&self, element: &[u8]) -> Option<(Vec<u8>, Operation)> {
+    fn operation(&self, element: &[u8]) -> Option<(Vec<u8>, Operation)> {
         let Self::Key { before, after, field } = self else { return None };
         let key = [before.as_slice(), element, after].concat();
         let operation = match field {
@@ -102,49 +105,21 @@ impl Pattern {
 
 impl SortOptions {
     fn parse(mut args: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
-        let mut options = Self {
-            by: None,
-            is_sorted: true,
-            gets: Vec::new(),
-            skip: 0,
-            limit: -1,
-            is_descending: false,
-            is_alpha: false,
-            store: None,
-        };
-        while let [word, rest @ ..] = args {
-            args = match rest {
-                rest if is_keyword(word, "asc") => {
-                    options.is_descending = false;
-                    rest
-                }
-                rest if is_keyword(word, "desc") => {
-                    options.is_descending = true;
-                    rest
-                }
-                rest if is_keyword(word, "alpha") => {
-                    options.is_alpha = true;
-                    rest
-                }
-                [skip, limit, rest @ ..] if is_keyword(word, "limit") => {
+        let mut options = Self { limit: -1, ..Self::default() };
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"asc" => options.is_descending = false,
+                b"desc" => options.is_descending = true,
+                b"alpha" => options.is_alpha = true,
+                b"limit" => {
+                    let [skip, limit] = next_args(&mut args)?;
                     (options.skip, options.limit) = (parse_integer(skip)?, parse_integer(limit)?);
-                    rest
                 }
-                [key, rest @ ..] if may_store && is_keyword(word, "store") => {
-                    options.store = Some(key.to_vec());
-                    rest
-                }
-                [pattern, rest @ ..] if is_keyword(word, "by") => {
-                    options.is_sorted = pattern.contains(&b'*');
-                    options.by = options.is_sorted.then(|| Pattern::parse(pattern));
-                    rest
-                }
-                [pattern, rest @ ..] if is_keyword(word, "get") => {
-                    options.gets.push(Pattern::parse(pattern));
-                    rest
-                }
+                b"store" if may_store => options.store = Some(next_arg(&mut args)?.to_vec()),
+                b"by" => options.by = Some(Pattern::parse(next_arg(&mut args)?)),
+                b"get" => options.gets.push(Pattern::parse(next_arg(&mut args)?)),
                 _ => return Err(Refusal::Syntax),
-            };
+            }
         }
         Ok(options)
     }
@@ -161,15 +136,23 @@ fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
         Operation::Zset(ZsetOperation::All),
     ]);
     let then = Then::next(move |outcomes, writer| {
-        let elements = elements(outcomes)?;
+        let mut elements = elements(outcomes)?;
         match options.by.clone() {
-            Some(by) => {
-                look_up(vec![by], elements, Vec::new(), move |elements, weights, writer| {
-                    finish(options, elements, Some(weights), writer)
-                })
-                .go(writer)
+            None => {
+                let weights = elements.iter().cloned().map(Some).collect();
+                finish(order(&options, elements, weights)?, options, writer)
             }
-            None => finish(options, elements, None, writer),
+            Some(by @ Pattern::Key { .. }) => {
+                look_up(vec![by], elements, writer, |elements, weights, writer| {
+                    finish(order(&options, elements, weights)?, options, writer)
+                })
+            }
+            Some(_) => {
+                if options.is_descending {
+                    elements.reverse();
+                }
+                finish(elements, options, writer)
+            }
         }
     });
     request.call(key, batch, then)
@@ -200,7 +183,7 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
 type Found = Vec<Option<Vec<u8>>>;
 
 /// The continuation after all lookups.
-type Go = Box<dyn FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal>>;
+type AfterLookUp = Box<dyn FnOnce(Vec<Vec<u8>>, Found, &mut Writer<'_>) -> Result<Next, Refusal>>;
 
 /// The lookups of `BY` or `GET`, in rounds of bounded size.
 struct LookUp {
@@ -208,20 +191,21 @@ struct LookUp {
     elements: Vec<Vec<u8>>,
     found: Found,
     size: AnswerSize,
-    go: Go,
+    then: AfterLookUp,
 }
 
 fn look_up(
     patterns: Vec<Pattern>,
     elements: Vec<Vec<u8>>,
-    found: Found,
-    go: impl FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
-) -> LookUp {
-    LookUp { patterns, elements, found, size: AnswerSize::default(), go: Box::new(go) }
+    writer: &mut Writer<'_>,
+    then: impl FnOnce(Vec<Vec<u8>>, Found, &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+) -> Result<Next, Refusal> {
+    let (found, size) = (Vec::new(), AnswerSize::default());
+    LookUp { patterns, elements, found, size, then: Box::new(then) }.next(writer)
 }
 
 impl LookUp {
-    fn go(mut self, writer: &mut resp::Writer<'_>) -> Result<Next, Refusal> {
+    fn next(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         let total = self.elements.len() * self.patterns.len();
         let (mut operations, mut places): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
         while self.found.len() < total && operations.len() < LOOKUPS_MAX {
@@ -235,13 +219,13 @@ impl LookUp {
                 Pattern::Element => Some(element.clone()),
                 _ => None,
             });
-            if let Some(one) = pattern.ask(element) {
+            if let Some(one) = pattern.operation(element) {
                 operations.push(one);
                 places.push(at);
             }
         }
         if operations.is_empty() {
-            return (self.go)(self.elements, self.found, writer);
+            return (self.then)(self.elements, self.found, writer);
         }
         let then = Then::next_any(move |outcomes, writer| {
             for (place, outcome) in places.into_iter().zip(outcomes) {
@@ -254,48 +238,32 @@ impl LookUp {
                     _ => return Err(unexpected_outcome()),
                 };
             }
-            self.go(writer)
+            self.next(writer)
         });
         Ok(Next::Run(operations, then))
     }
 }
 
-/// Sorts, applies `LIMIT` and `GET`, and returns or stores the result.
+/// Applies `LIMIT` and `GET`, and returns or stores the result.
 fn finish(
-    options: SortOptions,
     elements: Vec<Vec<u8>>,
-    weights: Option<Found>,
-    writer: &mut resp::Writer<'_>,
+    options: SortOptions,
+    writer: &mut Writer<'_>,
 ) -> Result<Next, Refusal> {
-    let mut elements = elements;
-    if options.is_sorted {
-        elements = order(&options, elements, weights)?;
-    } else if options.is_descending {
-        elements.reverse();
+    let SortOptions { skip, limit, gets, store, .. } = options;
+    let (skip, limit) = (usize::try_from(skip).unwrap_or(0), usize::try_from(limit));
+    let elements = elements.into_iter().skip(skip).take(limit.unwrap_or(usize::MAX));
+    if gets.is_empty() {
+        return answer(store, elements.map(Some).collect(), writer);
     }
-    let size = integer(elements.len());
-    let start = options.skip.max(0).min(size);
-    let end = if options.limit < 0 { size } else { start.saturating_add(options.limit).min(size) };
-    let at = |index: i64| usize::try_from(index).unwrap_or(0);
-    let elements = elements.drain(at(start)..at(end)).collect();
-    if options.gets.is_empty() {
-        let found = |elements: Vec<Vec<u8>>| elements.into_iter().map(Some).collect();
-        return answer(options.store, found(elements), writer);
-    }
-    let store = options.store;
-    look_up(options.gets, elements, Vec::new(), |_, found, writer| answer(store, found, writer))
-        .go(writer)
+    look_up(gets, elements.collect(), writer, |_, found, writer| answer(store, found, writer))
 }
 
 fn order(
     options: &SortOptions,
     elements: Vec<Vec<u8>>,
-    weights: Option<Found>,
+    weights: Found,
 ) -> Result<Vec<Vec<u8>>, Refusal> {
-    let weights: Found = match weights {
-        Some(weights) => weights,
-        None => elements.iter().cloned().map(Some).collect(),
-    };
     let direct =
         |ordering: Ordering| if options.is_descending { ordering.reverse() } else { ordering };
     if options.is_alpha {
@@ -317,11 +285,7 @@ fn order(
     Ok(both.into_iter().map(|(_, element)| element).collect())
 }
 
-fn answer(
-    store: Option<Vec<u8>>,
-    found: Found,
-    writer: &mut resp::Writer<'_>,
-) -> Result<Next, Refusal> {
+fn answer(store: Option<Vec<u8>>, found: Found, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
     let Some(key) = store else {
         writer.array(found.len());
         found.into_iter().for_each(|value| writer.optional(value));

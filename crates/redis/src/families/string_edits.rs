@@ -3,7 +3,7 @@
 use api::{Lifetime, Operation, SetCondition, StringOperation};
 
 use crate::Step;
-use crate::args::{is_keyword, pairs, parse_float, parse_integer};
+use crate::args::{is_keyword, pairs, parse_float, parse_integer, parse_unsigned};
 use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
@@ -12,7 +12,7 @@ use crate::reply::ReplyShape;
 use crate::request::Request;
 
 /// The longest string that Redis takes.
-const STRING_SIZE_MAX: i64 = 512 * 1024 * 1024;
+const STRING_SIZE_MAX: u64 = 512 * 1024 * 1024;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("getset", 3, "1.0.0", "Set the string value of a key and return its old value")
@@ -85,13 +85,9 @@ fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [word] if is_keyword(word, "persist") => Lifetime::Forever,
         [word, amount] => {
             let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
-            match parse_integer(amount)
-                .and_then(|amount| form.positive_to_cluster_time(amount, request.now))
-            {
-                Ok(moment) => Lifetime::Until(moment),
-                Err(refusal) => {
-                    return request.refuse_if_present(Operation::Get, refusal, None);
-                }
+            match form.parse_lifetime(amount, request.now) {
+                Ok(lifetime) => lifetime,
+                Err(refusal) => return request.refuse_if_present(Operation::Get, refusal, None),
             }
         }
         _ => return Err(Refusal::Syntax),
@@ -113,16 +109,12 @@ fn getrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, offset, bytes] = request.fixed_args();
-    let offset = parse_integer(offset)?;
-    let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
-    let Ok(start) = u64::try_from(offset) else {
-        return Err(Refusal::text("ERR offset is out of range"));
-    };
-    if size > 0 && offset.saturating_add(size) > STRING_SIZE_MAX {
+    let offset: u64 = parse_unsigned(offset, "ERR offset is out of range")?;
+    if !bytes.is_empty() && offset.saturating_add(bytes.len() as u64) > STRING_SIZE_MAX {
         let text = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
         return Err(Refusal::text(text));
     }
-    let operation = StringOperation::Overwrite { offset: start, bytes: bytes.to_vec() };
+    let operation = StringOperation::Overwrite { offset, bytes: bytes.to_vec() };
     request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 

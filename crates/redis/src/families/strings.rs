@@ -1,9 +1,9 @@
 //! Strings: one value per key, and counters in decimal.
 
-use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
+use api::{Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation};
 
 use crate::Step;
-use crate::args::{Pair, is_keyword, pairs, parse_integer};
+use crate::args::{Conditions, Pair, integer_in, is_keyword, next_arg, pairs, parse_integer};
 use crate::command::{Command, GROW, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
@@ -81,23 +81,23 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key, value], args) = request.split_args();
     let options = SetOptions::parse(args)?;
     let (value, lifetime, condition) =
-        (value.to_vec(), options.lifetime(request)?, options.condition);
+        (value.to_vec(), options.lifetime(request)?, options.condition());
     if let Some(expected) = options.expected.map(<[u8]>::to_vec) {
         let then = Some((value, lifetime));
         let operation = StringOperation::IfEqual { expected: expected.clone(), then };
-        let old_value = options.old_value;
+        let returns_old = options.returns_old;
         let then = Then::write(move |outcomes, writer| {
-            match (outcomes, old_value) {
-                ([Outcome::Done], OldValue::Unwanted) => writer.ok(),
-                ([Outcome::Done], OldValue::Wanted) => writer.bulk(&expected),
-                ([Outcome::Value(other)], OldValue::Wanted) => writer.bulk(other),
+            match outcomes {
+                [Outcome::Done] if returns_old => writer.bulk(&expected),
+                [Outcome::Done] => writer.ok(),
+                [Outcome::Value(other)] if returns_old => writer.bulk(other),
                 _ => writer.null(),
             }
             Ok(())
         });
         return request.call(key, Operation::String(operation), then);
     }
-    if options.old_value == OldValue::Wanted {
+    if options.returns_old {
         let exchange = StringOperation::Exchange { value, lifetime, condition };
         return request.call(key, Operation::String(exchange), ReplyShape::FirstOptional);
     }
@@ -106,92 +106,57 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// The options of `SET`, as typed.
+#[derive(Default)]
 struct SetOptions<'a> {
-    condition: SetCondition,
+    conditions: Conditions,
     /// The value of `IFEQ`.
     expected: Option<&'a [u8]>,
-    expiry: Expiry<'a>,
-    old_value: OldValue,
-}
-
-/// The expiry option of `SET`.
-enum Expiry<'a> {
-    None,
-    Keep,
-    At(TimeFormat, &'a [u8]),
-}
-
-/// Whether `SET` has the `GET` option.
-#[derive(PartialEq, Eq)]
-enum OldValue {
-    Wanted,
-    Unwanted,
+    expiry: Option<(TimeFormat, &'a [u8])>,
+    keeps_expiry: bool,
+    /// `GET`.
+    returns_old: bool,
 }
 
 impl<'a> SetOptions<'a> {
     /// Parses the options in any order. As in Redis an option may come twice, but not with another
     /// that contradicts it.
-    fn parse(args: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let mut options = Self {
-            condition: SetCondition::Always,
-            expected: None,
-            expiry: Expiry::None,
-            old_value: OldValue::Unwanted,
-        };
-        let mut args = args.iter();
-        while let Some(word) = args.next() {
-            if is_keyword(word, "nx") {
-                options.restrict(SetCondition::IfAbsent)?;
-            } else if is_keyword(word, "xx") {
-                options.restrict(SetCondition::IfPresent)?;
-            } else if is_keyword(word, "ifeq") {
-                options.expected = Some(args.next().ok_or(Refusal::Syntax)?);
+    fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
+        let mut options = Self::default();
+        while let Some(word) = args.split_off_first() {
+            if is_keyword(word, "ifeq") {
+                options.expected = Some(next_arg(&mut args)?);
             } else if is_keyword(word, "get") {
-                options.old_value = OldValue::Wanted;
+                options.returns_old = true;
             } else if is_keyword(word, "keepttl") {
-                options.keep_expiry()?;
-            } else {
-                let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
-                let amount = args.next().ok_or(Refusal::Syntax)?;
-                options.expire_at(form, amount)?;
+                options.keeps_expiry = true;
+            } else if !options.conditions.set(word) {
+                let is_same = |form: &_| options.expiry.is_none_or(|(before, _)| before == *form);
+                let form = TimeFormat::named(word).filter(is_same).ok_or(Refusal::Syntax)?;
+                options.expiry = Some((form, next_arg(&mut args)?));
             }
         }
-        if options.expected.is_some() && options.condition != SetCondition::Always {
+        let Conditions { nx, xx, gt, lt } = options.conditions;
+        let conditions_count = u8::from(nx) + u8::from(xx) + u8::from(options.expected.is_some());
+        if gt || lt || conditions_count > 1 || options.keeps_expiry && options.expiry.is_some() {
             return Err(Refusal::Syntax);
         }
         Ok(options)
     }
 
+    const fn condition(&self) -> SetCondition {
+        match self.conditions.presence() {
+            Presence::Any => SetCondition::Always,
+            Presence::Absent => SetCondition::IfAbsent,
+            Presence::Present => SetCondition::IfPresent,
+        }
+    }
+
     fn lifetime(&self, request: &Request<'_, '_>) -> Result<Lifetime, Refusal> {
-        Ok(match self.expiry {
-            Expiry::None => Lifetime::Forever,
-            Expiry::Keep => Lifetime::Keep,
-            Expiry::At(form, amount) => {
-                Lifetime::Until(form.positive_to_cluster_time(parse_integer(amount)?, request.now)?)
-            }
-        })
-    }
-
-    fn restrict(&mut self, condition: SetCondition) -> Result<(), Refusal> {
-        let fits = self.condition == SetCondition::Always || self.condition == condition;
-        self.condition = condition;
-        fits.then_some(()).ok_or(Refusal::Syntax)
-    }
-
-    fn keep_expiry(&mut self) -> Result<(), Refusal> {
-        let fits = matches!(self.expiry, Expiry::None | Expiry::Keep);
-        self.expiry = Expiry::Keep;
-        fits.then_some(()).ok_or(Refusal::Syntax)
-    }
-
-    fn expire_at(&mut self, form: TimeFormat, amount: &'a [u8]) -> Result<(), Refusal> {
-        let fits = match self.expiry {
-            Expiry::None => true,
-            Expiry::Keep => false,
-            Expiry::At(before, _) => before == form,
-        };
-        self.expiry = Expiry::At(form, amount);
-        fits.then_some(()).ok_or(Refusal::Syntax)
+        match self.expiry {
+            Some((form, amount)) => form.parse_lifetime(amount, request.now),
+            None if self.keeps_expiry => Ok(Lifetime::Keep),
+            None => Ok(Lifetime::Forever),
+        }
     }
 }
 
@@ -207,12 +172,9 @@ fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let [key, amount, value] = request.fixed_args();
-    let until = form.positive_to_cluster_time(parse_integer(amount)?, request.now)?;
-    let operation = Operation::Set {
-        value: value.to_vec(),
-        lifetime: Lifetime::Until(until),
-        condition: SetCondition::Always,
-    };
+    let lifetime = form.parse_lifetime(amount, request.now)?;
+    let operation =
+        Operation::Set { value: value.to_vec(), lifetime, condition: SetCondition::Always };
     request.call(key, operation, ReplyShape::Ok)
 }
 
@@ -252,16 +214,15 @@ fn set_each(pairs: &[Pair<'_>], lifetime: Lifetime) -> Operations {
 }
 
 fn msetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let count = resp::parse_integer(request.args[1]).and_then(|count| usize::try_from(count).ok());
-    let count =
-        count.filter(|count| *count > 0).ok_or(Refusal::text("ERR invalid numkeys value"))?;
-    let split = request.args[2..].split_at_checked(count.saturating_mul(2));
+    let ([count], args) = request.split_args();
+    let count: usize = integer_in(count, 1..).ok_or(Refusal::text("ERR invalid numkeys value"))?;
+    let split = args.split_at_checked(count.saturating_mul(2));
     let (written, args) = split.ok_or(Refusal::text("ERR wrong number of key-value pairs"))?;
     let options = SetOptions::parse(args)?;
-    if options.expected.is_some() || options.old_value == OldValue::Wanted {
+    if options.expected.is_some() || options.returns_old {
         return Err(Refusal::Syntax);
     }
-    set_all(request, &pairs(written)?, options.lifetime(request)?, options.condition)
+    set_all(request, &pairs(written)?, options.lifetime(request)?, options.condition())
 }
 
 /// Writes all keys if a condition holds for each, and answers 1 or 0.

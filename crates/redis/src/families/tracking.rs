@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{is_keyword, lowercase, parse_integer};
 use crate::command::{Flag, Group};
 use crate::hub::tracking::{Mode, Options};
 use crate::refusal::Refusal;
@@ -62,7 +62,7 @@ fn parse_options<'t>(request: &Request<'t, '_>) -> Result<(Options, Vec<&'t [u8]
     let mut args = request.args[3..].iter();
     while let Some(word) = args.next() {
         let before = options.mode;
-        match word.to_ascii_lowercase().as_slice() {
+        match lowercase(word).as_slice() {
             b"bcast" => options.mode = Mode::Broadcast,
             b"optin" => options.mode = Mode::OptIn,
             b"optout" => options.mode = Mode::OptOut,

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{parse_integer, parse_timeout_ms};
+use crate::args::{parse_integer, parse_timeout_ms, parse_unsigned};
 use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
@@ -54,9 +54,7 @@ fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let local = u64::try_from(parse_integer(local)?).ok().filter(|local| *local <= 1);
     let text = "ERR value is out of range, value must between 0 and 1";
     let local = local.ok_or(Refusal::text(text))?;
-    let others = u64::try_from(parse_integer(others)?);
-    let text = "ERR value is out of range, must be positive";
-    let others = others.map_err(|_| Refusal::text(text))?;
+    let others: u64 = parse_unsigned(others, "ERR value is out of range, must be positive")?;
     // `numreplicas` excludes the owner that accepted the write.
     let count = if others > 0 { others.saturating_add(1) } else { local };
     let write: Write = |reached, writer| {

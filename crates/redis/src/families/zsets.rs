@@ -4,15 +4,12 @@ pub(crate) mod algebra;
 pub(crate) mod pops;
 pub(crate) mod ranges;
 
-use api::{
-    Comparison, Counted, Operation, Order, Outcome, Paged, Presence, Score, ScoreRule,
-    ZsetOperation,
-};
+use api::{Counted, Operation, Order, Outcome, Paged, Score, ScoreRule, ZsetOperation};
 use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
 use crate::Step;
-use crate::args::{distinct, is_keyword, owned, parse_float};
+use crate::args::{Conditions, distinct, is_keyword, owned, parse_float};
 use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
@@ -32,7 +29,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zincrby", 4, "1.2.0", "Increment the score of a member in a sorted set")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(zincrby),
+        .run(|request| increment(request, request.args[2], request.args[3], ScoreRule::default())),
     row("zrem", -3, "1.2.0", "Remove one or more members from a sorted set")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
@@ -66,86 +63,56 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(|request| scan(request, Paged::Zset)),
 ];
 
-pub(crate) fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
+fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
     let score = parse_float(text).and_then(Score::new);
     score.ok_or(Refusal::text("ERR value is not a valid float"))
 }
 
-/// The options of `ZADD`.
-struct AddOptions {
-    rule: ScoreRule,
-    counted: Counted,
-    increments: bool,
-}
-
-impl AddOptions {
-    /// Parses the leading options; returns the remaining arguments.
-    fn parse<'a>(mut args: &'a [&'a [u8]]) -> Result<(Self, &'a [&'a [u8]]), Refusal> {
-        let (mut has_nx, mut has_xx, mut has_gt, mut has_lt) = (false, false, false, false);
-        let mut options =
-            Self { rule: ScoreRule::default(), counted: Counted::New, increments: false };
-        while let [word, rest @ ..] = args {
-            match () {
-                () if is_keyword(word, "nx") => has_nx = true,
-                () if is_keyword(word, "xx") => has_xx = true,
-                () if is_keyword(word, "gt") => has_gt = true,
-                () if is_keyword(word, "lt") => has_lt = true,
-                () if is_keyword(word, "ch") => options.counted = Counted::Changed,
-                () if is_keyword(word, "incr") => options.increments = true,
-                () => break,
-            }
-            args = rest;
-        }
-        if args.is_empty() || !args.len().is_multiple_of(2) {
-            return Err(Refusal::Syntax);
-        }
-        if has_nx && has_xx {
-            let text = "ERR XX and NX options at the same time are not compatible";
-            return Err(Refusal::text(text));
-        }
-        if (has_nx && (has_gt || has_lt)) || (has_gt && has_lt) {
-            let text = "ERR GT, LT, and/or NX options at the same time are not compatible";
-            return Err(Refusal::text(text));
-        }
-        if options.increments && args.len() > 2 {
-            let text = "ERR INCR option supports a single increment-element pair";
-            return Err(Refusal::text(text));
-        }
-        options.rule.presence = match (has_nx, has_xx) {
-            (true, _) => Presence::Absent,
-            (_, true) => Presence::Present,
-            _ => Presence::Any,
-        };
-        options.rule.comparison = match (has_gt, has_lt) {
-            (true, _) => Comparison::Greater,
-            (_, true) => Comparison::Less,
-            _ => Comparison::Any,
-        };
-        Ok((options, args))
-    }
-}
-
 fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let ([key], args) = request.split_args();
-    let (options, args) = AddOptions::parse(args)?;
-    let (pairs, _) = args.as_chunks::<2>();
+    let ([key], mut args) = request.split_args();
+    let (mut conditions, mut counted, mut increments) =
+        (Conditions::default(), Counted::New, false);
+    while let [word, later @ ..] = args {
+        if is_keyword(word, "ch") {
+            counted = Counted::Changed;
+        } else if is_keyword(word, "incr") {
+            increments = true;
+        } else if !conditions.set(word) {
+            break;
+        }
+        args = later;
+    }
+    let (pairs @ [_, ..], []) = args.as_chunks::<2>() else { return Err(Refusal::Syntax) };
+    let Conditions { nx, xx, gt, lt } = conditions;
+    if nx && xx {
+        return Err(Refusal::text("ERR XX and NX options at the same time are not compatible"));
+    }
+    if (nx && (gt || lt)) || (gt && lt) {
+        let text = "ERR GT, LT, and/or NX options at the same time are not compatible";
+        return Err(Refusal::text(text));
+    }
+    let rule = ScoreRule { presence: conditions.presence(), comparison: conditions.comparison() };
+    if increments {
+        let [[by, member]] = pairs else {
+            return Err(Refusal::text("ERR INCR option supports a single increment-element pair"));
+        };
+        return increment(request, by, member, rule);
+    }
     let member = |[score, member]: &[&[u8]; 2]| Ok((parse_score(score)?, member.to_vec()));
     let members = pairs.iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
-    let rule = options.rule;
-    if options.increments {
-        let (by, member) = members.into_iter().next().ok_or(Refusal::Syntax)?;
-        let operation = ZsetOperation::Increment { member, by, rule };
-        return request.call(key, Operation::Zset(operation), ReplyShape::Score);
-    }
-    let operation = ZsetOperation::Add { members, rule, counted: options.counted };
+    let operation = ZsetOperation::Add { members, rule, counted };
     request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
-fn zincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [key, by, member] = request.fixed_args();
-    let (by, rule) = (parse_score(by)?, ScoreRule::default());
-    let operation = ZsetOperation::Increment { member: member.to_vec(), by, rule };
-    request.call(key, Operation::Zset(operation), ReplyShape::Score)
+fn increment(
+    request: &Request<'_, '_>,
+    by: &[u8],
+    member: &[u8],
+    rule: ScoreRule,
+) -> Result<Step, Refusal> {
+    let operation =
+        ZsetOperation::Increment { member: member.to_vec(), by: parse_score(by)?, rule };
+    request.call(request.first_arg(), Operation::Zset(operation), ReplyShape::Score)
 }
 
 fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -168,7 +168,9 @@ impl User {
                 self.commands = Commands { all: verdict == Verdict::Allow, rules: Vec::new() };
                 return Ok(());
             }
-            Some(category) => Target::Category(Category::find(category).ok_or(RuleError::Unknown)?),
+            Some(category) => {
+                Target::Category(Category::find(category.as_bytes()).ok_or(RuleError::Unknown)?)
+            }
             None => {
                 table::by_full_name(name.as_bytes()).ok_or(RuleError::Unknown)?;
                 Target::Command(name)

@@ -7,7 +7,7 @@ use super::hash::{Cell, Point};
 use super::shape::Shape;
 use super::{parse_point, parse_unit, score_of, write_distance, write_point};
 use crate::Step;
-use crate::args::{is_keyword, parse_float, parse_integer};
+use crate::args::{lowercase, next_arg, next_args, parse_float, parse_integer};
 use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Then};
 use crate::families::zsets::ranges::replace;
@@ -103,32 +103,36 @@ struct Found {
 
 fn geosearch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([key], args) = request.split_args();
-    start(request, key, Search::default().parse(args, Dialect::Search, &as_typed(request))?)
+    start(request, key, Search::default().parse(args, Dialect::Search, request.args[0])?)
 }
 
 fn geosearchstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([target, key], args) = request.split_args();
     let target = Some((target.to_vec(), Stored::Geohashes));
     let search = Search { target, ..Search::default() };
-    start(request, key, search.parse(args, Dialect::SearchStore, &as_typed(request))?)
+    start(request, key, search.parse(args, Dialect::SearchStore, request.args[0])?)
 }
 
 fn around_point(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
     let ([key, longitude, latitude, radius, unit], args) = request.split_args();
     let center = Some(Center::At(parse_point(longitude, latitude)?));
     let search = Search { center, ..Search::default() }.circle(radius, unit)?;
-    start(request, key, search.parse(args, dialect, &as_typed(request))?)
+    start(request, key, search.parse(args, dialect, request.args[0])?)
 }
 
 fn around_member(request: &Request<'_, '_>, dialect: Dialect) -> Result<Step, Refusal> {
     let ([key, member, radius, unit], args) = request.split_args();
     let center = Some(Center::Member(member.to_vec()));
     let search = Search { center, ..Search::default() }.circle(radius, unit)?;
-    start(request, key, search.parse(args, dialect, &as_typed(request))?)
+    start(request, key, search.parse(args, dialect, request.args[0])?)
 }
 
-fn parse_size(text: &[u8], odd: &'static str, negative: &'static str) -> Result<f64, Refusal> {
-    let size = parse_float(text).ok_or(Refusal::text(odd))?;
+fn parse_size(
+    text: &[u8],
+    malformed: &'static str,
+    negative: &'static str,
+) -> Result<f64, Refusal> {
+    let size = parse_float(text).ok_or(Refusal::text(malformed))?;
     if size < 0.0 { Err(Refusal::text(negative)) } else { Ok(size) }
 }
 
@@ -150,99 +154,51 @@ impl Search {
         Ok(self)
     }
 
-    fn parse(mut self, mut args: &[&[u8]], dialect: Dialect, name: &str) -> Result<Self, Refusal> {
-        while let [word, rest @ ..] = args {
-            args = match () {
-                () if is_keyword(word, "withdist") => {
-                    self.details.distance = true;
-                    rest
-                }
-                () if is_keyword(word, "withhash") => {
-                    self.details.hash = true;
-                    rest
-                }
-                () if is_keyword(word, "withcoord") => {
-                    self.details.point = true;
-                    rest
-                }
-                () if is_keyword(word, "any") => {
-                    self.is_any = true;
-                    rest
-                }
-                () if is_keyword(word, "asc") => {
-                    self.order = Some(Order::Rising);
-                    rest
-                }
-                () if is_keyword(word, "desc") => {
-                    self.order = Some(Order::Falling);
-                    rest
-                }
-                () => {
-                    let rest;
-                    (self, rest) = self.parse_option(args, dialect)?;
-                    rest
-                }
-            };
-        }
-        self.check(dialect, name)
-    }
-
-    /// Parses an option with arguments, and returns the words after it.
-    fn parse_option<'a, 'w>(
-        mut self,
-        args: &'a [&'w [u8]],
-        dialect: Dialect,
-    ) -> Result<(Self, &'a [&'w [u8]]), Refusal> {
+    /// Parses the options. Errors repeat the command's `name` as the client wrote it.
+    fn parse(mut self, mut args: &[&[u8]], dialect: Dialect, name: &[u8]) -> Result<Self, Refusal> {
         let searches = matches!(dialect, Dialect::Search | Dialect::SearchStore);
-        let rest = match args {
-            [word, count, rest @ ..] if is_keyword(word, "count") => {
-                let count = usize::try_from(parse_integer(count)?).ok().filter(|count| *count > 0);
-                self.count = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?;
-                rest
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"withdist" => self.details.distance = true,
+                b"withhash" => self.details.hash = true,
+                b"withcoord" => self.details.point = true,
+                b"any" => self.is_any = true,
+                b"asc" => self.order = Some(Order::Rising),
+                b"desc" => self.order = Some(Order::Falling),
+                b"count" => {
+                    let count = usize::try_from(parse_integer(next_arg(&mut args)?)?).ok();
+                    self.count = count
+                        .filter(|count| *count > 0)
+                        .ok_or(Refusal::text("ERR COUNT must be > 0"))?;
+                }
+                b"store" if dialect == Dialect::Radius => {
+                    self.target = Some((next_arg(&mut args)?.to_vec(), Stored::Geohashes));
+                }
+                b"storedist" if dialect == Dialect::Radius => {
+                    self.target = Some((next_arg(&mut args)?.to_vec(), Stored::Distances));
+                }
+                b"storedist" if dialect == Dialect::SearchStore => {
+                    self.target = self.target.map(|(key, _)| (key, Stored::Distances));
+                }
+                b"frommember" if searches && self.center.is_none() => {
+                    self.center = Some(Center::Member(next_arg(&mut args)?.to_vec()));
+                }
+                b"fromlonlat" if searches && self.center.is_none() => {
+                    let [longitude, latitude] = next_args(&mut args)?;
+                    self.center = Some(Center::At(parse_point(longitude, latitude)?));
+                }
+                b"byradius" if searches && self.shape.is_none() => {
+                    let [radius, unit] = next_args(&mut args)?;
+                    self = self.circle(radius, unit)?;
+                }
+                b"bybox" if searches && self.shape.is_none() => {
+                    let [width, height, unit] = next_args(&mut args)?;
+                    self = self.rectangle(width, height, unit)?;
+                }
+                _ => return Err(Refusal::Syntax),
             }
-            [word, key, rest @ ..] if dialect == Dialect::Radius && is_keyword(word, "store") => {
-                self.target = Some((key.to_vec(), Stored::Geohashes));
-                rest
-            }
-            [word, key, rest @ ..]
-                if dialect == Dialect::Radius && is_keyword(word, "storedist") =>
-            {
-                self.target = Some((key.to_vec(), Stored::Distances));
-                rest
-            }
-            [word, rest @ ..]
-                if dialect == Dialect::SearchStore && is_keyword(word, "storedist") =>
-            {
-                self.target = self.target.map(|(key, _)| (key, Stored::Distances));
-                rest
-            }
-            [word, member, rest @ ..]
-                if searches && self.center.is_none() && is_keyword(word, "frommember") =>
-            {
-                self.center = Some(Center::Member(member.to_vec()));
-                rest
-            }
-            [word, longitude, latitude, rest @ ..]
-                if searches && self.center.is_none() && is_keyword(word, "fromlonlat") =>
-            {
-                self.center = Some(Center::At(parse_point(longitude, latitude)?));
-                rest
-            }
-            [word, radius, unit, rest @ ..]
-                if searches && self.shape.is_none() && is_keyword(word, "byradius") =>
-            {
-                self = self.circle(radius, unit)?;
-                rest
-            }
-            [word, width, height, unit, rest @ ..]
-                if searches && self.shape.is_none() && is_keyword(word, "bybox") =>
-            {
-                self = self.rectangle(width, height, unit)?;
-                rest
-            }
-            _ => return Err(Refusal::Syntax),
-        };
-        Ok((self, rest))
+        }
+        self.check(dialect, &String::from_utf8_lossy(name))
     }
 
     fn check(mut self, dialect: Dialect, name: &str) -> Result<Self, Refusal> {
@@ -282,19 +238,11 @@ impl Search {
         let ranges = shape.ranges(center).into_iter();
         let ranges = ranges.map(|(first, last)| Ok((score_of(first)?, score_of(last)?)));
         let ranges = ranges.collect::<Result<Vec<_>, Refusal>>()?;
-        let operations = vec![(key, Operation::Zset(ZsetOperation::Ranges { ranges }))];
         let then = Then::next(move |outcomes, writer| {
             let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
-            let found = self.select(members, shape, center);
-            match &self.target {
-                Some((target, stored)) => self.store(target.clone(), *stored, found),
-                None => {
-                    self.write(&found, writer);
-                    Ok(Next::Answered)
-                }
-            }
+            self.finish(self.select(members, shape, center), writer)
         });
-        Ok(Next::Run(operations, then))
+        Ok(Next::one(key, Operation::Zset(ZsetOperation::Ranges { ranges }), then))
     }
 
     fn select(&self, members: &[(Vec<u8>, Score)], shape: Shape, center: Point) -> Vec<Found> {
@@ -315,7 +263,12 @@ impl Search {
         found
     }
 
-    fn store(&self, target: Vec<u8>, stored: Stored, found: Vec<Found>) -> Result<Next, Refusal> {
+    /// Replies with the members, or stores them.
+    fn finish(&self, found: Vec<Found>, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
+        let Some((target, stored)) = &self.target else {
+            self.write(&found, writer);
+            return Ok(Next::Answered);
+        };
         let member = |found: Found| {
             let score = match stored {
                 Stored::Geohashes => Some(found.score),
@@ -324,7 +277,7 @@ impl Search {
             Ok((score.ok_or_else(unexpected_outcome)?, found.member))
         };
         let members = found.into_iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
-        Ok(replace(target, members))
+        Ok(replace(target.clone(), members))
     }
 
     fn write(&self, found: &[Found], writer: &mut Writer<'_>) {
@@ -340,19 +293,13 @@ impl Search {
                 write_distance(one.meters, self.unit, writer);
             }
             if hash {
-                let bits = Cell::of_score(one.score.get()).bits();
-                writer.count(bits);
+                writer.count(Cell::of_score(one.score.get()).bits());
             }
             if point {
                 write_point(one.point, writer);
             }
         }
     }
-}
-
-/// The command's name as the client wrote it, which is how errors repeat it.
-fn as_typed(request: &Request<'_, '_>) -> String {
-    String::from_utf8_lossy(request.args[0]).into_owned()
 }
 
 fn start(request: &Request<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusal> {
@@ -364,7 +311,7 @@ fn start(request: &Request<'_, '_>, key: &[u8], search: Search) -> Result<Step, 
             let scores = Operation::Zset(ZsetOperation::Scores { members: vec![member] });
             let operations = vec![(key.clone(), Operation::Exists), (key.clone(), scores)];
             let then = Then::next(move |outcomes, writer| match outcomes {
-                [Outcome::Integer(0), _] => search.nothing(writer),
+                [Outcome::Integer(0), _] => search.finish(Vec::new(), writer),
                 [_, Outcome::Scores(scores)] => {
                     let text = "ERR could not decode requested zset member";
                     let score = scores.first().copied().flatten().ok_or(Refusal::text(text))?;
@@ -373,19 +320,6 @@ fn start(request: &Request<'_, '_>, key: &[u8], search: Search) -> Result<Step, 
                 _ => Err(unexpected_outcome()),
             });
             request.run_round(operations, then)
-        }
-    }
-}
-
-impl Search {
-    /// Completes a search whose key does not exist.
-    fn nothing(self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
-        match self.target {
-            Some((target, _)) => Ok(replace(target, [])),
-            None => {
-                writer.array(0);
-                Ok(Next::Answered)
-            }
         }
     }
 }

@@ -4,7 +4,7 @@ use api::{CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use cells::Keyspace;
 use resp::Writer;
 
-use crate::args::is_keyword;
+use crate::args::keyword;
 use crate::command::{Command, GROW, WRITE, row};
 use crate::continuation::{Next, Then};
 use crate::families::blocking::{Blocking, pop_lists};
@@ -36,30 +36,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     .flags(GROW)
     .key(&["RW", "access", "delete"])
     .keys(Keys::one(2, &["RW", "insert"]))
-    .run(rpoplpush),
+    .run(|request| start(request, ListEnd::Back, ListEnd::Front, None)),
 ];
 
 pub(crate) fn parse_end(word: &[u8]) -> Result<ListEnd, Refusal> {
-    match () {
-        () if is_keyword(word, "left") => Ok(ListEnd::Front),
-        () if is_keyword(word, "right") => Ok(ListEnd::Back),
-        () => Err(Refusal::Syntax),
-    }
+    keyword(word, &[("left", ListEnd::Front), ("right", ListEnd::Back)]).ok_or(Refusal::Syntax)
 }
 
 fn lmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [source, target, from, to] = request.fixed_args();
-    let (from, to) = (parse_end(from)?, parse_end(to)?);
-    start(request, (source, from), (target, to), None)
+    let [_, _, from, to] = request.fixed_args();
+    start(request, parse_end(from)?, parse_end(to)?, None)
 }
-
-fn rpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [source, target] = request.fixed_args();
-    start(request, (source, ListEnd::Back), (target, ListEnd::Front), None)
-}
-
-/// A key and one end of its list.
-pub(crate) type KeyEnd<'a> = (&'a [u8], ListEnd);
 
 /// From where an element is moved, and to where.
 #[derive(Clone)]
@@ -80,10 +67,11 @@ struct Move {
 /// the same element; if its push fails, it puts the element back.
 pub(crate) fn start(
     request: &Request<'_, '_>,
-    (source, from): KeyEnd<'_>,
-    (target, to): KeyEnd<'_>,
+    from: ListEnd,
+    to: ListEnd,
     blocking: Option<Blocking>,
 ) -> Result<Step, Refusal> {
+    let ([source, target], _) = request.split_args();
     if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(request, source, one)) {
         return Ok(step);
     }

@@ -11,7 +11,7 @@ use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
 };
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{integer_in, is_keyword, lowercase, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
@@ -159,7 +159,7 @@ fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     while let Some(word) = args.next() {
         let unknown = || Refusal::quoting("ERR Unrecognized XCLAIM option '", word, "'");
         let mut value = || args.next().ok_or_else(unknown);
-        match word.to_ascii_lowercase().as_slice() {
+        match lowercase(word).as_slice() {
             b"force" => claim.is_forced = true,
             b"justid" => (shown, claim.deliveries) = (Shown::Ids, Deliveries::Add(0)),
             b"idle" => {
@@ -191,7 +191,7 @@ fn xautoclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             continue;
         }
         let count = args.next().filter(|_| is_keyword(word, "count")).ok_or(Refusal::Syntax)?;
-        let count = resp::parse_integer(count).filter(|one| (1..=CLAIMED_COUNT_MAX).contains(one));
+        let count = integer_in(count, 1..=CLAIMED_COUNT_MAX);
         limit = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?.unsigned_abs();
     }
     let operation = StreamOperation::ClaimIdle { claim, first, limit };

@@ -20,7 +20,7 @@ use resp::{Protocol, Writer};
 
 use super::format::{Missing, of_stream, parse_id, write_entries};
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{lowercase, next_arg, next_args, parse_integer, parse_timeout_ms};
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
@@ -114,30 +114,27 @@ impl Reading {
         };
         let mut args = &request.args[1..];
         loop {
-            args = match args {
-                [word, _, ..] if is_keyword(word, "streams") => return Ok(&args[1..]),
-                [word, millis, rest @ ..] if is_keyword(word, "block") => {
-                    self.blocking = Some(Blocking::parse_millis(request, millis)?);
-                    rest
+            match lowercase(next_arg(&mut args)?).as_slice() {
+                b"streams" if !args.is_empty() => return Ok(args),
+                b"block" => {
+                    let millis = parse_timeout_ms(next_arg(&mut args)?)?;
+                    self.blocking = Some(Blocking::of(request, millis));
                 }
-                [word, count, rest @ ..] if is_keyword(word, "count") => {
-                    let count = u64::try_from(parse_integer(count)?).ok();
-                    self.limit =
-                        count.filter(|one| (1..LIMIT_MAX).contains(one)).unwrap_or(LIMIT_MAX);
-                    rest
+                b"count" => {
+                    let count = u64::try_from(parse_integer(next_arg(&mut args)?)?).unwrap_or(0);
+                    self.limit = if count == 0 { LIMIT_MAX } else { count.min(LIMIT_MAX) };
                 }
-                [word, group, name, rest @ ..] if is_keyword(word, "group") => {
+                b"group" => {
+                    let [group, name] = next_args(&mut args)?.map(<[u8]>::to_vec);
                     for_groups("GROUP")?;
-                    self.consumer = Some(Consumer { group: group.to_vec(), name: name.to_vec() });
-                    rest
+                    self.consumer = Some(Consumer { group, name });
                 }
-                [word, rest @ ..] if is_keyword(word, "noack") => {
+                b"noack" => {
                     for_groups("NOACK")?;
                     self.needs_acknowledgement = false;
-                    rest
                 }
                 _ => return Err(Refusal::Syntax),
-            };
+            }
         }
     }
 

@@ -8,10 +8,10 @@ use api::{Operation, Outcome, Score, ZsetOperation};
 use super::ranges::replace;
 use super::{Shown, write_members};
 use crate::Step;
-use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
-use crate::command::{Command, GROW, READ, row};
+use crate::args::{KeysAndRest, counted_keys, keyword, lowercase, next_arg, parse_float};
+use crate::command::{Command, Flag, GROW, READ, row};
 use crate::continuation::Then;
-use crate::families::set_algebra::{parse_limit, read_inputs};
+use crate::families::set_algebra::{Algebra, parse_limit_option, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
@@ -63,13 +63,6 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(|request| store(request, Algebra::Difference)),
 ];
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Algebra {
-    Union,
-    Intersection,
-    Difference,
-}
-
 /// The `AGGREGATE` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Aggregate {
@@ -109,37 +102,31 @@ const fn number(value: f64) -> f64 {
 impl Plan {
     /// Parses the options after the keys.
     fn parse(
+        request: &Request<'_, '_>,
         algebra: Algebra,
         keys_count: usize,
-        mut words: &[&[u8]],
-        stores: Stores,
+        mut args: &[&[u8]],
     ) -> Result<Self, Refusal> {
-        let mut plan = Self {
-            algebra,
-            weights: vec![1.0; keys_count],
-            aggregate: Aggregate::Sum,
-            shown: Shown::Members,
-        };
-        while let [word, rest @ ..] = words {
-            let weighs = algebra != Algebra::Difference;
-            if weighs && is_keyword(word, "weights") && rest.len() >= keys_count {
-                let (weights, rest) = rest.split_at(keys_count);
-                let weight = |text: &&[u8]| {
-                    parse_float(text).ok_or(Refusal::text("ERR weight value is not a float"))
-                };
-                plan.weights = weights.iter().map(weight).collect::<Result<_, _>>()?;
-                words = rest;
-            } else if weighs
-                && is_keyword(word, "aggregate")
-                && let [aggregate, rest @ ..] = rest
-            {
-                plan.aggregate = parse_aggregate(aggregate)?;
-                words = rest;
-            } else if stores == Stores::No && is_keyword(word, "withscores") {
-                plan.shown = Shown::WithScores;
-                words = rest;
-            } else {
-                return Err(Refusal::Syntax);
+        let (weights, aggregate) = (vec![1.0; keys_count], Aggregate::Sum);
+        let mut plan = Self { algebra, weights, aggregate, shown: Shown::Members };
+        let weighs = algebra != Algebra::Difference;
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"weights" if weighs => {
+                    let weights = args.split_off(..keys_count).ok_or(Refusal::Syntax)?;
+                    let weights: Option<_> = weights.iter().copied().map(parse_float).collect();
+                    plan.weights =
+                        weights.ok_or(Refusal::text("ERR weight value is not a float"))?;
+                }
+                b"aggregate" if weighs => {
+                    let all =
+                        [("sum", Aggregate::Sum), ("min", Aggregate::Min), ("max", Aggregate::Max)];
+                    plan.aggregate = keyword(next_arg(&mut args)?, &all).ok_or(Refusal::Syntax)?;
+                }
+                b"withscores" if !request.command.flags.contains(&Flag::Write) => {
+                    plan.shown = Shown::WithScores;
+                }
+                _ => return Err(Refusal::Syntax),
             }
         }
         Ok(plan)
@@ -203,22 +190,6 @@ impl Plan {
     }
 }
 
-/// Whether the result is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stores {
-    Yes,
-    No,
-}
-
-fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Refusal> {
-    match () {
-        () if is_keyword(word, "sum") => Ok(Aggregate::Sum),
-        () if is_keyword(word, "min") => Ok(Aggregate::Min),
-        () if is_keyword(word, "max") => Ok(Aggregate::Max),
-        () => Err(Refusal::Syntax),
-    }
-}
-
 /// Splits the keys from the remaining arguments.
 fn keys_of<'a>(
     request: &Request<'_, '_>,
@@ -231,7 +202,7 @@ fn keys_of<'a>(
 
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(request, request.args_after_name())?;
-    let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
+    let plan = Plan::parse(request, algebra, keys.len(), words)?;
     let then = Then::write(move |outcomes, writer| {
         write_members(&plan.combine(outcomes)?, plan.shown, writer);
         Ok(())
@@ -242,7 +213,7 @@ fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let ([target], args) = request.split_args();
     let (keys, words) = keys_of(request, args)?;
-    let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
+    let plan = Plan::parse(request, algebra, keys.len(), words)?;
     let target = target.to_vec();
     let then = Then::next(move |outcomes, _| {
         let members = plan.combine(outcomes)?;
@@ -253,8 +224,8 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
 
 fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (keys, words) = keys_of(request, request.args_after_name())?;
-    let limit = parse_limit(words)?;
-    let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
+    let limit = parse_limit_option(words)?;
+    let plan = Plan::parse(request, Algebra::Intersection, keys.len(), &[])?;
     let then = Then::write(move |outcomes, writer| {
         writer.count(plan.combine(outcomes)?.len().min(limit));
         Ok(())

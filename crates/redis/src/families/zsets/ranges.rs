@@ -4,8 +4,8 @@ use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, Zset
 
 use super::{Shown, write_scored};
 use crate::Step;
-use crate::args::{is_keyword, parse_float_leniently, parse_integer};
-use crate::command::{Command, GROW, READ, READ_FAST, WRITE, row};
+use crate::args::{is_keyword, next_args, parse_float_leniently, parse_integer};
+use crate::command::{Command, Flag, GROW, READ, READ_FAST, WRITE, row};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -117,16 +117,13 @@ const OPEN: Options =
 
 impl Options {
     /// Parses the options. `WITHSCORES` is invalid when the result is stored.
-    fn parse(mut self, mut args: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
-        while let [word, rest @ ..] = args {
-            args = rest;
-            if is_keyword(word, "withscores") && to_be == Use::Answered {
+    fn parse(mut self, mut args: &[&[u8]], command: &Command) -> Result<Self, Refusal> {
+        while let Some(word) = args.split_off_first() {
+            if is_keyword(word, "withscores") && !command.flags.contains(&Flag::Write) {
                 self.shown = Shown::WithScores;
-            } else if is_keyword(word, "limit")
-                && let [offset, limit, rest @ ..] = rest
-            {
+            } else if is_keyword(word, "limit") {
+                let [offset, limit] = next_args(&mut args)?;
                 (self.offset, self.limit) = (parse_integer(offset)?, parse_integer(limit)?);
-                args = rest;
             } else if is_keyword(word, "rev") && self.order.is_none() {
                 self.order = Some(Order::Falling);
             } else if is_keyword(word, "bylex") && self.by.is_none() {
@@ -174,13 +171,6 @@ impl Options {
     }
 }
 
-/// Whether a range is answered or stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Use {
-    Answered,
-    Stored,
-}
-
 fn parse_range(by: By, least: &[u8], greatest: &[u8]) -> Result<ZsetRange, Refusal> {
     Ok(match by {
         By::Rank => {
@@ -220,13 +210,13 @@ const fn fixed(by: By, order: Order) -> Options {
 
 fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
     let ([key, first, last], args) = request.split_args();
-    let options = open.parse(args, Use::Answered)?;
+    let options = open.parse(args, request.command)?;
     request.call(key, Operation::Zset(options.range(first, last)?), write_scored(options.shown))
 }
 
 fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([target, source, first, last], args) = request.split_args();
-    let options = OPEN.parse(args, Use::Stored)?;
+    let options = OPEN.parse(args, request.command)?;
     let target = target.to_vec();
     let then = Then::next(move |outcomes, _| {
         let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
