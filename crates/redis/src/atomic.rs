@@ -93,6 +93,7 @@ pub(crate) fn transaction(
     checks: &[Check],
 ) -> Option<Step> {
     let (mut key, mut is_write) = (checks.first().map(|check| check.key.clone()), false);
+    let mut rows = Vec::with_capacity(commands.len());
     for command in commands {
         let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
         let found = table::find(&args).ok()?;
@@ -101,11 +102,13 @@ pub(crate) fn transaction(
             return None;
         }
         is_write |= is_script || found.flags.contains(&Flag::Write);
-        let first = found.key_specs().flat_map(|keys| keys.of(&args)).next().map(<[u8]>::to_vec);
-        key = key.or(first).or_else(|| is_script.then(|| SCRIPTS.to_vec()));
+        key = key.or_else(|| {
+            found.keys_in(&args).next().or(is_script.then_some(SCRIPTS)).map(Vec::from)
+        });
+        rows.push((found, args));
     }
     let key = key.filter(|key| !key.is_empty())?;
-    let forwarded = forwardable(request, || shard_of_transaction(request, commands, checks))?;
+    let forwarded = forwardable(request, || shard_of_transaction(request, &rows, checks))?;
     let (commands, checks) = (commands.clone(), checks.to_vec());
     let forwarded = ForwardedCommand { is_transaction: true, commands, checks, ..forwarded };
     Some(send(request, key, &forwarded, is_write))
@@ -132,15 +135,14 @@ fn shard_of_request(request: &Request<'_, '_>) -> Option<u16> {
 /// The same for a transaction that holds a multi-key command.
 fn shard_of_transaction(
     request: &Request<'_, '_>,
-    commands: &Commands,
+    commands: &[(&Command, Vec<&[u8]>)],
     checks: &[Check],
 ) -> Option<u16> {
     let shard_count = request.view.shard_count;
     let mut all: Vec<u16> = checks.iter().map(|check| shard_of(&check.key, shard_count)).collect();
     let mut is_multi_key = false;
-    for command in commands {
-        let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
-        let shards = key_shards(table::find(&args).ok()?, &args, shard_count)?;
+    for (command, args) in commands {
+        let shards = key_shards(command, args, shard_count)?;
         is_multi_key |= shards.len() > 1;
         all.extend(shards);
     }
@@ -149,8 +151,7 @@ fn shard_of_transaction(
 
 /// The shard of each key of a command; `None` if it may use keys that it does not name.
 fn key_shards(command: &Command, args: &[&[u8]], shard_count: u16) -> Option<Vec<u16>> {
-    let keys = command.key_specs().flat_map(|keys| keys.of(args));
-    let shards: Vec<u16> = keys.map(|key| shard_of(key, shard_count)).collect();
+    let shards: Vec<u16> = command.keys_in(args).map(|key| shard_of(key, shard_count)).collect();
     let is_lookup = |arg: &&[u8]| is_keyword(arg, "by") || is_keyword(arg, "get");
     let uses_others = command.group == Group::Scripting
         || command.touches_data() && shards.is_empty()

@@ -183,6 +183,11 @@ impl Command {
         self.keys.iter().flatten()
     }
 
+    /// Returns the keys among `args`, which begin with the name.
+    pub(crate) fn keys_in<'a>(&self, args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
+        self.key_specs().flat_map(|keys| keys.of(args))
+    }
+
     /// The row itself, then those of its subcommands.
     pub(crate) fn with_subcommands(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.subcommands)

@@ -30,19 +30,22 @@ pub fn begin(
         // The parser skips empty commands, and clients expect no reply to them.
         return Step::Reply;
     }
+    let found = table::find(args);
     if session.reply_mode == ReplyMode::On {
-        return look_up(session, args, now, view, writer);
+        return start(session, found, args, now, view, writer);
     }
+    let is_subscribing =
+        found.as_ref().is_ok_and(|one| one.group == Group::PubSub && !one.is_publishing());
     if session.reply_mode == ReplyMode::SkipNext {
         session.reply_mode = ReplyMode::Skip;
     }
     // With replies turned off, they go to a buffer that is discarded.
     let mut unread = Vec::new();
     let mut nowhere = Writer::new(&mut unread, session.protocol());
-    let mut step = look_up(session, args, now, view, &mut nowhere);
+    let mut step = start(session, found, args, now, view, &mut nowhere);
     // `CLIENT REPLY ON` is itself answered. Subscription confirmations are pushes, which are always
     // sent.
-    if session.reply_mode == ReplyMode::On || is_subscribing(args) {
+    if session.reply_mode == ReplyMode::On || is_subscribing {
         writer.raw(&unread);
     }
     if session.reply_mode == ReplyMode::Skip {
@@ -52,105 +55,83 @@ pub fn begin(
     step
 }
 
-/// Looks up a command and dispatches it.
-fn look_up(
+/// Checks permissions, then runs or queues a command. A denied command is not sent to monitors.
+fn start(
     session: &mut Session,
+    found: Result<&'static Command, Refusal>,
     args: &[&[u8]],
     now: Now,
     view: &ClusterView,
     writer: &mut Writer<'_>,
 ) -> Step {
-    match table::find(args) {
-        Ok(found) => {
-            session.note(found, now.instant);
-            run_or_queue(session, found, (args, now), view, writer)
-        }
+    let command = match found {
+        Ok(command) => command,
         // Probably a cross-protocol attack from a web page: do not run the request body.
-        Err(_) if is_http(args) => Step::Close,
+        Err(_) if is_http(args) => return Step::Close,
         Err(refusal) => {
             session.note_unknown_command();
             refusal.write("", writer);
-            Step::Reply
+            return Step::Reply;
         }
-    }
-}
-
-/// Checks permissions, then runs or queues a command. A denied command is not sent to monitors.
-fn run_or_queue(
-    session: &mut Session,
-    found: &'static Command,
-    (args, now): (&[&[u8]], Now),
-    view: &ClusterView,
-    writer: &mut Writer<'_>,
-) -> Step {
-    let is_held_up = !session.is_atomic && !found.flags.contains(&Flag::AllowBusy);
-    if is_held_up && let Some((script, _)) = session.hub.busy(now.instant) {
-        session.transaction.mark_failed();
-        writer.error(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT });
-        return Step::Reply;
-    }
-    let permissions = match authorize(session, found, args, now) {
+    };
+    session.note(command, now.instant);
+    let permissions = match admit(session, command, args, now) {
         Ok(permissions) => permissions,
         Err(refusal) => {
             session.transaction.mark_failed();
-            return refusal.answer(found, writer);
+            return refusal.answer(command, writer);
         }
     };
     if !session.is_atomic {
         monitoring::feed_monitors(session, args, now);
     }
-    let mut request = Request { session, command: found, args, now, view, writer, permissions };
-    let is_queued = request.session.transaction.is_open() && !transactions::is_immediate(found);
-    let step = match pubsub::check(&request) {
-        Err(refusal) => Err(refusal),
-        Ok(()) if is_queued => transactions::queue(&mut request),
-        Ok(()) => {
-            tracking::track_reads(&mut request);
-            request.run().map(|step| atomic::forward_if_needed(step, &request))
-        }
-    };
-    request.session.end_caching_override();
-    match step {
-        Ok(step) => step,
-        Err(Refusal::Arity) if session.transaction.is_open() && found.name == "exec" => {
-            session.transaction.end();
-            let text = "EXECABORT Transaction discarded because of: wrong number of arguments for \
-                        'exec' command";
-            Refusal::text(text).answer(found, writer)
-        }
-        Err(refusal) => {
-            if is_queued {
-                session.transaction.mark_failed();
-            }
-            refusal.answer(found, writer)
-        }
-    }
+    run_or_queue(&mut Request { session, command, args, now, view, writer, permissions })
 }
 
-/// Checks the user's permissions for a command. For a restricted user, returns the permissions
-/// against which its calls must be checked too.
-fn authorize(
+/// Runs or queues a command that its user may run.
+pub(crate) fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
+    let command = request.command;
+    let is_queued = request.session.transaction.is_open() && !transactions::is_immediate(command);
+    let step = pubsub::check(request).and_then(|()| {
+        if is_queued {
+            return transactions::queue(request);
+        }
+        tracking::track_reads(request);
+        request.run().map(|step| atomic::forward_if_needed(step, request))
+    });
+    request.session.end_caching_override();
+    step.unwrap_or_else(|mut refusal| {
+        let transaction = &mut request.session.transaction;
+        if is_queued {
+            transaction.mark_failed();
+        } else if refusal == Refusal::Arity && transaction.is_open() && command.name == "exec" {
+            transaction.end();
+            refusal = Refusal::text(
+                "EXECABORT Transaction discarded because of: wrong number of arguments for \
+                 'exec' command",
+            );
+        }
+        refusal.answer(command, request.writer)
+    })
+}
+
+/// Checks that no script blocks the command, and that the user may run it. For a restricted user,
+/// returns the permissions against which its calls must be checked too.
+fn admit(
     session: &Session,
-    command: &'static Command,
+    command: &Command,
     args: &[&[u8]],
     now: Now,
 ) -> Result<Option<Rc<Permissions>>, Refusal> {
-    let user = session.user().and_then(|name| session.guard.active(name));
-    let Some(user) = user else {
-        let is_free = command.is_allowed_without_auth() || is_node_admission(command, args);
-        return if is_free {
-            Ok(None)
-        } else {
-            Err(Refusal::text("NOAUTH Authentication required."))
-        };
-    };
-    if user.is_unrestricted() {
-        return Ok(None);
+    let is_blockable = !session.is_atomic && !command.flags.contains(&Flag::AllowBusy);
+    if is_blockable && let Some((script, _)) = session.hub.busy(now.instant) {
+        return Err(Refusal::text(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }));
     }
-    let permissions = Permissions::new(session, user, now);
-    match permissions.user.check(command, args, session.database().0) {
-        Ok(()) => Ok(Some(Rc::new(permissions))),
-        Err(denial) => Err(permissions.refuse(&denial)),
+    match session.active_user() {
+        Some(user) => Permissions::authorize(session, user, command, args, now)
+            .map_err(|denial| denial.refusal(session.user().unwrap_or_default())),
+        None if command.is_allowed_without_auth() || is_node_admission(command, args) => Ok(None),
+        None => Err(Refusal::text("NOAUTH Authentication required.")),
     }
 }
 
@@ -159,12 +140,6 @@ fn is_node_admission(command: &Command, args: &[&[u8]]) -> bool {
     command.container == Some("starling")
         && command.name == "node"
         && args.get(2).is_some_and(|word| is_keyword(word, "admit"))
-}
-
-/// Whether a command subscribes or unsubscribes.
-fn is_subscribing(args: &[&[u8]]) -> bool {
-    let found = table::find(args).ok().filter(|found| found.group == Group::PubSub);
-    found.is_some_and(|found| !found.is_publishing())
 }
 
 /// Whether the command is really a line of an HTTP request.

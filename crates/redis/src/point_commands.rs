@@ -69,8 +69,7 @@ impl Session {
         if key.is_empty() || !self.allows_fast_path(operation.is_write()) {
             return None;
         }
-        let user = self.guard.active(self.user()?)?;
-        user.check(command, args, self.database().0).ok()?;
+        self.active_user()?.check(command, args, self.database().0).ok()?;
         let key = KeyAddress { keyspace: self.keyspace(), key };
         let mut consistency = self.consistency();
         if self.reads_near && !operation.is_write() {

@@ -22,7 +22,7 @@ use crate::session::login::Login;
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
 use crate::table;
-use crate::users::Guard;
+use crate::users::{Guard, User};
 
 /// Identifies a connection to this node; never reused while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -234,18 +234,21 @@ impl Session {
         self.user.as_deref()
     }
 
+    /// The current permissions of the session's user; `None` if there is none, or it is disabled.
+    pub(crate) fn active_user(&self) -> Option<Rc<User>> {
+        self.guard.active(self.user()?)
+    }
+
     /// Returns whether the user is still permitted to receive a push message.
     #[must_use]
     pub fn may_receive(&self, push: &Push) -> bool {
-        let user = self.user().and_then(|name| self.guard.active(name));
-        user.is_some_and(|user| user.may_receive(push))
+        self.active_user().is_some_and(|user| user.may_receive(push))
     }
 
     /// Returns whether the user is still permitted to run its blocked command.
     #[must_use]
     pub fn may_resume(&self, blocked: &Blocked) -> bool {
-        let user = self.user().and_then(|name| self.guard.active(name));
-        user.is_some_and(|user| user.may_resume(blocked, self.database.0))
+        self.active_user().is_some_and(|user| user.may_resume(blocked, self.database.0))
     }
 
     /// Implements `RESET`. The library name and version are kept, as in Redis.

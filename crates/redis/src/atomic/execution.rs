@@ -114,7 +114,7 @@ impl Execution {
         }
         loop {
             if let Some(script) = &mut self.script {
-                let reply = script.resume(&mut self.session, (now, view), world)?;
+                let reply = script.resume(&mut self.session, now, view, world)?;
                 self.reply.extend_from_slice(&reply);
                 self.script = None;
                 self.track_declared_keys();
@@ -122,7 +122,7 @@ impl Execution {
                 let mut writer = Writer::new(&mut self.reply, self.session.protocol());
                 self.paused = command.resume(world, &mut writer);
             } else if let Some(words) = self.queued.pop_front() {
-                self.start_command(words, (now, view), world);
+                self.start_command(words, now, view, world);
             } else {
                 return Some(std::mem::take(&mut self.reply));
             }
@@ -138,7 +138,8 @@ impl Execution {
     fn start_command(
         &mut self,
         words: Vec<Vec<u8>>,
-        (now, view): (Now, &ClusterView),
+        now: Now,
+        view: &ClusterView,
         world: &mut dyn World,
     ) {
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();

@@ -13,12 +13,14 @@ use super::script_forwarding::arguments;
 use super::scripts::{RunOptions, ScriptRef};
 use crate::args::{is_keyword, owned};
 use crate::command::{Command, Flag};
+use crate::dispatch::run_or_queue;
 use crate::keyspec::stream_options;
 use crate::refusal::Refusal;
+use crate::request::Request;
 use crate::session::{Database, Session};
 use crate::slot::shard_of;
-use crate::users::{Denial, Permissions};
-use crate::{ClusterView, Now, begin, table};
+use crate::users::{Denial, Permissions, User};
+use crate::{ClusterView, Now, table};
 
 /// A script checks whether to yield once per this many commands.
 const CALLS_COUNT: u32 = 4;
@@ -58,7 +60,8 @@ impl RunningScript {
     pub(super) fn new(
         session: &mut Session,
         RunOptions { is_readonly, by }: RunOptions,
-        (callee, flags): (Callee, Option<Flags>),
+        callee: Callee,
+        flags: Option<Flags>,
         words: &[&[u8]],
     ) -> Result<Self, Refusal> {
         let (keys, arguments) = arguments(words, by)?;
@@ -98,7 +101,8 @@ impl RunningScript {
     pub(super) fn resume(
         &mut self,
         session: &mut Session,
-        surroundings: (Now, &ClusterView),
+        now: Now,
+        view: &ClusterView,
         world: &mut dyn World,
     ) -> Option<Vec<u8>> {
         let hub = Rc::clone(&session.hub);
@@ -122,7 +126,12 @@ impl RunningScript {
                         self.resume = Resume::Command(words, protocol);
                         return None;
                     }
-                    let reply = self.reply_to(session, &words, protocol, surroundings, world)?;
+                    let mut reply = Vec::new();
+                    let writer = &mut Writer::new(&mut reply, protocol);
+                    let (step, is_write) = self.start_command(session, &words, now, view, writer);
+                    let paused = RunningCommand::start(step, world, writer);
+                    self.has_written |= is_write && !reply.starts_with(b"-");
+                    let reply = self.reply_unless_paused(paused, protocol, reply)?;
                     interpreter().answer(reply)
                 }
                 Step::AclCheck(words) => {
@@ -143,33 +152,30 @@ impl RunningScript {
         }
     }
 
-    /// Checks and executes a command that the script calls.
-    fn reply_to(
-        &mut self,
+    /// Checks and starts a command that the script calls. Also returns whether it is a write.
+    fn start_command(
+        &self,
         session: &mut Session,
         words: &[Vec<u8>],
-        protocol: Protocol,
-        (now, view): (Now, &ClusterView),
-        world: &mut dyn World,
-    ) -> Option<Vec<u8>> {
-        let args: SmallVec<[&[u8]; 8]> = words.iter().map(Vec::as_slice).collect();
-        let command = match self.admit(session, &args, (now, view)) {
-            Ok(command) => command,
+        now: Now,
+        view: &ClusterView,
+        writer: &mut Writer<'_>,
+    ) -> (crate::Step, bool) {
+        let args: &SmallVec<[&[u8]; 8]> = &words.iter().map(Vec::as_slice).collect();
+        let (command, permissions) = match self.admit(session, args, now, view) {
+            Ok(admitted) => admitted,
             Err(refusal) => {
-                let mut reply = Vec::new();
-                refusal.write("", &mut Writer::new(&mut reply, protocol));
-                return Some(reply);
+                refusal.write("", writer);
+                return (crate::Step::Reply, false);
             }
         };
-        let mut reply = Vec::new();
-        let mut writer = Writer::new(&mut reply, protocol);
         let client_protocol = session.protocol();
-        session.set_protocol(protocol);
-        let step = begin(session, &args, now, view, &mut writer);
+        session.set_protocol(writer.protocol());
+        session.note(command, now.instant);
+        let step =
+            run_or_queue(&mut Request { session, command, args, now, view, writer, permissions });
         session.set_protocol(client_protocol);
-        let paused = RunningCommand::start(step, world, &mut writer);
-        self.has_written |= command.flags.contains(&Flag::Write) && !reply.starts_with(b"-");
-        self.reply_unless_paused(paused, protocol, reply)
+        (step, command.flags.contains(&Flag::Write))
     }
 
     fn reply_unless_paused(
@@ -187,8 +193,9 @@ impl RunningScript {
         &self,
         session: &Session,
         args: &[&[u8]],
-        (now, view): (Now, &ClusterView),
-    ) -> Result<&'static Command, Refusal> {
+        now: Now,
+        view: &ClusterView,
+    ) -> Result<(&'static Command, Option<Rc<Permissions>>), Refusal> {
         let command = table::find(args).map_err(|_| {
             // An unknown subcommand of a known container is assumed to be administrative.
             let is_known = table::command(args[0]).is_some();
@@ -211,11 +218,10 @@ impl RunningScript {
             let after = " command is not allowed with BLOCK option from scripts";
             return Err(Refusal::quoting("ERR ", args[0], after));
         }
-        if let Some(denial) = denial(session, command, args) {
-            let permissions = session.user().and_then(|name| session.guard.active(name));
-            permissions.inspect(|user| {
-                _ = Permissions::new(session, Rc::clone(user), now).refuse(&denial);
-            });
+        let user = session.active_user().ok_or_else(|| Denial::Command(command.full_name()));
+        let permissions =
+            user.and_then(|user| Permissions::authorize(session, user, command, args, now));
+        let permissions = permissions.map_err(|denial| {
             let what = match denial {
                 Denial::Command(_) | Denial::Database(_) => "run this command or subcommand",
                 Denial::Key(_) => {
@@ -223,22 +229,21 @@ impl RunningScript {
                 }
                 Denial::Channel(_) => "publish to the channel mentioned in the command",
             };
-            return Err(Refusal::owned(format!("ERR The user executing the script can't {what}")));
-        }
+            Refusal::owned(format!("ERR The user executing the script can't {what}"))
+        })?;
         let is_write = has(Flag::Write) || MAY_REPLICATE.contains(&command.name);
         if self.is_readonly && is_write {
             let text = "ERR Write commands are not allowed from read-only scripts.";
             return Err(Refusal::text(text));
         }
-        if let Some(shard) = session.only_shard {
-            let keys = command.key_specs().flat_map(|keys| keys.of(args));
-            let mut far = keys.filter(|key| shard_of(key, view.shard_count) != shard);
-            if let Some(key) = far.next() {
-                let before = "ERR Script attempted to access a non local key in a cluster node: '";
-                return Err(Refusal::quoting(before, key, "'"));
-            }
+        if let Some(shard) = session.only_shard
+            && let Some(key) =
+                command.keys_in(args).find(|key| shard_of(key, view.shard_count) != shard)
+        {
+            let before = "ERR Script attempted to access a non local key in a cluster node: '";
+            return Err(Refusal::quoting(before, key, "'"));
         }
-        Ok(command)
+        Ok((command, permissions))
     }
 
     /// Whether it has written data, after which it cannot be killed.
@@ -258,19 +263,12 @@ impl RunningScript {
     }
 }
 
-/// Checks a command against the permissions of the script's user.
-fn denial(session: &Session, command: &Command, args: &[&[u8]]) -> Option<Denial> {
-    let user = session.user().and_then(|name| session.guard.active(name));
-    let Some(user) = user else { return Some(Denial::Command(command.full_name())) };
-    user.check(command, args, session.database().0).err()
-}
-
 /// Answers `redis.acl_check_cmd`.
 fn may_run(session: &Session, words: &[Vec<u8>]) -> Vec<u8> {
     let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-    match table::find(&args) {
-        Ok(command) if denial(session, command, &args).is_none() => b":1\r\n".to_vec(),
-        Ok(_) => b":0\r\n".to_vec(),
-        Err(_) => b"-ERR Invalid command passed to redis.acl_check_cmd()\r\n".to_vec(),
-    }
+    let Ok(command) = table::find(&args) else {
+        return b"-ERR Invalid command passed to redis.acl_check_cmd()\r\n".to_vec();
+    };
+    let is_allowed = |user: Rc<User>| user.check(command, &args, session.database().0).is_ok();
+    if session.active_user().is_some_and(is_allowed) { b":1\r\n" } else { b":0\r\n" }.to_vec()
 }

@@ -141,7 +141,9 @@ impl ScriptCommand {
             }
             Self::Run(options) => {
                 let found = scripts.find(options.by, words[1], session.only_shard.is_none(), world);
-                found.and_then(|found| RunningScript::new(session, options, found, words).map(Some))
+                found.and_then(|(callee, flags)| {
+                    RunningScript::new(session, options, callee, flags, words).map(Some)
+                })
             }
         };
         started.unwrap_or_else(|refusal| {

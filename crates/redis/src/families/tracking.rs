@@ -21,7 +21,7 @@ pub(crate) fn track_reads(request: &mut Request<'_, '_>) {
         && request.command.flags.contains(&Flag::Readonly)
         && request.command.group != Group::Scripting
     {
-        let keys = request.command.key_specs().flat_map(|keys| keys.of(request.args));
+        let keys = request.command.keys_in(request.args);
         match &mut session.read_keys {
             Some(read) => read.extend(keys.map(<[u8]>::to_vec)),
             None => keys.for_each(|key| session.hub.track(session.id, key)),

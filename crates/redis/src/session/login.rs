@@ -56,7 +56,7 @@ pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: 
         return login.accept(session, writer);
     }
     let name = if login.greeting.is_some() { "hello" } else { "auth" };
-    Denials::of(session, now).note(("auth", name.as_bytes().to_vec()), login.user);
+    Denials::of(session, now).note("auth", name.into(), login.user);
     WRONG.write(name, writer);
 }
 

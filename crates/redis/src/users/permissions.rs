@@ -12,6 +12,7 @@ use super::{Denial, Entry, Guard, User};
 use crate::Session;
 use crate::client_info::ClientInfo;
 use crate::clock::Now;
+use crate::command::Command;
 use crate::hub::ClientHub;
 use crate::hub::client_list::client_line;
 use crate::refusal::Refusal;
@@ -19,7 +20,7 @@ use crate::refusal::Refusal;
 /// A user with restrictions.
 #[derive(Debug)]
 pub(crate) struct Permissions {
-    pub(crate) user: Rc<User>,
+    user: Rc<User>,
     denials: Denials,
 }
 
@@ -34,21 +35,39 @@ pub(crate) struct Denials {
 }
 
 impl Permissions {
-    pub(crate) fn new(session: &Session, user: Rc<User>, now: Now) -> Self {
-        Self { user, denials: Denials::of(session, now) }
+    /// Checks a command, and logs a denial. For a restricted user, returns the permissions against
+    /// which the command's calls must be checked too.
+    pub(crate) fn authorize(
+        session: &Session,
+        user: Rc<User>,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+    ) -> Result<Option<Rc<Self>>, Denial> {
+        if user.is_unrestricted() {
+            return Ok(None);
+        }
+        let permissions = Self { user, denials: Denials::of(session, now) };
+        let checked = permissions.user.check(command, args, session.database().0);
+        checked.inspect_err(|denial| permissions.log(denial))?;
+        Ok(Some(Rc::new(permissions)))
     }
 
     /// Checks calls against the user's permissions.
     pub(crate) fn admit(&self, calls: &[Call]) -> Result<(), Refusal> {
         let checked = calls.iter().try_for_each(|call| self.user.check_call(call));
-        checked.map_err(|denial| self.refuse(&denial))
+        checked
+            .inspect_err(|denial| self.log(denial))
+            .map_err(|denial| denial.refusal(&self.name()))
     }
 
-    /// Logs a denial and returns its error.
-    pub(crate) fn refuse(&self, denial: &Denial) -> Refusal {
-        let user = self.denials.info.user.borrow().clone().unwrap_or_default();
-        self.denials.note(denial.reason(), user.clone());
-        denial.refusal(&user)
+    fn log(&self, denial: &Denial) {
+        let (reason, object) = denial.reason();
+        self.denials.note(reason, object, self.name());
+    }
+
+    fn name(&self) -> String {
+        self.denials.info.user.borrow().clone().unwrap_or_default()
     }
 }
 
@@ -64,7 +83,7 @@ impl Denials {
     }
 
     /// Records a denial: its reason, object and user.
-    pub(crate) fn note(&self, (reason, object): (&'static str, Vec<u8>), user: String) {
+    pub(crate) fn note(&self, reason: &'static str, object: Vec<u8>, user: String) {
         let entry = Entry {
             id: 0,
             count: 1,
