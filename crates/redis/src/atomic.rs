@@ -4,6 +4,7 @@
 //! settings, to the primary, which executes it in one turn. No other command interleaves, as in a
 //! single Redis. Where every shard has a primary of its own, all keys must be in one shard.
 
+pub(crate) mod batches;
 mod command;
 mod execution;
 mod format;
@@ -18,11 +19,11 @@ use crate::args::is_keyword;
 use crate::command::{Command, Flag, Group};
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
-use crate::families::transaction_batches::batch_command;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step, table};
+use batches::batch_command;
 pub use execution::{Execution, World};
 use format::{Commands, ForwardedCommand};
 pub use running_script::RunningScript;

@@ -38,7 +38,6 @@ mod streams;
 mod string_edits;
 mod strings;
 pub(crate) mod tracking;
-pub(crate) mod transaction_batches;
 pub(crate) mod transactions;
 mod wait;
 pub(crate) mod zsets;

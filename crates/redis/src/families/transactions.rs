@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 use api::{Check, Operation, Outcome};
 
 use crate::args::owned;
+use crate::atomic::batches::{Planned, Run};
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then};
-use crate::families::transaction_batches::{Planned, Run};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{bound_reply, unexpected_outcome};
@@ -104,8 +104,8 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let then = Then::next(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();
         let mut new: BTreeSet<&Vec<u8>> = keys.iter().collect();
-        for held in watched.iter().filter(|held| held.keyspace == keyspace) {
-            new.remove(&held.key);
+        for check in watched.iter().filter(|check| check.keyspace == keyspace) {
+            new.remove(&check.key);
         }
         for (key, outcome) in keys.iter().zip(outcomes) {
             let Outcome::Integer(version) = outcome else { return Err(unexpected_outcome()) };

@@ -42,7 +42,7 @@ fn is_batchable(calls: &[Call], pending: &Pending) -> bool {
 }
 
 /// Joins the calls of a command on one shard, so that no other call runs between them.
-pub(crate) fn batch_command(step: Step, shard_count: u16) -> Step {
+pub(super) fn batch_command(step: Step, shard_count: u16) -> Step {
     let Step::Calls { calls, pending } = step else { return step };
     let shard = common_shard(calls.iter().map(|call| shard_of(&call.key, shard_count)));
     if calls.len() < 2 || shard.is_none() || !is_batchable(&calls, &pending) {
