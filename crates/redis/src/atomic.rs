@@ -29,8 +29,8 @@ use format::{Commands, ForwardedCommand};
 pub use running_script::RunningScript;
 pub use script_forwarding::script_operation;
 pub(crate) use script_forwarding::send_script;
-pub(crate) use script_store::{FUNCTIONS, SCRIPTS, ScriptStore};
-pub(crate) use scripts::{Manage, RunOptions, ScriptCommand, ScriptRef, Scripts};
+pub(crate) use script_store::{FUNCTIONS, SCRIPTS};
+pub(crate) use scripts::{Manage, Management, RunOptions, ScriptCommand, ScriptRef, Scripts};
 
 /// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];

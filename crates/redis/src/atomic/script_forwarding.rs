@@ -14,6 +14,7 @@ use super::script_store::{self, FUNCTIONS, SCRIPTS};
 use super::scripts::{NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef};
 use super::{call_of, pending, relay_reply, send, spans_all};
 use crate::Step;
+use crate::args::KeysAndRest;
 use crate::continuation::{Next, Then};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -21,13 +22,11 @@ use crate::session::Database;
 use crate::slot::shard_of;
 use crate::users::DEFAULT_USER;
 
-type KeysAndArguments<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
-
 /// Splits a script's arguments into `KEYS` and `ARGV` by `numkeys`.
 pub(super) fn arguments<'a>(
     words: &'a [&'a [u8]],
     by: ScriptRef,
-) -> Result<KeysAndArguments<'a>, Refusal> {
+) -> Result<KeysAndRest<'a>, Refusal> {
     let [_, _, count, rest @ ..] = words else { return Err(Refusal::Arity) };
     let count = resp::parse_integer(count).ok_or(match by {
         ScriptRef::Function => Refusal::text("ERR Bad number of keys provided"),
@@ -70,9 +69,8 @@ pub(crate) fn send_script(
                 return Ok(send(request, first.to_vec(), &forwarded, !options.is_readonly));
             }
             if let Some(other) = keys.iter().find(|key| shard(key) != shard(first)) {
-                let before = [b"CROSSSLOT Keys in request don't hash to the same slot: '", first];
-                let before = [before.concat(), b"' and '".to_vec()].concat();
-                return Err(Refusal::owned([&before[..], other, b"'"].concat()));
+                let text = b"CROSSSLOT Keys in request don't hash to the same slot: '";
+                return Err(Refusal::owned([text, first, b"' and '", other, b"'"].concat()));
             }
             forwarded.only_shard = Some(shard(first));
             Ok(send_with_text(request, options, first.to_vec(), forwarded))
@@ -122,12 +120,12 @@ fn send_with_text(
         ScriptRef::Sha | ScriptRef::Function => Sha::parse(&name),
     };
     let field = sha.map_or_else(Vec::new, |sha| sha.as_str().as_bytes().to_vec());
-    let asked = match options.by {
+    let lookup = match options.by {
         ScriptRef::Function => script_store::call(FUNCTIONS, Operation::MapAll),
         _ => script_store::call(SCRIPTS, Operation::MapGet { fields: vec![field.clone()] }),
     };
     let then = Then::next(move |outcomes, _| {
-        let mut further = None;
+        let mut store = None;
         match (options.by, outcomes) {
             (ScriptRef::Function, [outcome]) => {
                 let mut scripts = hub.catalog.borrow_mut();
@@ -145,13 +143,13 @@ fn send_with_text(
             }
             (ScriptRef::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
                 let fields = vec![(field, name)];
-                further = Some(script_store::call(SCRIPTS, Operation::MapSet { fields }));
+                store = Some(script_store::call(SCRIPTS, Operation::MapSet { fields }));
             }
             (ScriptRef::Text, _) => {}
             _ => return Err(NO_SCRIPT),
         }
-        let whole = call_of(&caller, key, &forwarded, !options.is_readonly);
-        Ok(Next::Call([whole].into_iter().chain(further).collect(), relay_reply()))
+        let script = call_of(&caller, key, &forwarded, !options.is_readonly);
+        Ok(Next::Call([script].into_iter().chain(store).collect(), relay_reply()))
     });
-    Step::Calls { calls: vec![asked], pending: pending(request, then) }
+    Step::Calls { calls: vec![lookup], pending: pending(request, then) }
 }

@@ -27,7 +27,7 @@ impl<'a> ScriptStore<'a> {
         Self { key, world }
     }
 
-    fn ask(&mut self, operation: Operation) -> Result<Outcome, CallError> {
+    fn run(&mut self, operation: Operation) -> Result<Outcome, CallError> {
         match self.world.call(call(self.key, operation)) {
             Outcome::Failed(error) => Err(error),
             outcome => Ok(outcome),
@@ -41,36 +41,36 @@ impl<'a> ScriptStore<'a> {
 
     /// A number that changes with the map.
     pub(super) fn version(&mut self) -> Result<i64, CallError> {
-        Ok(if let Outcome::Integer(version) = self.ask(Operation::Version)? { version } else { 0 })
+        Ok(if let Outcome::Integer(version) = self.run(Operation::Version)? { version } else { 0 })
     }
 
     pub(super) fn all(&mut self) -> Result<Texts, CallError> {
-        Ok(texts_of(self.ask(Operation::MapAll)?))
+        Ok(texts_of(self.run(Operation::MapAll)?))
     }
 
     pub(crate) fn get(&mut self, names: Vec<Vec<u8>>) -> Result<Vec<Option<Vec<u8>>>, CallError> {
         let count = names.len();
-        Ok(match self.ask(Operation::MapGet { fields: names })? {
+        Ok(match self.run(Operation::MapGet { fields: names })? {
             Outcome::Optionals(texts) => texts,
             _ => vec![None; count],
         })
     }
 
     pub(crate) fn count(&mut self) -> Result<i64, CallError> {
-        Ok(if let Outcome::Integer(count) = self.ask(Operation::MapCount)? { count } else { 0 })
+        Ok(if let Outcome::Integer(count) = self.run(Operation::MapCount)? { count } else { 0 })
     }
 
     pub(crate) fn set(&mut self, name: &[u8], text: &[u8]) -> Result<(), CallError> {
         let fields = vec![(name.to_vec(), text.to_vec())];
-        self.ask(Operation::MapSet { fields }).map(|_| ())
+        self.run(Operation::MapSet { fields }).map(|_| ())
     }
 
     pub(crate) fn remove(&mut self, name: &[u8]) -> Result<(), CallError> {
-        self.ask(Operation::MapRemove { fields: vec![name.to_vec()] }).map(|_| ())
+        self.run(Operation::MapRemove { fields: vec![name.to_vec()] }).map(|_| ())
     }
 
     pub(crate) fn clear(&mut self) -> Result<(), CallError> {
-        self.ask(Operation::Delete).map(|_| ())
+        self.run(Operation::Delete).map(|_| ())
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use lua::{Callee, Flags, Interpreter, Library, Sha};
+use lua::{Callee, Flags, Interpreter, Sha};
 use resp::Writer;
 
 use super::execution::World;
@@ -16,30 +16,17 @@ use crate::refusal::Refusal;
 use crate::session::Session;
 
 /// `EVAL` stores its script only while fewer than this many are stored.
-const KEPT_COUNT_MAX: i64 = 10_000;
+const STORED_COUNT_MAX: i64 = 10_000;
 
 /// A node's interpreter, with its cache of the cluster's libraries.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
-    pub(super) interpreter: Interpreter,
+    pub(crate) interpreter: Interpreter,
     /// The version of the stored libraries that is loaded.
     version: Option<i64>,
 }
 
 impl Scripts {
-    pub(crate) const fn libraries(&self) -> &BTreeMap<String, Library> {
-        self.interpreter.libraries()
-    }
-
-    pub(crate) fn forget_scripts(&mut self) {
-        self.interpreter.forget_scripts();
-    }
-
-    /// How many scripts this node has compiled.
-    pub(crate) fn scripts_count(&self) -> usize {
-        self.interpreter.scripts_count()
-    }
-
     pub(crate) fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Refusal> {
         self.interpreter.compile(sha, body).map_err(Refusal::generic)
     }
@@ -47,8 +34,8 @@ impl Scripts {
     /// Loads the libraries that were sent with a forwarded command.
     pub(super) fn take_libraries(&mut self, libraries: &[Vec<u8>]) {
         for code in libraries {
-            let mut held = self.interpreter.libraries().values();
-            if !held.any(|library| library.code == *code) {
+            let mut loaded = self.interpreter.libraries().values();
+            if !loaded.any(|library| library.code == *code) {
                 self.version = None;
                 // A later call to a missing function reports the error.
                 let _ = self.interpreter.load(code, true, || false);
@@ -62,8 +49,8 @@ impl Scripts {
             .into_iter()
             .map(|(name, text)| (String::from_utf8_lossy(&name).into_owned(), text))
             .collect();
-        let held = self.interpreter.libraries().iter();
-        let old: Vec<String> = held
+        let loaded = self.interpreter.libraries().iter();
+        let old: Vec<String> = loaded
             .filter(|(name, library)| texts.get(*name) != Some(&library.code))
             .map(|(name, _)| name.clone())
             .collect();
@@ -95,9 +82,16 @@ impl Scripts {
     }
 }
 
-/// The handler of a `SCRIPT` or `FUNCTION` subcommand, run on the executing node.
-pub(crate) type Manage =
-    fn(&mut Scripts, &mut ScriptStore<'_>, &[&[u8]], &mut Writer<'_>) -> Result<(), Refusal>;
+/// A `SCRIPT` or `FUNCTION` subcommand on the executing node.
+pub(crate) struct Management<'a, 'w> {
+    pub(crate) scripts: &'a mut Scripts,
+    pub(crate) store: ScriptStore<'a>,
+    pub(crate) args: &'a [&'a [u8]],
+    pub(crate) writer: &'a mut Writer<'w>,
+}
+
+/// The handler of such a subcommand.
+pub(crate) type Manage = fn(Management<'_, '_>) -> Result<(), Refusal>;
 
 /// How a script or a function is run.
 #[derive(Clone, Copy, Debug)]
@@ -136,8 +130,8 @@ impl ScriptCommand {
         let mut scripts = hub.scripts.borrow_mut();
         let started = match self {
             Self::Manage(key, manage) => {
-                manage(&mut scripts, &mut ScriptStore::new(key, world), words, writer)
-                    .map(|()| None)
+                let (scripts, store) = (&mut *scripts, ScriptStore::new(key, world));
+                manage(Management { scripts, store, args: words, writer }).map(|()| None)
             }
             Self::Run(options) => {
                 let found = scripts.find(options.by, words[1], session.only_shard.is_none(), world);
@@ -176,12 +170,12 @@ impl Scripts {
         };
         let mut store = ScriptStore::new(SCRIPTS, world);
         let field = sha.as_str().as_bytes().to_vec();
-        let kept = if has_store { store.get(vec![field.clone()])?.pop().flatten() } else { None };
+        let stored = if has_store { store.get(vec![field.clone()])?.pop().flatten() } else { None };
         if by == ScriptRef::Sha {
-            self.compile(&sha, &kept.ok_or(NO_SCRIPT)?)?;
+            self.compile(&sha, &stored.ok_or(NO_SCRIPT)?)?;
         } else {
             self.compile(&sha, name)?;
-            if has_store && kept.is_none() && store.count()? < KEPT_COUNT_MAX {
+            if has_store && stored.is_none() && store.count()? < STORED_COUNT_MAX {
                 // On failure the script still runs; clients resend it after `NOSCRIPT`.
                 let _ = store.set(&field, name);
             }

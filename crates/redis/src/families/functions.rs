@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use lua::Library;
 use resp::Writer;
 
-use super::scripts::{reading_row, running_row};
+use super::scripts::{reading_row, run, running_row};
 use crate::args::is_keyword;
-use crate::atomic::{
-    FUNCTIONS, Manage, RunOptions, ScriptCommand, ScriptRef, ScriptStore, Scripts, send_script,
-};
+use crate::atomic::{FUNCTIONS, Manage, Management, ScriptCommand, ScriptRef, send_script};
 use crate::command::{Command, Flag, row};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
@@ -28,8 +26,10 @@ const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Com
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    running_row("fcall", "7.0.0", "Invoke a function").run(|request| call(request, false)),
-    reading_row("fcall_ro", "Invoke a read-only function").run(|request| call(request, true)),
+    running_row("fcall", "7.0.0", "Invoke a function")
+        .run(|request| run(request, ScriptRef::Function, false)),
+    reading_row("fcall_ro", "Invoke a read-only function")
+        .run(|request| run(request, ScriptRef::Function, true)),
     row("function", -2, "7.0.0", "A container for function commands").subcommands(&[
         writing_row("delete", 3, "Delete a function by name")
             .run(|request| manage(request, delete)),
@@ -59,26 +59,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     ]),
 ];
 
-fn call(request: &mut Request<'_, '_>, is_readonly: bool) -> Result<Step, Refusal> {
-    send_script(request, ScriptCommand::Run(RunOptions { is_readonly, by: ScriptRef::Function }))
-}
-
 fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
     send_script(request, ScriptCommand::Manage(FUNCTIONS, manage))
 }
 
-fn delete(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let name = String::from_utf8_lossy(args[2]);
-    if !scripts.with_libraries(store)?.libraries().contains_key(&*name) {
+fn delete(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let name = String::from_utf8_lossy(call.args[2]);
+    if !call.scripts.with_libraries(&mut call.store)?.libraries().contains_key(&*name) {
         return Err(Refusal::text("ERR Library not found"));
     }
-    store.remove(args[2])?;
-    writer.ok();
+    call.store.remove(call.args[2])?;
+    call.writer.ok();
     Ok(())
 }
 
@@ -91,48 +82,31 @@ fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => return Err(request.subcommand_syntax()),
     }
-    manage(request, |_, store, _, writer| {
-        store.clear()?;
-        writer.ok();
+    manage(request, |mut call| {
+        call.store.clear()?;
+        call.writer.ok();
         Ok(())
     })
 }
 
-fn unknown(name: &str) -> Refusal {
-    let text = format!(
-        "ERR unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
-    );
-    Refusal::owned(text)
-}
-
-fn load(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let [_, _, options @ .., code] = args else { return Err(Refusal::Arity) };
-    if let Some(odd) = options.iter().find(|word| !is_keyword(word, "replace")) {
-        return Err(Refusal::quoting("ERR Unknown option given: ", odd, ""));
+fn load(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let (code, options) = call.args[2..].split_last().expect("the arity is checked");
+    if let Some(unknown) = options.iter().find(|word| !is_keyword(word, "replace")) {
+        return Err(Refusal::quoting("ERR Unknown option given: ", unknown, ""));
     }
-    let interpreter = scripts.with_libraries(store)?;
-    let name = interpreter.load(code, !options.is_empty(), || store.should_yield());
+    let interpreter = call.scripts.with_libraries(&mut call.store)?;
+    let name = interpreter.load(code, !options.is_empty(), || call.store.should_yield());
     let name = name.map_err(Refusal::generic)?;
     // Forces a reload, which also drops the library if the write below fails.
-    scripts.invalidate_libraries();
-    store.set(name.as_bytes(), code)?;
-    writer.bulk(name.as_bytes());
+    call.scripts.invalidate_libraries();
+    call.store.set(name.as_bytes(), code)?;
+    call.writer.bulk(name.as_bytes());
     Ok(())
 }
 
-fn list(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
+fn list(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     let (mut has_code, mut pattern) = (false, None);
-    let mut options = args[2..].iter();
+    let mut options = call.args[2..].iter();
     while let Some(option) = options.next() {
         if !has_code && is_keyword(option, "withcode") {
             has_code = true;
@@ -143,13 +117,13 @@ fn list(
             return Err(Refusal::quoting("ERR Unknown argument ", option, ""));
         }
     }
-    let libraries = scripts.with_libraries(store)?.libraries();
+    let libraries = call.scripts.with_libraries(&mut call.store)?.libraries();
     let is_wanted =
         |name: &str| pattern.is_none_or(|pattern| glob::matches(pattern, name.as_bytes()));
     let found: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();
-    writer.array(found.len());
+    call.writer.array(found.len());
     for (name, library) in found {
-        write_library(name, library, has_code, writer);
+        write_library(name, library, has_code, call.writer);
     }
     Ok(())
 }
@@ -171,24 +145,14 @@ fn write_library(name: &str, library: &Library, has_code: bool, writer: &mut Wri
     }
 }
 
-fn dump(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    _: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let libraries = scripts.with_libraries(store)?.libraries().values();
-    writer.bulk(&dump::encode_libraries(libraries.map(|library| &library.code[..])));
+fn dump(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let libraries = call.scripts.with_libraries(&mut call.store)?.libraries().values();
+    call.writer.bulk(&dump::encode_libraries(libraries.map(|library| &library.code[..])));
     Ok(())
 }
 
-fn restore(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let (is_replaced, is_flushed) = match &args[3..] {
+fn restore(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let (is_replaced, is_flushed) = match &call.args[3..] {
         [] => (false, false),
         [policy] if is_keyword(policy, "append") => (false, false),
         [policy] if is_keyword(policy, "replace") => (true, false),
@@ -198,42 +162,47 @@ fn restore(
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
             return Err(Refusal::text(text));
         }
-        _ => return Err(unknown("restore")),
+        _ => {
+            return Err(Refusal::text(
+                "ERR unknown subcommand or wrong number of arguments for 'restore'. Try FUNCTION \
+                 HELP.",
+            ));
+        }
     };
-    let codes = dump::decode_libraries(args[2]).map_err(|damage| match damage {
+    let codes = dump::decode_libraries(call.args[2]).map_err(|damage| match damage {
         dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
         dump::DumpError::Body => Refusal::text("ERR given type is not a function"),
     })?;
-    let interpreter = scripts.with_libraries(store)?;
+    let interpreter = call.scripts.with_libraries(&mut call.store)?;
     if is_flushed {
         let all: Vec<String> = interpreter.libraries().keys().cloned().collect();
         all.iter().for_each(|name| _ = interpreter.unload(name));
     }
     let loaded =
-        codes.iter().map(|code| interpreter.load(code, is_replaced, || store.should_yield()));
+        codes.iter().map(|code| interpreter.load(code, is_replaced, || call.store.should_yield()));
     let loaded: Result<Vec<String>, _> = loaded.collect();
     // Forces a reload, which drops all of them if one failed to load.
-    scripts.invalidate_libraries();
+    call.scripts.invalidate_libraries();
     // Redis quotes the library name in this error for `LOAD`, but not for `RESTORE`.
     let names = loaded.map_err(|problem| Refusal::generic(problem.replace('\'', "")))?;
     if is_flushed {
-        store.clear()?;
+        call.store.clear()?;
     }
     for (name, code) in names.iter().zip(&codes) {
-        store.set(name.as_bytes(), code)?;
+        call.store.set(name.as_bytes(), code)?;
     }
-    writer.ok();
+    call.writer.ok();
     Ok(())
 }
 
 /// While a function blocks all clients, this node answers from its own state.
 fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let Some((script, since)) = request.session.hub.busy(request.now.instant) else {
-        return manage(request, |scripts, store, _, writer| {
-            let libraries = scripts.with_libraries(store)?.libraries();
-            writer.map(2);
-            writer.field("running_script").null();
-            write_engines(libraries, writer);
+        return manage(request, |mut call| {
+            let libraries = call.scripts.with_libraries(&mut call.store)?.libraries();
+            call.writer.map(2);
+            call.writer.field("running_script").null();
+            write_engines(libraries, call.writer);
             Ok(())
         });
     };
@@ -247,7 +216,7 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
     writer.field("command").bulks(args);
     writer.field("duration_ms").count(request.now.instant.0.saturating_sub(since.0));
-    write_engines(request.session.hub.scripts.borrow().libraries(), writer);
+    write_engines(request.session.hub.scripts.borrow().interpreter.libraries(), writer);
     Ok(Step::Reply)
 }
 

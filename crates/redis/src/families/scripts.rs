@@ -3,11 +3,10 @@
 //! Scripts that were loaded or run are replicated like ordinary data, so every node can use them.
 
 use lua::Sha;
-use resp::Writer;
 
 use crate::args::is_keyword;
 use crate::atomic::{
-    RunOptions, SCRIPTS, ScriptCommand, ScriptRef, ScriptStore, Scripts, send_script,
+    Manage, Management, RunOptions, SCRIPTS, ScriptCommand, ScriptRef, send_script,
 };
 use crate::command::{Command, Flag, row};
 use crate::families::command_info::HELP;
@@ -17,8 +16,8 @@ use crate::request::Request;
 use crate::{Query, Step};
 
 /// There is no write flag: whether a script writes is not known in advance.
-pub(super) const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
-pub(super) const READING: &[Flag] = &[Flag::Readonly, Flag::NoScript, Flag::Stale];
+const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
+const READING: &[Flag] = &[Flag::Readonly, Flag::NoScript, Flag::Stale];
 
 pub(super) const fn running_row(
     name: &'static str,
@@ -69,37 +68,31 @@ pub(crate) const COMMANDS: &[Command] = &[
     ]),
 ];
 
-fn run(request: &mut Request<'_, '_>, by: ScriptRef, is_readonly: bool) -> Result<Step, Refusal> {
+pub(super) fn run(
+    request: &mut Request<'_, '_>,
+    by: ScriptRef,
+    is_readonly: bool,
+) -> Result<Step, Refusal> {
     send_script(request, ScriptCommand::Run(RunOptions { is_readonly, by }))
 }
 
-fn manage(request: &mut Request<'_, '_>, manage: crate::atomic::Manage) -> Result<Step, Refusal> {
+fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
     send_script(request, ScriptCommand::Manage(SCRIPTS, manage))
 }
 
-fn load(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let sha = Sha::of(args[2]);
-    scripts.compile(&sha, args[2])?;
-    store.set(sha.as_str().as_bytes(), args[2])?;
-    writer.bulk(sha.as_str().as_bytes());
+fn load(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let sha = Sha::of(call.args[2]);
+    call.scripts.compile(&sha, call.args[2])?;
+    call.store.set(sha.as_str().as_bytes(), call.args[2])?;
+    call.writer.bulk(sha.as_str().as_bytes());
     Ok(())
 }
 
-fn exists(
-    _: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let names = args[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
-    let texts = store.get(names)?;
-    writer.array(texts.len());
-    texts.iter().for_each(|text| writer.integer(i64::from(text.is_some())));
+fn exists(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let names = call.args[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
+    let texts = call.store.get(names)?;
+    call.writer.array(texts.len());
+    texts.iter().for_each(|text| call.writer.integer(i64::from(text.is_some())));
     Ok(())
 }
 
@@ -109,10 +102,10 @@ fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [_, _, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         _ => return Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    manage(request, |scripts, store, _, writer| {
-        store.clear()?;
-        scripts.forget_scripts();
-        writer.ok();
+    manage(request, |mut call| {
+        call.store.clear()?;
+        call.scripts.interpreter.forget_scripts();
+        call.writer.ok();
         Ok(())
     })
 }

@@ -126,8 +126,8 @@ fn memory_lines(request: &Request<'_, '_>) -> Lines {
     let (settings, scripts) = (hub.settings.borrow(), hub.scripts.borrow());
     vec![
         format!("used_memory:{}", hub.usage.bytes.get()),
-        format!("number_of_cached_scripts:{}", scripts.scripts_count()),
-        format!("number_of_libraries:{}", scripts.libraries().len()),
+        format!("number_of_cached_scripts:{}", scripts.interpreter.scripts_count()),
+        format!("number_of_libraries:{}", scripts.interpreter.libraries().len()),
         format!("maxmemory:{}", settings.get("maxmemory").unwrap_or_default()),
         format!("maxmemory_policy:{}", settings.get("maxmemory-policy").unwrap_or_default()),
     ]
