@@ -7,14 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Score;
 use api::streams::StreamCopy;
-use codec::Coded;
+use codec::{Coded, Reader};
 
 use crate::whole_value::WholeValue;
 
 /// The RDB version of Redis 7.0.
 const VERSION: u16 = 10;
-/// Version and checksum.
-const FOOTER_SIZE: usize = 10;
 
 const STRING: u8 = 0;
 const LIST: u8 = 1;
@@ -89,11 +87,9 @@ pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec
 
 /// Decodes the payload of `FUNCTION RESTORE` into source texts.
 pub(crate) fn decode_libraries(bytes: &[u8]) -> Result<Vec<Vec<u8>>, DumpError> {
-    let (mut rest, mut codes) = (without_footer(bytes)?, Vec::new());
-    while let Some((&kind, behind)) = rest.split_first() {
-        rest = behind;
-        let code = (kind == LIBRARY).then(|| take_bytes(&mut rest)).flatten();
-        codes.push(code.ok_or(DumpError::Body)?);
+    let (mut reader, mut codes) = (Reader::new(without_footer(bytes)?), Vec::new());
+    while let Ok(kind) = reader.byte() {
+        codes.push(take_bytes(&mut reader).filter(|_| kind == LIBRARY).ok_or(DumpError::Body)?);
     }
     Ok(codes)
 }
@@ -108,12 +104,9 @@ fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
 
 /// Checks version and checksum, and returns the body.
 fn without_footer(bytes: &[u8]) -> Result<&[u8], DumpError> {
-    let at = bytes.len().checked_sub(FOOTER_SIZE).ok_or(DumpError::Frame)?;
-    let (body, footer) = bytes.split_at(at);
-    let (version, sum) = footer.split_at(2);
-    let version = u16::from_le_bytes(version.try_into().map_err(|_| DumpError::Frame)?);
-    let sum = u64::from_le_bytes(sum.try_into().map_err(|_| DumpError::Frame)?);
-    if version > VERSION || crc64(&bytes[..at + 2]) != sum {
+    let (summed, sum) = bytes.split_last_chunk().ok_or(DumpError::Frame)?;
+    let (body, version) = summed.split_last_chunk().ok_or(DumpError::Frame)?;
+    if u16::from_le_bytes(*version) > VERSION || crc64(summed) != u64::from_le_bytes(*sum) {
         return Err(DumpError::Frame);
     }
     Ok(body)
@@ -121,57 +114,42 @@ fn without_footer(bytes: &[u8]) -> Result<&[u8], DumpError> {
 
 /// Decodes a value. Empty collections are rejected.
 pub(crate) fn decode(bytes: &[u8]) -> Result<WholeValue, DumpError> {
-    let mut rest = without_footer(bytes)?;
-    let content = take_content(&mut rest).ok_or(DumpError::Body)?;
+    let mut reader = Reader::new(without_footer(bytes)?);
+    let content = take_content(&mut reader).ok_or(DumpError::Body)?;
     let is_empty = match &content {
         WholeValue::List(values) | WholeValue::Set(values) => values.is_empty(),
         WholeValue::Map(pairs, _) => pairs.is_empty(),
         WholeValue::Zset(scored) => scored.is_empty(),
         WholeValue::String(_) | WholeValue::Sketch(_) | WholeValue::Stream(_) => false,
     };
-    if is_empty || !rest.is_empty() { Err(DumpError::Body) } else { Ok(content) }
+    if is_empty || !reader.is_empty() { Err(DumpError::Body) } else { Ok(content) }
 }
 
-fn take_content(rest: &mut &[u8]) -> Option<WholeValue> {
-    let (&kind, behind) = rest.split_first()?;
-    *rest = behind;
-    Some(match kind {
-        STRING => WholeValue::String(take_bytes(rest)?),
-        SKETCH => WholeValue::Sketch(take_bytes(rest)?),
-        STREAM => {
-            let copy = StreamCopy::from_bytes(std::mem::take(rest)).ok();
-            WholeValue::Stream(copy.filter(StreamCopy::is_valid)?)
-        }
-        LIST => WholeValue::List(take_all(rest, take_bytes)?),
+fn take_content(reader: &mut Reader<'_>) -> Option<WholeValue> {
+    Some(match reader.byte().ok()? {
+        STRING => WholeValue::String(take_bytes(reader)?),
+        SKETCH => WholeValue::Sketch(take_bytes(reader)?),
+        STREAM => WholeValue::Stream(Coded::read(reader).ok().filter(StreamCopy::is_valid)?),
+        LIST => WholeValue::List(take_all(reader, take_bytes)?),
         SET => {
-            let members = take_all(rest, |rest| Some((take_bytes(rest)?, ())))?;
-            WholeValue::Set(
-                without_duplicates(members)?.into_iter().map(|(member, ())| member).collect(),
-            )
+            let members = take_named(reader, |_| Some(()))?;
+            WholeValue::Set(members.into_iter().map(|(member, ())| member).collect())
         }
-        MAP | EXPIRING_MAP => {
-            let pairs = take_all(rest, |rest| Some((take_bytes(rest)?, take_bytes(rest)?)))?;
-            let expiries = match kind {
-                MAP => BTreeMap::new(),
-                _ => Coded::from_bytes(std::mem::take(rest)).ok()?,
-            };
-            WholeValue::Map(without_duplicates(pairs)?, expiries)
-        }
-        ZSET => {
-            let scored = take_all(rest, |rest| {
-                let member = take_bytes(rest)?;
-                let (score, behind) = rest.split_first_chunk()?;
-                *rest = behind;
-                Some((member, Score::new(f64::from_le_bytes(*score))?))
-            })?;
-            WholeValue::Zset(without_duplicates(scored)?)
-        }
+        MAP => WholeValue::Map(take_named(reader, take_bytes)?, BTreeMap::new()),
+        EXPIRING_MAP => WholeValue::Map(take_named(reader, take_bytes)?, Coded::read(reader).ok()?),
+        ZSET => WholeValue::Zset(take_named(reader, |reader| {
+            Score::new(f64::from_le_bytes(reader.array().ok()?))
+        })?),
         _ => return None,
     })
 }
 
-/// Rejects duplicate names.
-fn without_duplicates<T>(elements: Vec<(Vec<u8>, T)>) -> Option<Vec<(Vec<u8>, T)>> {
+/// Reads names with their values, and rejects duplicate names.
+fn take_named<T>(
+    reader: &mut Reader<'_>,
+    take_value: fn(&mut Reader<'_>) -> Option<T>,
+) -> Option<Vec<(Vec<u8>, T)>> {
+    let elements = take_all(reader, |reader| Some((take_bytes(reader)?, take_value(reader)?)))?;
     let names: BTreeSet<&[u8]> = elements.iter().map(|(name, _)| name.as_slice()).collect();
     (names.len() == elements.len()).then_some(elements)
 }
@@ -206,61 +184,35 @@ fn put_size(out: &mut Vec<u8>, size: usize) {
     }
 }
 
-/// An RDB length, or the width of an integer-encoded string.
-enum Size {
-    Bytes(usize),
-    Integer(usize),
-}
-
-fn take_size(rest: &mut &[u8]) -> Option<Size> {
-    let (&first, behind) = rest.split_first()?;
-    *rest = behind;
-    let low = usize::from(first & 0x3f);
-    Some(match first >> 6 {
-        0 => Size::Bytes(low),
-        1 => {
-            let (&second, behind) = rest.split_first()?;
-            *rest = behind;
-            Size::Bytes(low << 8 | usize::from(second))
-        }
-        2 if first == 0x80 => {
-            let (bytes, behind) = rest.split_first_chunk()?;
-            *rest = behind;
-            Size::Bytes(usize::try_from(u32::from_be_bytes(*bytes)).ok()?)
-        }
-        2 if first == 0x81 => {
-            let (bytes, behind) = rest.split_first_chunk()?;
-            *rest = behind;
-            Size::Bytes(usize::try_from(u64::from_be_bytes(*bytes)).ok()?)
-        }
-        3 if low < 3 => Size::Integer(1 << low),
+fn take_size(reader: &mut Reader<'_>) -> Option<usize> {
+    let size = match reader.byte().ok()? {
+        size @ 0..0x40 => u64::from(size),
+        high @ 0x40..0x80 => u64::from(u16::from_be_bytes([high & 0x3f, reader.byte().ok()?])),
+        0x80 => u64::from(u32::from_be_bytes(reader.array().ok()?)),
+        0x81 => u64::from_be_bytes(reader.array().ok()?),
         _ => return None,
-    })
+    };
+    usize::try_from(size).ok()
 }
 
-fn take_bytes(rest: &mut &[u8]) -> Option<Vec<u8>> {
-    match take_size(rest)? {
-        Size::Bytes(size) => {
-            let (bytes, behind) = rest.split_at_checked(size)?;
-            *rest = behind;
-            Some(bytes.to_vec())
-        }
-        Size::Integer(size) => {
-            let (bytes, behind) = rest.split_at_checked(size)?;
-            *rest = behind;
-            let is_negative = bytes.last().is_some_and(|byte| byte & 0x80 != 0);
-            let mut wide = [if is_negative { 0xff } else { 0 }; 8];
-            wide.get_mut(..size)?.copy_from_slice(bytes);
-            Some(i64::from_le_bytes(wide).to_string().into_bytes())
-        }
-    }
+/// Reads a string, which Redis may have encoded as an integer of 1, 2 or 4 bytes.
+fn take_bytes(reader: &mut Reader<'_>) -> Option<Vec<u8>> {
+    let number = match reader.rest().first()? {
+        0xc0 => reader.array().map(|[_, byte]| i32::from(byte.cast_signed())),
+        0xc1 => reader.array().map(|[_, low, high]| i32::from(i16::from_le_bytes([low, high]))),
+        0xc2 => reader.array().map(|[_, bytes @ ..]: [u8; 5]| i32::from_le_bytes(bytes)),
+        _ => return take_size(reader).and_then(|size| reader.take(size).ok()).map(Vec::from),
+    };
+    Some(number.ok()?.to_string().into_bytes())
 }
 
-fn take_all<T>(rest: &mut &[u8], take: impl Fn(&mut &[u8]) -> Option<T>) -> Option<Vec<T>> {
-    let Size::Bytes(count) = take_size(rest)? else { return None };
+fn take_all<T>(
+    reader: &mut Reader<'_>,
+    take: impl Fn(&mut Reader<'_>) -> Option<T>,
+) -> Option<Vec<T>> {
     // Every item takes at least one byte, which bounds the allocation.
-    (count <= rest.len()).then_some(())?;
-    (0..count).map(|_| take(rest)).collect()
+    let count = take_size(reader).filter(|count| *count <= reader.rest().len())?;
+    (0..count).map(|_| take(reader)).collect()
 }
 
 /// The CRC that Redis uses: Jones's polynomial, reflected, from zero.
@@ -349,20 +301,23 @@ mod tests {
             if let Some(kind) = bytes.first_mut() {
                 *kind = [0, 1, 2, 4, 5, 200, 201, 202][rng.usize(..8)];
             }
-            bytes.extend_from_slice(&VERSION.to_le_bytes());
-            let sum = crc64(&bytes);
-            bytes.extend_from_slice(&sum.to_le_bytes());
-            let _ = decode(&bytes);
+            let _ = decode(&with_footer(bytes));
         }
     }
 
-    /// What Redis 7.0 dumps for the number 1000, and for an empty set that nothing could hold.
+    /// What Redis 7.0 dumps for numbers, and for an empty set that nothing could hold.
     #[test]
     fn integer_encoded_strings_are_read() {
-        let mut bytes = vec![0, 0xc1, 0xe8, 0x03, 10, 0];
-        let sum = crc64(&bytes);
-        bytes.extend_from_slice(&sum.to_le_bytes());
-        assert_eq!(decode(&bytes), Ok(WholeValue::String(b"1000".to_vec())));
+        for (dumped, number) in [
+            (&b"\0\xc0\xfb"[..], "-5"),
+            (b"\0\xc1\xe8\x03", "1000"),
+            (b"\0\xc2\x60\x79\xfe\xff", "-100000"),
+        ] {
+            assert_eq!(
+                decode(&with_footer(dumped.to_vec())),
+                Ok(WholeValue::String(number.into()))
+            );
+        }
         let empty = encode(&WholeValue::Set(Vec::new()));
         assert_eq!(decode(&empty), Err(DumpError::Body));
     }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use causality::Millis;
+use codec::Reader;
 
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
@@ -198,21 +199,20 @@ pub(crate) fn encode_slow_args(args: &[&[u8]], out: &mut Vec<u8>) {
 
 /// Decodes the output of [`encode_slow_args`] for a slow log entry.
 pub(crate) fn decode_slow_args(note: &[u8]) -> Vec<Vec<u8>> {
-    let Some((count, mut rest)) = note.split_first_chunk::<4>() else { return Vec::new() };
-    let count = u32::from_le_bytes(*count) as usize;
+    let mut reader = Reader::new(note);
+    let number = |reader: &mut Reader<'_>| Some(u32::from_le_bytes(reader.array().ok()?) as usize);
+    let count = number(&mut reader).unwrap_or(0);
     let mut args = Vec::new();
-    for _ in 0..shown_count(count) {
-        let Some((size, behind)) = rest.split_first_chunk::<4>() else { break };
-        let size = u32::from_le_bytes(*size) as usize;
-        let Some((shown, behind)) = behind.split_at_checked(size.min(SHOWN_BYTES_MAX)) else {
-            break;
-        };
-        args.push(shorten(shown, size));
-        rest = behind;
+    while let Some(size) = number(&mut reader)
+        && let Ok(start) = reader.take(size.min(SHOWN_BYTES_MAX))
+    {
+        args.push(match size - start.len() {
+            0 => start.to_vec(),
+            more => [start, format!("... ({more} more bytes)").as_bytes()].concat(),
+        });
     }
     if count > SHOWN_ARGS_MAX {
-        let more = count - args.len();
-        args.push(format!("... ({more} more arguments)").into_bytes());
+        args.push(format!("... ({} more arguments)", count - args.len()).into_bytes());
     }
     args
 }
@@ -227,15 +227,6 @@ pub(crate) fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
 /// With too many arguments, the last slot is used for the number omitted.
 const fn shown_count(count: usize) -> usize {
     if count > SHOWN_ARGS_MAX { SHOWN_ARGS_MAX - 1 } else { count }
-}
-
-fn shorten(shown: &[u8], size: usize) -> Vec<u8> {
-    let mut arg = shown.to_vec();
-    if size > shown.len() {
-        let more = size - shown.len();
-        arg.extend_from_slice(format!("... ({more} more bytes)").as_bytes());
-    }
-    arg
 }
 
 #[cfg(test)]
