@@ -15,7 +15,6 @@ mod scripts;
 
 use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome};
 
-use crate::args::is_keyword;
 use crate::command::{Command, Flag, Group};
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
@@ -153,10 +152,9 @@ fn shard_of_transaction(
 /// The shard of each key of a command; `None` if it may use keys that it does not name.
 fn key_shards(command: &Command, args: &[&[u8]], shard_count: u16) -> Option<Vec<u16>> {
     let shards: Vec<u16> = command.keys_in(args).map(|key| shard_of(key, shard_count)).collect();
-    let is_lookup = |arg: &&[u8]| is_keyword(arg, "by") || is_keyword(arg, "get");
     let uses_others = command.group == Group::Scripting
         || command.touches_data() && shards.is_empty()
-        || matches!(command.name, "sort" | "sort_ro") && args.iter().any(is_lookup);
+        || command.is_sort_with_lookups(args);
     (!uses_others).then_some(shards)
 }
 

@@ -8,8 +8,8 @@ use resp::Protocol;
 use crate::command::Command;
 use crate::session::ClientId;
 
-/// Written only by the connection's own session. That keeps private copies of the user, the
-/// database and the protocol, which every command reads; its setters write both.
+/// Written only by the connection's own session. That keeps a copy of the user, which every command
+/// borrows.
 #[derive(Debug)]
 pub(crate) struct ClientInfo {
     pub(crate) id: ClientId,

@@ -4,7 +4,7 @@
 //! takes its keys from the positions that its row declares.
 
 use crate::Step;
-use crate::args::is_keyword;
+use crate::args::{is_keyword, keyword};
 use crate::keyspec::{Keys, Specs};
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -148,17 +148,13 @@ impl Command {
     }
 
     /// Adds a key specification.
-    pub(crate) const fn keys(self, keys: Keys) -> Self {
-        let [first, second, third] = self.keys;
-        let keys = match (first, second) {
-            (None, _) => [Some(keys), None, None],
-            (first, None) => [first, Some(keys), None],
-            (first, second) => {
-                assert!(third.is_none(), "there is room for three");
-                [first, second, Some(keys)]
-            }
-        };
-        Self { keys, ..self }
+    pub(crate) const fn keys(mut self, keys: Keys) -> Self {
+        let mut free = 0;
+        while self.keys[free].is_some() {
+            free += 1;
+        }
+        self.keys[free] = Some(keys);
+        self
     }
 
     pub(crate) const fn subcommands(self, subcommands: &'static [Self]) -> Self {
@@ -193,11 +189,6 @@ impl Command {
         std::iter::once(self).chain(self.subcommands)
     }
 
-    /// Returns all categories, in the order of [`Category`].
-    pub(crate) fn all_categories(&self) -> Vec<Category> {
-        Category::ALL.into_iter().filter(|category| self.is_in(*category)).collect()
-    }
-
     /// Whether the command is in a category, explicitly or through its flags or group.
     pub(crate) fn is_in(&self, category: Category) -> bool {
         let has = |flag| self.flags.contains(&flag);
@@ -209,7 +200,7 @@ impl Command {
             Category::Fast => has(Flag::Fast),
             Category::Slow => !has(Flag::Fast),
             // A container does not get its group's category; its subcommands do.
-            other => self.group.category() == Some(other) && self.run.is_some(),
+            other => self.group.name_and_category().1 == Some(other) && self.run.is_some(),
         };
         follows || self.categories.contains(&category)
     }
@@ -219,9 +210,16 @@ impl Command {
         self.flags.contains(&Flag::NoAuth)
     }
 
-    /// Whether a pub/sub command leaves the subscriptions unchanged.
-    pub(crate) fn is_publishing(&self) -> bool {
-        self.container.is_some() || matches!(self.name, "publish" | "spublish" | "pubsub")
+    /// Whether the command subscribes or unsubscribes.
+    pub(crate) fn is_subscribing(&self) -> bool {
+        self.group == Group::PubSub && self.name.ends_with("subscribe")
+    }
+
+    /// Whether this is a `SORT` with `BY` or `GET` among `args`, which reads keys that it does not
+    /// name.
+    pub(crate) fn is_sort_with_lookups(&self, args: &[&[u8]]) -> bool {
+        matches!(self.name, "sort" | "sort_ro")
+            && args.iter().any(|arg| is_keyword(arg, "by") || is_keyword(arg, "get"))
     }
 
     /// Returns whether the command reads or changes stored data.
@@ -232,44 +230,28 @@ impl Command {
 
 impl Group {
     pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Generic => "generic",
-            Self::String => "string",
-            Self::Set => "set",
-            Self::SortedSet => "sorted-set",
-            Self::List => "list",
-            Self::Hash => "hash",
-            Self::Bitmap => "bitmap",
-            Self::HyperLogLog => "hyperloglog",
-            Self::Transactions => "transactions",
-            Self::Geo => "geo",
-            Self::Stream => "stream",
-            Self::Connection => "connection",
-            Self::Server => "server",
-            Self::Cluster => "cluster",
-            Self::Scripting => "scripting",
-            Self::PubSub => "pubsub",
-            Self::Starling => "starling",
-        }
+        self.name_and_category().0
     }
 
-    const fn category(self) -> Option<Category> {
+    const fn name_and_category(self) -> (&'static str, Option<Category>) {
         match self {
-            Self::Generic => Some(Category::Keyspace),
-            Self::String => Some(Category::String),
-            Self::Set => Some(Category::Set),
-            Self::SortedSet => Some(Category::SortedSet),
-            Self::List => Some(Category::List),
-            Self::Bitmap => Some(Category::Bitmap),
-            Self::HyperLogLog => Some(Category::HyperLogLog),
-            Self::Geo => Some(Category::Geo),
-            Self::Stream => Some(Category::Stream),
-            Self::Hash => Some(Category::Hash),
-            Self::Connection => Some(Category::Connection),
-            Self::Transactions => Some(Category::Transaction),
-            Self::Scripting => Some(Category::Scripting),
-            Self::PubSub => Some(Category::PubSub),
-            Self::Server | Self::Cluster | Self::Starling => None,
+            Self::Generic => ("generic", Some(Category::Keyspace)),
+            Self::String => ("string", Some(Category::String)),
+            Self::Set => ("set", Some(Category::Set)),
+            Self::SortedSet => ("sorted-set", Some(Category::SortedSet)),
+            Self::List => ("list", Some(Category::List)),
+            Self::Hash => ("hash", Some(Category::Hash)),
+            Self::Bitmap => ("bitmap", Some(Category::Bitmap)),
+            Self::HyperLogLog => ("hyperloglog", Some(Category::HyperLogLog)),
+            Self::Transactions => ("transactions", Some(Category::Transaction)),
+            Self::Geo => ("geo", Some(Category::Geo)),
+            Self::Stream => ("stream", Some(Category::Stream)),
+            Self::Connection => ("connection", Some(Category::Connection)),
+            Self::Server => ("server", None),
+            Self::Cluster => ("cluster", None),
+            Self::Scripting => ("scripting", Some(Category::Scripting)),
+            Self::PubSub => ("pubsub", Some(Category::PubSub)),
+            Self::Starling => ("starling", None),
         }
     }
 }
@@ -297,57 +279,36 @@ impl Flag {
 impl Category {
     /// Finds a category by its name, ignoring case.
     pub(crate) fn find(name: &[u8]) -> Option<Self> {
-        Self::ALL.into_iter().find(|category| is_keyword(name, category.name()))
+        keyword(name, &Self::ALL)
     }
 
-    pub(crate) const ALL: [Self; 21] = [
-        Self::Keyspace,
-        Self::Read,
-        Self::Write,
-        Self::Set,
-        Self::SortedSet,
-        Self::List,
-        Self::Hash,
-        Self::String,
-        Self::Bitmap,
-        Self::HyperLogLog,
-        Self::Geo,
-        Self::Stream,
-        Self::PubSub,
-        Self::Admin,
-        Self::Fast,
-        Self::Slow,
-        Self::Blocking,
-        Self::Dangerous,
-        Self::Connection,
-        Self::Transaction,
-        Self::Scripting,
+    /// Every category with its name, in the order of the enum.
+    pub(crate) const ALL: [(&str, Self); 21] = [
+        ("keyspace", Self::Keyspace),
+        ("read", Self::Read),
+        ("write", Self::Write),
+        ("set", Self::Set),
+        ("sortedset", Self::SortedSet),
+        ("list", Self::List),
+        ("hash", Self::Hash),
+        ("string", Self::String),
+        ("bitmap", Self::Bitmap),
+        ("hyperloglog", Self::HyperLogLog),
+        ("geo", Self::Geo),
+        ("stream", Self::Stream),
+        ("pubsub", Self::PubSub),
+        ("admin", Self::Admin),
+        ("fast", Self::Fast),
+        ("slow", Self::Slow),
+        ("blocking", Self::Blocking),
+        ("dangerous", Self::Dangerous),
+        ("connection", Self::Connection),
+        ("transaction", Self::Transaction),
+        ("scripting", Self::Scripting),
     ];
 
     pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Keyspace => "keyspace",
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Set => "set",
-            Self::SortedSet => "sortedset",
-            Self::List => "list",
-            Self::Hash => "hash",
-            Self::String => "string",
-            Self::Bitmap => "bitmap",
-            Self::HyperLogLog => "hyperloglog",
-            Self::Geo => "geo",
-            Self::Stream => "stream",
-            Self::Admin => "admin",
-            Self::Fast => "fast",
-            Self::Slow => "slow",
-            Self::Dangerous => "dangerous",
-            Self::Connection => "connection",
-            Self::Transaction => "transaction",
-            Self::Scripting => "scripting",
-            Self::PubSub => "pubsub",
-            Self::Blocking => "blocking",
-        }
+        Self::ALL[self as usize].0
     }
 }
 

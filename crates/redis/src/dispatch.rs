@@ -5,7 +5,7 @@ use std::rc::Rc;
 use resp::Writer;
 
 use crate::args::is_keyword;
-use crate::command::{Command, Flag, Group};
+use crate::command::{Command, Flag};
 use crate::families::{monitoring, pubsub, tracking, transactions};
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
 use crate::request::Request;
@@ -34,8 +34,7 @@ pub fn begin(
     if session.reply_mode == ReplyMode::On {
         return start(session, found, args, now, view, writer);
     }
-    let is_subscribing =
-        found.as_ref().is_ok_and(|one| one.group == Group::PubSub && !one.is_publishing());
+    let is_subscribing = found.as_ref().is_ok_and(|one| one.is_subscribing());
     if session.reply_mode == ReplyMode::SkipNext {
         session.reply_mode = ReplyMode::Skip;
     }

@@ -148,9 +148,9 @@ impl ClientHub {
 
     /// Delivers a message to local subscribers, and returns their number.
     pub fn deliver_locally(&self, publication: &Publication) -> usize {
-        let heard = self.channels.borrow().deliver_locally(publication);
-        let count = heard.len();
-        let pushes = heard.into_iter().map(|(client, push)| ClientAction::Push(client, push));
+        let recipients = self.channels.borrow().deliver_locally(publication);
+        let count = recipients.len();
+        let pushes = recipients.into_iter().map(|(client, push)| ClientAction::Push(client, push));
         self.actions.borrow_mut().extend(pushes);
         count
     }
@@ -206,7 +206,7 @@ impl ClientHub {
     /// Wakes clients blocked on a key that may now have data.
     pub fn feed(&self, me: NodeId, (key, wakes): &ReadyKey, now: Instant) {
         let mut waiters = self.waiters.borrow_mut();
-        let (woken, there) = match wakes {
+        let (woken, remote_wakes) = match wakes {
             Wakes::First => (Vec::from_iter(waiters.choose(me, key, now)), Wakes::First),
             Wakes::All | Wakes::AllHere => (waiters.all(key, now), Wakes::AllHere),
         };
@@ -215,7 +215,7 @@ impl ClientHub {
                 Wake::Here(client) => self.retry(client),
                 Wake::At(_) if *wakes == Wakes::AllHere => {}
                 Wake::At(node) => {
-                    self.add_action(ClientAction::RetryAt(node, (key.clone(), there)));
+                    self.add_action(ClientAction::RetryAt(node, (key.clone(), remote_wakes)));
                 }
             }
         }
@@ -247,18 +247,10 @@ impl ClientHub {
         self.statistics.borrow_mut().reset();
     }
 
-    pub(crate) fn count_command(&self) {
-        self.commands_count.set(self.commands_count.get() + 1);
-    }
-
-    pub(crate) fn add_monitor(&self, client: ClientId) {
-        self.monitors.borrow_mut().insert(client);
-    }
-
     /// Adds a new connection.
     pub(crate) fn register(&self, info: Rc<ClientInfo>) {
         self.clients.borrow_mut().insert(info.id, info);
-        self.connections_count.set(self.connections_count.get() + 1);
+        self.connections_count.update(|count| count + 1);
     }
 
     /// Removes all state of a disconnected client.

@@ -40,14 +40,6 @@ pub(crate) enum Span {
 /// The specifications of one command.
 pub(crate) type Specs = [Option<Keys>; 3];
 
-/// The first key, last key and step that `COMMAND` reports for clients before Redis 7.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Legacy {
-    pub(crate) first: i64,
-    pub(crate) last: i64,
-    pub(crate) step: i64,
-}
-
 impl Keys {
     pub(crate) const fn one(first: usize, access: &'static [&'static str]) -> Self {
         Self { first, span: Span::One, access }
@@ -109,26 +101,16 @@ pub(crate) fn stream_options(args: &[&[u8]]) -> impl Iterator<Item = usize> {
     })
 }
 
-pub(crate) fn legacy(specs: &Specs) -> Legacy {
+/// The first key, last key and step that `COMMAND` reports for clients before Redis 7.
+pub(crate) fn legacy(specs: &Specs) -> [i64; 3] {
     let fixed = || specs.iter().flatten().filter(|keys| keys.is_fixed());
-    let Some(first) = fixed().map(|keys| keys.first).min() else {
-        return Legacy { first: 0, last: 0, step: 0 };
+    let (Some(first), Some(last)) = (fixed().next(), fixed().next_back()) else { return [0; 3] };
+    let last_index = match last.span {
+        Span::Rest { .. } => -1,
+        Span::AllButLast => -2,
+        _ => integer(last.first),
     };
-    let is_open = fixed().any(|keys| matches!(keys.span, Span::Rest { .. }));
-    let last = fixed().map(|keys| keys.first).max().unwrap_or(first);
-    let is_but_last = fixed().any(|keys| keys.span == Span::AllButLast);
-    let step = fixed().map(Keys::step).max().unwrap_or(1);
-    Legacy {
-        first: integer(first),
-        last: if is_open {
-            -1
-        } else if is_but_last {
-            -2
-        } else {
-            integer(last)
-        },
-        step: integer(step),
-    }
+    [integer(first.first), last_index, integer(last.step())]
 }
 
 #[cfg(test)]
@@ -160,13 +142,12 @@ mod tests {
 
     #[test]
     fn legacy_clients_get_one_key_range() {
-        let told = |specs| {
-            let Legacy { first, last, step } = legacy(&specs);
-            (first, last, step)
-        };
-        assert_eq!(told([Some(Keys::one(1, &[])), Some(Keys::one(2, &[])), None]), (1, 2, 1));
-        assert_eq!(told([Some(Keys::one(2, &[])), Some(Keys::rest(3, &[])), None]), (2, -1, 1));
-        assert_eq!(told([Some(Keys::counted(1, &[])), None, None]), (0, 0, 0));
-        assert_eq!(told([Some(Keys::one(1, &[])), Some(Keys::counted(2, &[])), None]), (1, 1, 1));
+        assert_eq!(legacy(&[Some(Keys::one(1, &[])), Some(Keys::one(2, &[])), None]), [1, 2, 1]);
+        assert_eq!(legacy(&[Some(Keys::one(2, &[])), Some(Keys::rest(3, &[])), None]), [2, -1, 1]);
+        assert_eq!(legacy(&[Some(Keys::counted(1, &[])), None, None]), [0, 0, 0]);
+        assert_eq!(
+            legacy(&[Some(Keys::one(1, &[])), Some(Keys::counted(2, &[])), None]),
+            [1, 1, 1]
+        );
     }
 }

@@ -46,8 +46,6 @@ pub struct Session {
     pub(crate) id: ClientId,
     /// The part that other connections can see.
     pub(crate) info: Rc<ClientInfo>,
-    protocol: Protocol,
-    database: Database,
     /// Overrides the keyspace's default consistency.
     pub(crate) consistency: Option<Consistency>,
     /// This is a temporary session that executes a forwarded command.
@@ -92,22 +90,17 @@ impl Session {
     /// Creates a session for a connection accepted at `now`. The addresses include ports.
     #[must_use]
     pub fn new(id: ClientId, peer: String, local: String, now: Instant) -> Self {
-        let mut session = Self::with_hub((Rc::default(), Rc::default()), (id, peer, local), now);
-        session.replace_user(session.guard.anonymous_user());
+        let info = ClientInfo::new(id, peer, local, now);
+        let mut session = Self::with_hub(Rc::default(), Rc::default(), info);
+        session.set_user(session.guard.anonymous_user());
         session
     }
 
     /// Creates a session on an existing hub, unregistered and without a user.
-    pub(crate) fn with_hub(
-        (hub, guard): (Rc<ClientHub>, Rc<Guard>),
-        (id, peer, local): (ClientId, String, String),
-        now: Instant,
-    ) -> Self {
-        let info = Rc::new(ClientInfo::new(id, peer, local, now));
+    pub(crate) fn with_hub(hub: Rc<ClientHub>, guard: Rc<Guard>, info: ClientInfo) -> Self {
+        let (id, now, info) = (info.id, info.since, Rc::new(info));
         Self {
             id,
-            protocol: Protocol::Resp2,
-            database: Database::default(),
             consistency: None,
             is_atomic: false,
             is_batching: false,
@@ -150,18 +143,18 @@ impl Session {
 
     /// Whether the client is in RESP2 subscriber mode.
     pub(crate) fn is_in_subscriber_mode(&self) -> bool {
-        self.protocol == Protocol::Resp2 && self.hub.subscription_count(self.id) > 0
+        self.protocol() == Protocol::Resp2 && self.hub.subscription_count(self.id) > 0
     }
 
     /// Returns the selected keyspace.
     #[must_use]
-    pub const fn keyspace(&self) -> Keyspace {
-        self.database.keyspace()
+    pub fn keyspace(&self) -> Keyspace {
+        self.database().keyspace()
     }
 
     /// Returns the session's consistency, or else the keyspace's default.
     pub(crate) fn consistency(&self) -> Consistency {
-        let usual = || self.hub.default_consistency.of(self.database.keyspace());
+        let usual = || self.hub.default_consistency.of(self.database().keyspace());
         let chosen = self.consistency.unwrap_or_else(usual);
         match self.caching {
             // Cached values must be read at the primary, which sends the invalidations.
@@ -181,7 +174,7 @@ impl Session {
         self.info.command.set(Some(command));
         self.info.active.set(now);
         if !self.is_atomic {
-            self.hub.count_command();
+            self.hub.commands_count.update(|count| count + 1);
         }
     }
 
@@ -191,17 +184,15 @@ impl Session {
     }
 
     pub(crate) fn set_protocol(&mut self, protocol: Protocol) {
-        self.protocol = protocol;
         self.info.protocol.set(protocol);
     }
 
     pub(crate) fn set_database(&mut self, database: Database) {
-        self.database = database;
         self.info.database.set(database.0);
     }
 
-    pub(crate) const fn database(&self) -> Database {
-        self.database
+    pub(crate) fn database(&self) -> Database {
+        Database(self.info.database.get())
     }
 
     pub(crate) fn set_name(&self, name: &[u8]) {
@@ -215,15 +206,11 @@ impl Session {
         let certified = certified.filter(|name| guard.active(name).is_some());
         let user = certified.or_else(|| guard.anonymous_user());
         let mut guarded = Self { guard, ..self };
-        guarded.replace_user(user);
+        guarded.set_user(user);
         guarded
     }
 
-    pub(crate) fn set_user(&mut self, name: String) {
-        self.replace_user(Some(name));
-    }
-
-    fn replace_user(&mut self, user: Option<String>) {
+    pub(crate) fn set_user(&mut self, user: Option<String>) {
         self.info.user.replace(user.clone());
         self.user = user;
     }
@@ -248,7 +235,7 @@ impl Session {
     /// Returns whether the user is still permitted to run its blocked command.
     #[must_use]
     pub fn may_resume(&self, blocked: &Blocked) -> bool {
-        self.active_user().is_some_and(|user| user.may_resume(blocked, self.database.0))
+        self.active_user().is_some_and(|user| user.may_resume(blocked, self.database().0))
     }
 
     /// Implements `RESET`. The library name and version are kept, as in Redis.
@@ -262,7 +249,7 @@ impl Session {
         self.hub.unsubscribe_all(self.id);
         self.transaction.end();
         self.stop_caching();
-        self.replace_user(self.guard.anonymous_user());
+        self.set_user(self.guard.anonymous_user());
     }
 
     /// Counts a reply that involved fallback nodes.
@@ -272,7 +259,7 @@ impl Session {
 
     /// Writes the reply of `STARLING LAST` and resets its counter.
     pub fn write_last(&mut self, writer: &mut Writer<'_>) {
-        writer.set_protocol(self.protocol);
+        writer.set_protocol(self.protocol());
         writer.map(1);
         writer.field("sloppy").integer(std::mem::take(&mut self.sloppy_count));
     }
@@ -294,7 +281,7 @@ impl Session {
 
     /// Returns the version of the protocol that replies are written in.
     #[must_use]
-    pub const fn protocol(&self) -> Protocol {
-        self.protocol
+    pub fn protocol(&self) -> Protocol {
+        self.info.protocol.get()
     }
 }

@@ -9,6 +9,7 @@ use resp::Writer;
 use super::command::RunningCommand;
 use super::format::ForwardedCommand;
 use super::running_script::RunningScript;
+use crate::client_info::ClientInfo;
 use crate::command::Flag;
 use crate::hub::{BusyScript, ClientHub, EventClasses};
 use crate::keyspec::Keys;
@@ -61,14 +62,13 @@ impl Execution {
         now: Now,
     ) -> Option<Self> {
         let forwarded = ForwardedCommand::decode(bytes).ok()?;
-        let shared = (Rc::clone(hub), Rc::clone(guard));
-        let anonymous = (ClientId(0), String::new(), String::new());
-        let mut session = Session::with_hub(shared, anonymous, now.instant);
+        let info = ClientInfo::new(ClientId(0), String::new(), String::new(), now.instant);
+        let mut session = Session::with_hub(Rc::clone(hub), Rc::clone(guard), info);
         session.reseed(hub.next_seed());
         session.is_atomic = true;
         session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
         session.only_shard = forwarded.only_shard;
-        session.set_user(forwarded.user);
+        session.set_user(Some(forwarded.user));
         session.set_database(forwarded.database);
         session.set_protocol(forwarded.protocol);
         let [read, write] = forwarded.levels;

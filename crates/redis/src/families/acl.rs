@@ -121,7 +121,7 @@ fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let names: Vec<String> = match request.args_after_name() {
-        [] => Category::ALL.into_iter().map(|category| category.name().to_owned()).collect(),
+        [] => Category::ALL.map(|(name, _)| name.to_owned()).into(),
         [name] => {
             let unknown = || Refusal::quoting("ERR Unknown category '", name, "'");
             names_of_commands(Category::find(name).ok_or_else(unknown)?)

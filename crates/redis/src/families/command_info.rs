@@ -4,7 +4,7 @@ use resp::Writer;
 
 use crate::args::{is_keyword, lowercase};
 use crate::command::{ANYTIME, Category, Command, row};
-use crate::keyspec::{Keys, Legacy, Span, legacy};
+use crate::keyspec::{Keys, Span, legacy};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
@@ -81,7 +81,6 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_details(command: &Command, writer: &mut Writer<'_>) {
-    let Legacy { first, last, step } = legacy(&command.keys);
     let is_movable = command.key_specs().any(|keys| !keys.is_fixed());
     writer.array(10);
     writer.bulk(command.full_name().as_bytes());
@@ -91,12 +90,10 @@ fn write_details(command: &Command, writer: &mut Writer<'_>) {
     if is_movable {
         writer.simple("movablekeys");
     }
-    writer.integer(first);
-    writer.integer(last);
-    writer.integer(step);
-    let categories = command.all_categories();
-    writer.set(categories.len());
-    categories.iter().for_each(|category| writer.simple(format!("@{}", category.name())));
+    legacy(&command.keys).into_iter().for_each(|number| writer.integer(number));
+    let categories = Category::ALL.iter().filter(|(_, category)| command.is_in(*category));
+    writer.set(categories.clone().count());
+    categories.for_each(|(name, _)| writer.simple(format!("@{name}")));
     writer.set(command.tips.len());
     command.tips.iter().for_each(|tip| writer.bulk(tip.as_bytes()));
     writer.set(command.key_specs().count());

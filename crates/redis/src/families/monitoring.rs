@@ -54,7 +54,7 @@ fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let (hub, id) = (Rc::clone(&request.session.hub), request.session.id);
     let act = move |writer: &mut resp::Writer<'_>| {
-        hub.add_monitor(id);
+        hub.monitors.borrow_mut().insert(id);
         writer.ok();
     };
     request.run_round(Vec::new(), Then::act(act))

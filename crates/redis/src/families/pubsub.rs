@@ -13,7 +13,6 @@ use crate::continuation::Then;
 use crate::families::command_info::HELP;
 use crate::hub::{ClientAction, Kind, Publication};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::{Step, glob};
 
@@ -36,22 +35,22 @@ const fn subcommand(
 pub(crate) const COMMANDS: &[Command] = &[
     row("subscribe", -2, "2.0.0", "Listen for messages published to the given channels")
         .flags(SUBSCRIBING)
-        .run(|request| add_subscriptions(request, "subscribe", Kind::Channel)),
+        .run(|request| add_subscriptions(request, Kind::Channel)),
     row("unsubscribe", -1, "2.0.0", "Stop listening for messages posted to the given channels")
         .flags(SUBSCRIBING)
-        .run(|request| remove_subscriptions(request, "unsubscribe", Kind::Channel)),
+        .run(|request| remove_subscriptions(request, Kind::Channel)),
     row("psubscribe", -2, "2.0.0", "Listen for messages of channels that match the patterns")
         .flags(SUBSCRIBING)
-        .run(|request| add_subscriptions(request, "psubscribe", Kind::Pattern)),
+        .run(|request| add_subscriptions(request, Kind::Pattern)),
     row("punsubscribe", -1, "2.0.0", "Stop listening for channels that match the patterns")
         .flags(SUBSCRIBING)
-        .run(|request| remove_subscriptions(request, "punsubscribe", Kind::Pattern)),
+        .run(|request| remove_subscriptions(request, Kind::Pattern)),
     row("ssubscribe", -2, "7.0.0", "Listen for messages published to the given shard channels")
         .flags(SUBSCRIBING)
-        .run(|request| add_subscriptions(request, "ssubscribe", Kind::Shard)),
+        .run(|request| add_subscriptions(request, Kind::Shard)),
     row("sunsubscribe", -1, "7.0.0", "Stop listening for messages of the given shard channels")
         .flags(SUBSCRIBING)
-        .run(|request| remove_subscriptions(request, "sunsubscribe", Kind::Shard)),
+        .run(|request| remove_subscriptions(request, Kind::Shard)),
     row("publish", 3, "2.0.0", "Post a message to a channel")
         .flags(PUBLISHING)
         .run(|request| publish_to(request, Kind::Channel)),
@@ -75,80 +74,56 @@ pub(crate) const COMMANDS: &[Command] = &[
 
 /// Rejects the commands that a subscribed RESP2 client may not run.
 pub(crate) fn check(request: &Request<'_, '_>) -> Result<(), Refusal> {
-    const ALLOWED: [&str; 9] = [
-        "ping",
-        "subscribe",
-        "ssubscribe",
-        "sunsubscribe",
-        "unsubscribe",
-        "psubscribe",
-        "punsubscribe",
-        "quit",
-        "reset",
-    ];
-    if !request.session.is_in_subscriber_mode() {
+    let command = request.command;
+    if !request.session.is_in_subscriber_mode()
+        || command.is_subscribing()
+        || command.container.is_none() && matches!(command.name, "ping" | "quit" | "reset")
+    {
         return Ok(());
     }
-    if request.command.container.is_none() && ALLOWED.contains(&request.command.name) {
-        return Ok(());
-    }
-    let name = request.command.full_name();
+    let name = command.full_name();
     Err(Refusal::owned(format!(
         "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \
          are allowed in this context"
     )))
 }
 
-/// The subscription count for a confirmation. Shard channels are counted separately.
-fn count(request: &Request<'_, '_>, kind: Kind) -> i64 {
+/// Confirms a change with the count of subscriptions. Shard channels are counted separately.
+fn confirm(request: &mut Request<'_, '_>, channel: Option<&[u8]>, kind: Kind) {
     let kinds: &[Kind] =
         if kind == Kind::Shard { &[Kind::Shard] } else { &[Kind::Channel, Kind::Pattern] };
-    integer(request.session.hub.channels.borrow().count(request.session.id, kinds))
+    request.writer.push(3);
+    request.writer.bulk(request.command.name.as_bytes());
+    request.writer.optional(channel);
+    request.writer.count(request.session.hub.channels.borrow().count(request.session.id, kinds));
 }
 
-fn confirm(request: &mut Request<'_, '_>, word: &str, name: Option<&[u8]>, kind: Kind) {
-    let count = count(request, kind);
-    let writer = &mut *request.writer;
-    writer.push(3);
-    writer.bulk(word.as_bytes());
-    writer.optional(name);
-    writer.integer(count);
-}
-
-fn add_subscriptions(
-    request: &mut Request<'_, '_>,
-    word: &str,
-    kind: Kind,
-) -> Result<Step, Refusal> {
+fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let names = request.args_after_name();
     if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR SUBSCRIBE isn't allowed in a transaction"));
     }
-    let held = request.session.hub.subscription_count(request.session.id);
-    if held + names.len() > COUNT_MAX {
+    let count = request.session.hub.subscription_count(request.session.id);
+    if count + names.len() > COUNT_MAX {
         return Err(Refusal::text("ERR too many channels for one connection"));
     }
     for name in names {
         request.session.hub.channels.borrow_mut().subscribe(request.session.id, kind, name);
-        confirm(request, word, Some(name), kind);
+        confirm(request, Some(name), kind);
     }
     Ok(Step::Reply)
 }
 
-fn remove_subscriptions(
-    request: &mut Request<'_, '_>,
-    word: &str,
-    kind: Kind,
-) -> Result<Step, Refusal> {
+fn remove_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let named = owned(request.args_after_name());
-    let held = || request.session.hub.channels.borrow().names(request.session.id, kind);
-    let names = if named.is_empty() { held() } else { named };
+    let all = || request.session.hub.channels.borrow().names(request.session.id, kind);
+    let names = if named.is_empty() { all() } else { named };
     if names.is_empty() {
-        confirm(request, word, None, kind);
+        confirm(request, None, kind);
     }
     for name in names {
         request.session.hub.channels.borrow_mut().unsubscribe(request.session.id, kind, &name);
-        confirm(request, word, Some(&name), kind);
+        confirm(request, Some(&name), kind);
     }
     Ok(Step::Reply)
 }

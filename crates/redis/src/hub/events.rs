@@ -64,8 +64,9 @@ impl EventClasses {
     /// Formats the parameter as Redis does.
     pub(crate) fn show(self) -> String {
         let (head, skipped) = if self.0 & ALL == ALL { ("A", ALL_COUNT) } else { ("", 0) };
-        let rest = CLASSES.char_indices().filter(|(at, _)| *at >= skipped && self.0 >> at & 1 == 1);
-        rest.fold(head.to_owned(), |text, (_, letter)| text + &letter.to_string())
+        let others =
+            CLASSES.char_indices().filter(|(at, _)| *at >= skipped && self.0 >> at & 1 == 1);
+        head.chars().chain(others.map(|(_, letter)| letter)).collect()
     }
 
     pub(crate) fn has(self, letter: char) -> bool {
@@ -169,8 +170,7 @@ impl KeyEvent {
         let counts = matches!(
             self.name,
             "del" | "expire" | "persist" | "sadd" | "srem" | "hdel" | "zrem" | "lrem" | "pfadd"
-        ) || self.name.ends_with("zrem")
-            || self.class == 't' && self.name != "xgroup-delconsumer";
+        ) || self.class == 't' && self.name != "xgroup-delconsumer";
         match outcome {
             Outcome::Failed(_) | Outcome::Nothing => false,
             Outcome::Value(_) | Outcome::Integer(0) if self.is_conditional => false,

@@ -16,7 +16,7 @@ pub(crate) struct Login {
 
 impl Login {
     pub(crate) fn accept(self, session: &mut Session, writer: &mut Writer<'_>) {
-        session.set_user(self.user);
+        session.set_user(Some(self.user));
         match self.greeting {
             Some(greeting) => greeting.execute(session, writer),
             None => writer.ok(),
@@ -49,7 +49,7 @@ pub(crate) const WRONG: Refusal =
 
 /// Completes a login after the driver has verified the password, and writes the reply.
 pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: &mut Writer<'_>) {
-    writer.set_protocol(session.protocol);
+    writer.set_protocol(session.protocol());
     let Some(login) = session.login.take() else { return };
     // The user may have been disabled in the meantime.
     if is_accepted && session.guard.active(&login.user).is_some() {
@@ -64,7 +64,7 @@ fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
     writer.map(7);
     writer.field("server").bulk(b"redis");
     writer.field("version").bulk(REDIS_VERSION.as_bytes());
-    writer.field("proto").integer(protocol_number(session.protocol));
+    writer.field("proto").integer(protocol_number(session.protocol()));
     writer.field("id").count(session.id.0);
     writer.field("mode").bulk(b"cluster");
     writer.field("role").bulk(b"master");

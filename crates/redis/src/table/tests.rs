@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::command::Flag;
+use crate::command::{Category, Flag};
 use crate::keyspec::Span;
 
 #[test]
@@ -27,6 +27,11 @@ fn every_row_is_found_by_its_name_in_any_case() {
         assert!(by_full_name(odd.as_bytes()).is_none(), "{odd}");
     }
     assert!(command(&[b'a'; 64]).is_none());
+}
+
+#[test]
+fn categories_are_listed_in_their_order() {
+    assert!(Category::ALL.iter().all(|(name, category)| category.name() == *name));
 }
 
 #[test]

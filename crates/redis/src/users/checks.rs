@@ -35,24 +35,6 @@ pub struct AccessRequest<'a> {
     pub is_write: bool,
 }
 
-/// The channel arguments of the pub/sub commands.
-const CHANNELS: &[(&str, ChannelArgs)] = &[
-    ("publish", ChannelArgs::First),
-    ("spublish", ChannelArgs::First),
-    ("subscribe", ChannelArgs::All),
-    ("ssubscribe", ChannelArgs::All),
-    ("psubscribe", ChannelArgs::Patterns),
-];
-
-/// Which arguments are channels.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ChannelArgs {
-    First,
-    All,
-    /// Patterns, each of which must literally equal one of the user's.
-    Patterns,
-}
-
 impl User {
     /// Checks a command with its keys, channels and database. `args` includes the name.
     pub(crate) fn check(
@@ -83,12 +65,8 @@ impl User {
 
     /// `SORT` with `BY` or `GET` reads data-dependent keys, so it needs read access to all keys.
     fn check_patterns(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denial> {
-        let is_sort = matches!((command.container, command.name), (None, "sort" | "sort_ro"));
-        let words = args.get(2..).unwrap_or_default();
-        let is_option =
-            |word: &&[u8]| word.eq_ignore_ascii_case(b"by") || word.eq_ignore_ascii_case(b"get");
         let may_read_all = self.keys.iter().any(|one| one.may_read && one.pattern == b"*");
-        match is_sort && words.iter().any(is_option) && !may_read_all {
+        match command.is_sort_with_lookups(args.get(2..).unwrap_or_default()) && !may_read_all {
             true => Err(Denial::Key(b"*".to_vec())),
             false => Ok(()),
         }
@@ -107,9 +85,7 @@ impl User {
         if !self.may_run(command) {
             return Err(Denial::Command(command.full_name()));
         }
-        if !self.may_use_database(access_request.database) {
-            return Err(Denial::Database(access_request.database));
-        }
+        self.check_database(access_request.database)?;
         access_request.key.map_or(Ok(()), |key| {
             self.check_key(key, !access_request.is_write, access_request.is_write)
         })
@@ -125,32 +101,33 @@ impl User {
     }
 
     fn check_channels(&self, command: &Command, args: &[&[u8]]) -> Result<(), Denial> {
-        let found = CHANNELS.iter().find(|(name, _)| *name == command.name);
-        let Some((_, kind)) = found.filter(|_| command.container.is_none()) else {
-            return Ok(());
+        let mut channels = args.iter().skip(1);
+        let denied = match (command.container, command.name) {
+            (None, "publish" | "spublish") => {
+                channels.next().filter(|one| !self.may_use_channel(one))
+            }
+            (None, "subscribe" | "ssubscribe") => channels.find(|one| !self.may_use_channel(one)),
+            (None, "psubscribe") => channels.find(|one| !self.may_use_pattern(one)),
+            _ => None,
         };
-        let count = if *kind == ChannelArgs::First { 1 } else { usize::MAX };
-        match args.iter().skip(1).take(count).find(|channel| !self.may_use(*kind, channel)) {
-            Some(channel) => Err(Denial::Channel(channel.to_vec())),
-            None => Ok(()),
-        }
+        denied.map_or(Ok(()), |channel| Err(Denial::Channel(channel.to_vec())))
     }
 
-    fn may_use(&self, kind: ChannelArgs, channel: &[u8]) -> bool {
-        self.channels.iter().any(|pattern| match kind {
-            ChannelArgs::Patterns => pattern == b"*" || pattern == channel,
-            ChannelArgs::First | ChannelArgs::All => glob::matches_exactly(pattern, channel),
-        })
+    fn may_use_channel(&self, channel: &[u8]) -> bool {
+        self.channels.iter().any(|pattern| glob::matches_exactly(pattern, channel))
+    }
+
+    /// A pattern must literally equal one of the user's.
+    fn may_use_pattern(&self, pattern: &[u8]) -> bool {
+        self.channels.iter().any(|allowed| allowed == b"*" || allowed == pattern)
     }
 
     /// Whether the user may still receive a push message that it subscribed to.
     pub(crate) fn may_receive(&self, push: &Push) -> bool {
         match push {
-            Push::Message { pattern: Some(pattern), .. } => {
-                self.may_use(ChannelArgs::Patterns, pattern)
-            }
+            Push::Message { pattern: Some(pattern), .. } => self.may_use_pattern(pattern),
             Push::Message { publication, pattern: None } => {
-                self.may_use(ChannelArgs::All, &publication.channel)
+                self.may_use_channel(&publication.channel)
             }
             Push::Invalidate(_) | Push::RedirectBroken(_) => true,
             Push::Command(_) => {
