@@ -37,7 +37,7 @@ fn main() {
 fn parse(parser: &mut Parser, buffer: &[u8]) {
     let (mut start, mut count) = (0, 0);
     while let Ok(Parsed::Command { command, consumed }) = parser.parse(&buffer[start..]) {
-        black_box((command.name(), command.get(1), command.get(2)));
+        command.iter().for_each(|arg| _ = black_box(arg));
         start += consumed;
         count += 1;
     }

@@ -6,16 +6,16 @@
 //! command is an ordinary byte, whereas Redis would wait for more input until its line limit.
 
 mod ahead;
-mod command;
 mod error;
 mod header;
 mod inline;
+
+use std::ops::Range;
 
 use memchr::memchr;
 
 use crate::limits::{Limits, Trust};
 pub use ahead::peek_commands;
-pub use command::{ArgRange, Command};
 pub use error::ProtocolError;
 use header::{LINE_END_SIZE, bulk_size, multibulk_count, short_header};
 
@@ -44,6 +44,24 @@ pub enum Parsed<'a> {
     },
 }
 
+/// One command: at least one argument, the first being its name.
+#[derive(Clone, Copy, Debug)]
+pub struct Command<'a> {
+    /// A part of the connection's buffer, or of the parser for an inline command, whose quotes had
+    /// to be undone.
+    bytes: &'a [u8],
+    args: &'a [Range<usize>],
+}
+
+impl<'a> Command<'a> {
+    /// Returns all arguments in order, the name included.
+    #[inline]
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+        let bytes = self.bytes;
+        self.args.iter().map(move |range| &bytes[range.clone()])
+    }
+}
+
 /// The state of one connection between two reads.
 ///
 /// ```
@@ -62,7 +80,7 @@ pub struct Parser {
     trust: Trust,
     progress: Progress,
     failure: Option<ProtocolError>,
-    args: Vec<ArgRange>,
+    args: Vec<Range<usize>>,
     inline: Vec<u8>,
 }
 
@@ -118,7 +136,7 @@ impl Parser {
     /// Returns the bytes of memory that the parser holds beside the connection's buffer.
     #[must_use]
     pub const fn memory_size(&self) -> usize {
-        self.args.capacity() * size_of::<ArgRange>() + self.inline.capacity()
+        self.args.capacity() * size_of::<Range<usize>>() + self.inline.capacity()
     }
 
     /// Finds the command at the front of `buffer`.
@@ -143,7 +161,7 @@ impl Parser {
                         Source::Buffer => &bytes[..consumed],
                         Source::Inline => &self.inline,
                     };
-                    let command = Command::new(bytes, &self.args);
+                    let command = Command { bytes, args: &self.args };
                     return Ok(Parsed::Command { command, consumed: start + consumed });
                 }
                 Step::Empty { consumed } => start += consumed,
@@ -219,7 +237,7 @@ impl Parser {
                 self.progress.bulk_size = Some(size);
                 return Ok(Step::Incomplete { needed: next - bytes.len() });
             }
-            self.args.push(ArgRange { start, end });
+            self.args.push(start..end);
             self.progress.position = next;
             self.progress.bulk_size = None;
             self.progress.args_missing -= 1;

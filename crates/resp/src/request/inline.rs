@@ -8,13 +8,15 @@
 //!
 //! A closing quote has to be followed by a blank or by the end of the line.
 
-use super::{ArgRange, ProtocolError};
+use std::ops::Range;
+
+use super::ProtocolError;
 
 /// Splits a line, without its end, into arguments laid one after the other in `text`.
 pub(super) fn split(
     mut line: &[u8],
     text: &mut Vec<u8>,
-    args: &mut Vec<ArgRange>,
+    args: &mut Vec<Range<usize>>,
 ) -> Result<(), ProtocolError> {
     loop {
         let blanks = line.iter().take_while(|&&byte| is_space(byte)).count();
@@ -24,7 +26,7 @@ pub(super) fn split(
         }
         let start = text.len();
         line = split_one(line, text)?;
-        args.push(ArgRange { start, end: text.len() });
+        args.push(start..text.len());
     }
 }
 
@@ -37,8 +39,8 @@ fn split_one<'a>(line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], Protoco
     let (bare, rest) = line.split_at(bare_size);
     text.extend_from_slice(bare);
     let rest = match rest {
-        [b'"', quoted @ ..] => unquote(quoted, text, double_quoted)?,
-        [b'\'', quoted @ ..] => unquote(quoted, text, single_quoted)?,
+        [b'"', quoted @ ..] => double_quoted(quoted, text)?,
+        [b'\'', quoted @ ..] => single_quoted(quoted, text)?,
         _ => return Ok(rest),
     };
     match rest.first() {
@@ -47,50 +49,31 @@ fn split_one<'a>(line: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], Protoco
     }
 }
 
-/// One piece of a quoted part.
-enum Piece<'a> {
-    Byte(u8, &'a [u8]),
-    Close(&'a [u8]),
-    Unclosed,
+/// Reads up to the closing quote, and returns what follows it.
+fn double_quoted<'a>(mut quoted: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], ProtocolError> {
+    loop {
+        let (byte, size) = match *quoted {
+            [] => return Err(ProtocolError::UnbalancedQuotes),
+            [b'"', ..] => return Ok(&quoted[1..]),
+            [b'\\', b'x', high, low, ..] if let Some(byte) = hex_byte(high, low) => (byte, 4),
+            [b'\\', escaped, ..] => (unescape(escaped), 2),
+            [byte, ..] => (byte, 1),
+        };
+        text.push(byte);
+        quoted = &quoted[size..];
+    }
 }
 
-fn unquote<'a>(
-    mut quoted: &'a [u8],
-    text: &mut Vec<u8>,
-    next: fn(&'a [u8]) -> Piece<'a>,
-) -> Result<&'a [u8], ProtocolError> {
+fn single_quoted<'a>(mut quoted: &'a [u8], text: &mut Vec<u8>) -> Result<&'a [u8], ProtocolError> {
     loop {
-        match next(quoted) {
-            Piece::Byte(byte, rest) => {
-                text.push(byte);
+        match quoted {
+            [] => return Err(ProtocolError::UnbalancedQuotes),
+            [b'\'', rest @ ..] => return Ok(rest),
+            [b'\\', byte @ b'\'', rest @ ..] | [byte, rest @ ..] => {
+                text.push(*byte);
                 quoted = rest;
             }
-            Piece::Close(rest) => return Ok(rest),
-            Piece::Unclosed => return Err(ProtocolError::UnbalancedQuotes),
         }
-    }
-}
-
-fn double_quoted(quoted: &[u8]) -> Piece<'_> {
-    match quoted {
-        [] => Piece::Unclosed,
-        [b'"', rest @ ..] => Piece::Close(rest),
-        [b'\\', b'x', high, low, rest @ ..]
-            if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
-        {
-            Piece::Byte(hex_value(*high) << 4 | hex_value(*low), rest)
-        }
-        [b'\\', escaped, rest @ ..] => Piece::Byte(unescape(*escaped), rest),
-        [byte, rest @ ..] => Piece::Byte(*byte, rest),
-    }
-}
-
-fn single_quoted(quoted: &[u8]) -> Piece<'_> {
-    match quoted {
-        [] => Piece::Unclosed,
-        [b'\'', rest @ ..] => Piece::Close(rest),
-        [b'\\', b'\'', rest @ ..] => Piece::Byte(b'\'', rest),
-        [byte, rest @ ..] => Piece::Byte(*byte, rest),
     }
 }
 
@@ -105,13 +88,10 @@ const fn unescape(byte: u8) -> u8 {
     }
 }
 
-/// The value of a byte that is a hexadecimal digit.
-const fn hex_value(digit: u8) -> u8 {
-    match digit {
-        b'0'..=b'9' => digit - b'0',
-        b'a'..=b'f' => digit - b'a' + 10,
-        _ => digit - b'A' + 10,
-    }
+/// The byte that two hexadecimal digits stand for.
+fn hex_byte(high: u8, low: u8) -> Option<u8> {
+    let digit = |digit| char::from(digit).to_digit(16);
+    u8::try_from(digit(high)? << 4 | digit(low)?).ok()
 }
 
 /// Whitespace between arguments. Vertical tab and form feed do not end an unquoted argument.

@@ -2,7 +2,7 @@
 //!
 //! `STARLING_SEEDS` sets how many seeds are tried.
 
-use resp::{ArgRange, Limits, Reply, ReplyLimits, ReplyParser, Trust};
+use resp::{Limits, Reply, ReplyLimits, ReplyParser, Trust};
 
 use crate::connection::{ServerSide, read, understand};
 use crate::{replies, requests};
@@ -67,7 +67,8 @@ fn garbage_requests_cost_no_more_than_their_bytes() {
         let mut server = ServerSide::new(Limits::default(), trust);
         pieces.iter().for_each(|piece| server.receive(piece));
         // Vectors start at four elements or eight bytes and then double.
-        let bound = (input.len() + 4) * 2 * size_of::<ArgRange>() + input.len() * 2 + 8;
+        let bound =
+            (input.len() + 4) * 2 * size_of::<std::ops::Range<usize>>() + input.len() * 2 + 8;
         assert!(server.parser.memory_size() <= bound, "seed {seed}");
         let whole = understand(Limits::default(), trust, [input.as_slice()]);
         assert_eq!(server.understood(), whole, "seed {seed}: {}", input.escape_ascii());

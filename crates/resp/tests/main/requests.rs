@@ -222,11 +222,11 @@ fn a_password_lifts_the_bounds_within_a_pipeline() {
     parser.set_trust(Trust::Unauthenticated);
     let buffer = [b"AUTH secret\r\n*1\r\n$20000\r\n".to_vec(), vec![b'x'; 20_002]].concat();
     let Ok(Parsed::Command { command, consumed }) = parser.parse(&buffer) else { panic!() };
-    assert_eq!((command.name(), command.count()), (b"AUTH".as_slice(), 2));
+    assert_eq!(command.iter().collect::<Vec<_>>(), [b"AUTH".as_slice(), b"secret"]);
     parser.set_trust(Trust::Authenticated);
     let rest = &buffer[consumed..];
     let Ok(Parsed::Command { command, consumed }) = parser.parse(rest) else { panic!() };
-    assert_eq!((command.name().len(), consumed), (20_000, rest.len()));
+    assert_eq!((command.iter().next().unwrap().len(), consumed), (20_000, rest.len()));
 }
 
 #[test]
@@ -246,13 +246,9 @@ fn arguments_are_ranges_of_the_buffer_itself() {
     let mut parser = Parser::new(Limits::default());
     let Ok(Parsed::Command { command, consumed }) = parser.parse(buffer) else { panic!() };
     assert_eq!(&buffer[consumed..], b"rest");
-    let key = command.get(1).unwrap();
+    let key = command.iter().last().unwrap();
     assert_eq!(key, b"key");
     assert!(buffer.as_ptr_range().contains(&key.as_ptr()), "the key was copied");
-    let range = command.ranges()[1];
-    assert_eq!(&command.bytes()[range.start..range.end], b"key");
-    assert_eq!(command.get(2), None);
-    assert_eq!(command.bytes(), b"*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n");
 }
 
 #[test]

@@ -144,7 +144,7 @@ fn a_large_value_in_small_pieces_is_one_command() {
     }
     assert_eq!(calls_count, 6_400);
     let Ok(Parsed::Command { command, consumed }) = parser.parse(&input) else { panic!() };
-    assert_eq!(command.get(2).map(<[u8]>::len), Some(value.len()));
+    assert_eq!(command.iter().nth(2).map(<[u8]>::len), Some(value.len()));
     assert_eq!(consumed, input.len());
 }
 
@@ -158,7 +158,7 @@ fn many_small_arguments_in_small_pieces_are_one_command() {
         assert!(matches!(parsed, Parsed::Incomplete { consumed: 0, .. }), "{end}");
     }
     let Ok(Parsed::Command { command, .. }) = parser.parse(&input) else { panic!() };
-    assert_eq!(command.count(), 200_000);
+    assert_eq!(command.iter().len(), 200_000);
     assert!(command.iter().all(|arg| arg == b"ab"));
 }
 
