@@ -77,8 +77,8 @@ fn commands(ends: &[usize], stream: &[u8]) -> Vec<Option<Vec<Vec<u8>>>> {
                     found.push(Some(command.iter().map(<[u8]>::to_vec).collect()));
                     start += consumed;
                 }
-                Ok(Parsed::Incomplete { consumed, needed }) => {
-                    assert!(0 < needed && consumed <= end - start);
+                Ok(Parsed::Incomplete { consumed }) => {
+                    assert!(consumed <= end - start);
                     start += consumed;
                     break;
                 }

@@ -38,9 +38,6 @@ pub enum Parsed<'a> {
     Incomplete {
         /// Bytes to drop from the front of the buffer before the next call (empty commands).
         consumed: usize,
-        /// At least this many more bytes are needed. The client claims this: read towards it,
-        /// but reserve memory only as bytes arrive.
-        needed: usize,
     },
 }
 
@@ -72,7 +69,7 @@ impl<'a> Command<'a> {
 /// let Ok(Parsed::Command { command, consumed }) = parser.parse(buffer) else { panic!() };
 /// assert_eq!(command.iter().collect::<Vec<_>>(), [b"GET", b"key"]);
 /// let rest = &buffer[consumed..];
-/// assert!(matches!(parser.parse(rest), Ok(Parsed::Incomplete { consumed: 0, needed: 1 })));
+/// assert!(matches!(parser.parse(rest), Ok(Parsed::Incomplete { consumed: 0 })));
 /// ```
 #[derive(Debug)]
 pub struct Parser {
@@ -101,7 +98,7 @@ struct Progress {
 enum Step {
     Command { consumed: usize, source: Source },
     Empty { consumed: usize },
-    Incomplete { needed: usize },
+    Incomplete,
 }
 
 /// Where the arguments of a complete command lie.
@@ -165,9 +162,7 @@ impl Parser {
                     return Ok(Parsed::Command { command, consumed: start + consumed });
                 }
                 Step::Empty { consumed } => start += consumed,
-                Step::Incomplete { needed } => {
-                    return Ok(Parsed::Incomplete { consumed: start, needed });
-                }
+                Step::Incomplete => return Ok(Parsed::Incomplete { consumed: start }),
             }
         }
     }
@@ -178,7 +173,7 @@ impl Parser {
         }
         self.forget_args();
         match bytes.first() {
-            None => Ok(Step::Incomplete { needed: 1 }),
+            None => Ok(Step::Incomplete),
             Some(b'*') => self.step_multibulk(bytes),
             Some(_) => self.step_inline(bytes),
         }
@@ -201,7 +196,7 @@ impl Parser {
             Some((count, next)) => (Some(count), next),
             None => match self.find_header_end(bytes, ProtocolError::MultibulkLineSize)? {
                 Some(end) => (multibulk_count(&bytes[1..end])?, end + LINE_END_SIZE),
-                None => return Ok(Step::Incomplete { needed: 1 }),
+                None => return Ok(Step::Incomplete),
             },
         };
         let Some(count) = count.filter(|&count| count > 0) else {
@@ -227,15 +222,13 @@ impl Parser {
 
     fn step_args(&mut self, bytes: &[u8]) -> Result<Step, ProtocolError> {
         while self.progress.args_missing > 0 {
-            let Some(size) = self.bulk_size(bytes)? else {
-                return Ok(Step::Incomplete { needed: 1 });
-            };
+            let Some(size) = self.bulk_size(bytes)? else { return Ok(Step::Incomplete) };
             let start = self.progress.position;
             let end = start + size;
             let next = end + LINE_END_SIZE;
             if bytes.len() < next {
                 self.progress.bulk_size = Some(size);
-                return Ok(Step::Incomplete { needed: next - bytes.len() });
+                return Ok(Step::Incomplete);
             }
             self.args.push(start..end);
             self.progress.position = next;
@@ -314,7 +307,7 @@ impl Parser {
 
     fn step_inline(&mut self, bytes: &[u8]) -> Result<Step, ProtocolError> {
         let Some(end) = self.find_line_end(bytes, b'\n', ProtocolError::InlineSize)? else {
-            return Ok(Step::Incomplete { needed: 1 });
+            return Ok(Step::Incomplete);
         };
         self.progress = Progress::default();
         let consumed = end + 1;

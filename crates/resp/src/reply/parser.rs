@@ -27,8 +27,6 @@ pub enum ParsedReply {
     Incomplete {
         /// Bytes to drop from the front of the buffer before the next call.
         consumed: usize,
-        /// At least this many more bytes are needed.
-        needed: usize,
     },
 }
 
@@ -80,7 +78,7 @@ enum Shape {
 enum Token {
     Leaf { reply: Reply, size: usize },
     Header { shape: Shape, count: usize, size: usize },
-    Incomplete { needed: usize },
+    Incomplete,
 }
 
 /// A line without its marker and its end, and its size with both.
@@ -121,9 +119,7 @@ impl ReplyParser {
         let mut consumed = 0;
         loop {
             let (reply, size) = match self.token(buffer.get(consumed..).unwrap_or_default())? {
-                Token::Incomplete { needed } => {
-                    return Ok(ParsedReply::Incomplete { consumed, needed });
-                }
+                Token::Incomplete => return Ok(ParsedReply::Incomplete { consumed }),
                 Token::Leaf { reply, size } => (self.add(reply), size),
                 Token::Header { shape, count, size } => (self.open(shape, count)?, size),
             };
@@ -195,11 +191,11 @@ impl ReplyParser {
     }
 
     fn token(&mut self, bytes: &[u8]) -> Result<Token, ReplyError> {
-        let Some(&marker) = bytes.first() else { return Ok(Token::Incomplete { needed: 1 }) };
+        let Some(&marker) = bytes.first() else { return Ok(Token::Incomplete) };
         if !b"+-:_,#($!=*%~>|".contains(&marker) {
             return Err(ReplyError::Kind(marker));
         }
-        let Some(line) = self.line(bytes)? else { return Ok(Token::Incomplete { needed: 1 }) };
+        let Some(line) = self.line(bytes)? else { return Ok(Token::Incomplete) };
         if line.size > self.limits.reply_size_max.saturating_sub(self.reply_size) {
             return Err(ReplyError::ReplySize);
         }
@@ -243,9 +239,7 @@ impl ReplyParser {
         if size > self.limits.reply_size_max.saturating_sub(self.reply_size) {
             return Err(ReplyError::ReplySize);
         }
-        let Some(body) = bytes.get(line.size..size) else {
-            return Ok(Token::Incomplete { needed: size - bytes.len() });
-        };
+        let Some(body) = bytes.get(line.size..size) else { return Ok(Token::Incomplete) };
         let text = body.strip_suffix(LINE_END).ok_or(ReplyError::LineEnd)?;
         let reply = match marker {
             b'$' => Reply::Bulk(text.to_vec()),
@@ -274,11 +268,10 @@ fn header(marker: u8, line: &Line<'_>) -> Result<Token, ReplyError> {
 fn length(marker: u8, text: &[u8]) -> Result<Option<usize>, ReplyError> {
     match parse_integer(text) {
         Some(-1) if matches!(marker, b'$' | b'*') => Ok(None),
-        Some(length) => match usize::try_from(length) {
-            Ok(length) => Ok(Some(length)),
-            Err(_) => Err(ReplyError::Value(marker)),
-        },
-        None => Err(ReplyError::Value(marker)),
+        length => {
+            let length = length.and_then(|length| usize::try_from(length).ok());
+            length.map(Some).ok_or(ReplyError::Value(marker))
+        }
     }
 }
 
@@ -289,7 +282,7 @@ fn scalar(marker: u8, text: &[u8]) -> Result<Reply, ReplyError> {
         b'-' => Some(Reply::Error(text.to_vec())),
         b':' => parse_integer(text.strip_prefix(b"+").unwrap_or(text)).map(Reply::Integer),
         b'_' => text.is_empty().then_some(Reply::Null),
-        b',' => double(text).map(Reply::Double),
+        b',' => str::from_utf8(text).ok().and_then(|text| text.parse().ok()).map(Reply::Double),
         b'#' => match text {
             b"t" => Some(Reply::Boolean(true)),
             b"f" => Some(Reply::Boolean(false)),
@@ -298,13 +291,6 @@ fn scalar(marker: u8, text: &[u8]) -> Result<Reply, ReplyError> {
         _ => is_big_number(text).then(|| Reply::BigNumber(text.to_vec())),
     };
     reply.ok_or(ReplyError::Value(marker))
-}
-
-fn double(text: &[u8]) -> Option<f64> {
-    match text {
-        b"nan" | b"-nan" => Some(f64::NAN),
-        _ => str::from_utf8(text).ok()?.parse().ok(),
-    }
 }
 
 fn is_big_number(text: &[u8]) -> bool {

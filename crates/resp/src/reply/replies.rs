@@ -47,7 +47,7 @@ impl Replies {
                 self.done += consumed;
                 Ok(Some(reply))
             }
-            ParsedReply::Incomplete { consumed, .. } => {
+            ParsedReply::Incomplete { consumed } => {
                 self.done += consumed;
                 Ok(None)
             }

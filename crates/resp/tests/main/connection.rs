@@ -44,8 +44,7 @@ impl ServerSide {
                     self.understood.commands.push(args);
                     start += consumed;
                 }
-                Ok(Parsed::Incomplete { consumed, needed }) => {
-                    assert!(needed > 0);
+                Ok(Parsed::Incomplete { consumed }) => {
                     start += consumed;
                     break;
                 }
@@ -109,8 +108,7 @@ fn read_all(
                 replies.push(reply);
                 buffer.drain(..consumed);
             }
-            ParsedReply::Incomplete { consumed, needed } => {
-                assert!(needed > 0);
+            ParsedReply::Incomplete { consumed } => {
                 buffer.drain(..consumed);
                 return Ok(());
             }

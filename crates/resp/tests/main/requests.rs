@@ -252,22 +252,6 @@ fn arguments_are_ranges_of_the_buffer_itself() {
 }
 
 #[test]
-fn the_hint_says_how_much_is_missing() {
-    for (input, expected) in [
-        (b"".as_slice(), 1),
-        (b"*1\r\n$4\r\n", 6),
-        (b"*1\r\n$4\r\nPI", 4),
-        (b"*1\r\n$4\r\nPING\r", 1),
-        (b"*1\r\n$536870912\r\nabc", 536_870_911),
-        (b"*1048576\r\n", 1),
-    ] {
-        let mut parser = Parser::new(Limits::default());
-        let Ok(Parsed::Incomplete { consumed: 0, needed }) = parser.parse(input) else { panic!() };
-        assert_eq!(needed, expected, "{}", input.escape_ascii());
-    }
-}
-
-#[test]
 fn steady_traffic_needs_no_more_memory() {
     let mut pipeline = Vec::new();
     for _ in 0..16 {

@@ -124,7 +124,7 @@ fn parsed_bytes_are_not_scanned_again() {
         assert_eq!((command.iter().collect(), found), (expected, consumed), "{then:?}");
     }
     let mut parser = ReplyParser::new(ReplyLimits::default());
-    assert_eq!(parser.parse(b"+aaa"), Ok(ParsedReply::Incomplete { consumed: 0, needed: 1 }));
+    assert_eq!(parser.parse(b"+aaa"), Ok(ParsedReply::Incomplete { consumed: 0 }));
     let reply = Reply::Simple(b"\r\na".to_vec());
     assert_eq!(parser.parse(b"+\r\na\r\n"), Ok(ParsedReply::Complete { reply, consumed: 6 }));
 }
@@ -138,8 +138,7 @@ fn a_large_value_in_small_pieces_is_one_command() {
     let mut calls_count = 0;
     for end in (0..input.len()).step_by(16 << 10).skip(1) {
         let parsed = parser.parse(&input[..end]).unwrap();
-        let Parsed::Incomplete { consumed: 0, needed } = parsed else { panic!("{end}") };
-        assert_eq!(needed, input.len() - end);
+        assert!(matches!(parsed, Parsed::Incomplete { consumed: 0 }), "{end}");
         calls_count += 1;
     }
     assert_eq!(calls_count, 6_400);

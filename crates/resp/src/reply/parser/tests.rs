@@ -13,7 +13,7 @@ fn headers_alone_reserve_little() {
     let mut parser = ReplyParser::new(limits);
     let headers = "*200000\r\n".repeat(limits.depth_max);
     let parsed = parser.parse(headers.as_bytes()).unwrap();
-    assert_eq!(parsed, ParsedReply::Incomplete { consumed: headers.len(), needed: 1 });
+    assert_eq!(parsed, ParsedReply::Incomplete { consumed: headers.len() });
     assert_eq!(parser.open.len(), limits.depth_max);
     let bound = limits.depth_max * ELEMENTS_RESERVED_COUNT_MAX * size_of::<Reply>();
     assert!(reserved_size(&parser) <= bound);
@@ -23,7 +23,7 @@ fn headers_alone_reserve_little() {
 fn a_string_is_not_allocated_before_it_arrives() {
     let mut parser = ReplyParser::new(ReplyLimits::default());
     let parsed = parser.parse(b"*2\r\n$536870912\r\nabc").unwrap();
-    assert_eq!(parsed, ParsedReply::Incomplete { consumed: 4, needed: 536_870_911 });
+    assert_eq!(parsed, ParsedReply::Incomplete { consumed: 4 });
     assert!(reserved_size(&parser) <= ELEMENTS_RESERVED_COUNT_MAX * size_of::<Reply>());
 }
 
