@@ -1,5 +1,7 @@
 //! Numbers as C's `%g` prints them: that is how Lua and its libraries turn them into text.
 
+use mlua::Value;
+
 /// Whole numbers below this have all their digits in a double.
 const EXACT_MAX: f64 = 1e15;
 
@@ -31,9 +33,19 @@ pub(crate) fn general(value: f64, digits: usize) -> String {
 
 /// Truncates like a C cast on x86-64: values out of range give `i64::MIN`.
 #[expect(clippy::cast_possible_truncation, reason = "intended")]
-pub(crate) fn whole(value: f64) -> i64 {
+pub(crate) fn truncate(value: f64) -> i64 {
     let limit = 9_223_372_036_854_775_808.0;
     if (-limit..limit).contains(&value) { value as i64 } else { i64::MIN }
+}
+
+/// The value of a number. Lua 5.1 has only doubles, but `mlua` presents whole ones as integers.
+pub(crate) fn as_float(value: &Value) -> Option<f64> {
+    value.as_number().or(value.as_integer().map(|number| number as f64))
+}
+
+/// The index that a table key stands for, if it can be one of an array.
+pub(crate) fn as_index(key: &Value) -> Option<f64> {
+    as_float(key).filter(|index| index.fract() == 0.0 && *index >= 1.0)
 }
 
 fn without_zeros(text: &str) -> &str {

@@ -1,10 +1,12 @@
 //! Conversion between RESP replies and Lua values.
 
 use mlua::{BString, Lua, Table, Value};
-use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer, parse_integer};
+use resp::{
+    Aggregate, ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer, parse_integer,
+};
 
 use crate::budget::Budget;
-use crate::number::{general, whole};
+use crate::number::{as_float, general, truncate};
 
 /// How deep a reply may be nested.
 const DEPTH_MAX: usize = 1000;
@@ -89,120 +91,90 @@ fn to_value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Result<Value>
     }
 }
 
-/// Writes a script's return value; `protocol` is the one chosen with `redis.setresp`.
-pub(crate) fn write(
-    value: &Value,
-    protocol: Protocol,
-    writer: &mut Writer<'_>,
-    budget: &Budget<'_>,
-) -> mlua::Result<()> {
-    write_nested(value, protocol, writer, budget, 0)
+/// Writes a script's return value.
+pub(crate) struct ValueWriter<'a, 'w> {
+    pub(crate) writer: &'a mut Writer<'w>,
+    /// The protocol that the script has chosen with `redis.setresp`.
+    pub(crate) protocol: Protocol,
+    pub(crate) budget: Budget<'a>,
 }
 
-fn write_nested(
-    value: &Value,
-    protocol: Protocol,
-    writer: &mut Writer<'_>,
-    budget: &Budget<'_>,
-    depth: usize,
-) -> mlua::Result<()> {
-    budget.step(writer.size())?;
-    match value {
-        Value::String(text) => writer.bulk(&text.as_bytes()),
-        Value::Integer(value) => writer.integer(*value),
-        Value::Number(value) => writer.integer(whole(*value)),
-        Value::Boolean(value) if protocol == Protocol::Resp3 => writer.boolean(*value),
-        Value::Boolean(true) => writer.integer(1),
-        Value::Table(_) if depth >= DEPTH_MAX => writer.error("ERR reached lua stack limit"),
-        Value::Table(table) => write_table(table, protocol, writer, budget, depth + 1)?,
-        _ => writer.null(),
-    }
-    Ok(())
-}
-
-fn write_table(
-    table: &Table,
-    protocol: Protocol,
-    writer: &mut Writer<'_>,
-    budget: &Budget<'_>,
-    depth: usize,
-) -> mlua::Result<()> {
-    let text = |name: &str| match table.raw_get::<Value>(name) {
-        Ok(Value::String(text)) => Some(text),
-        _ => None,
-    };
-    // Only tables without an array part are checked for the special fields.
-    if table.raw_len() == 0 {
-        if let Some(problem) = text("err") {
-            writer.error(on_one_line(&problem.as_bytes()));
-            return Ok(());
-        }
-        if let Some(status) = text("ok") {
-            writer.simple(on_one_line(&status.as_bytes()));
-            return Ok(());
-        }
-        if write_typed(table, protocol, writer, budget, depth)? {
-            return Ok(());
-        }
-    }
-    let deferred = writer.defer(resp::Aggregate::Array);
-    let mut count = 0;
-    loop {
-        let element = table.raw_get::<Value>(count + 1)?;
-        if element.is_nil() {
-            writer.finish(deferred, count);
-            return Ok(());
-        }
-        write_nested(&element, protocol, writer, budget, depth)?;
-        count += 1;
-    }
-}
-
-/// Writes a table that represents a RESP3 type; returns false for any other table.
-fn write_typed(
-    table: &Table,
-    protocol: Protocol,
-    writer: &mut Writer<'_>,
-    budget: &Budget<'_>,
-    depth: usize,
-) -> mlua::Result<bool> {
-    match table.raw_get::<Value>("double")? {
-        Value::Number(value) => writer.double(value),
-        Value::Integer(value) => writer.double(value as f64),
-        _ => {
-            if let Value::String(digits) = table.raw_get::<Value>("big_number")? {
-                writer.big_number(on_one_line(&digits.as_bytes()));
-            } else if let Value::Table(shown) = table.raw_get::<Value>("verbatim_string")?
-                && let Value::String(format) = shown.raw_get::<Value>("format")?
-                && let Value::String(text) = shown.raw_get::<Value>("string")?
-            {
-                let mut name = *b"txt";
-                name.iter_mut().zip(&*format.as_bytes()).for_each(|(to, from)| *to = *from);
-                writer.verbatim(name, &text.as_bytes());
-            } else if let Value::Table(map) = table.raw_get::<Value>("map")? {
-                let deferred = writer.defer(resp::Aggregate::Map);
-                let mut count = 0;
-                for pair in map.pairs::<Value, Value>() {
-                    let (key, value) = pair?;
-                    write_nested(&key, protocol, writer, budget, depth)?;
-                    write_nested(&value, protocol, writer, budget, depth)?;
-                    count += 1;
-                }
-                writer.finish(deferred, count);
-            } else if let Value::Table(set) = table.raw_get::<Value>("set")? {
-                let deferred = writer.defer(resp::Aggregate::Set);
-                let mut count = 0;
-                for pair in set.pairs::<Value, Value>() {
-                    write_nested(&pair?.0, protocol, writer, budget, depth)?;
-                    count += 1;
-                }
-                writer.finish(deferred, count);
-            } else {
-                return Ok(false);
+impl ValueWriter<'_, '_> {
+    pub(crate) fn write(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
+        self.budget.step(self.writer.size())?;
+        match value {
+            Value::String(text) => self.writer.bulk(&text.as_bytes()),
+            Value::Integer(value) => self.writer.integer(*value),
+            Value::Number(value) => self.writer.integer(truncate(*value)),
+            Value::Boolean(value) if self.protocol == Protocol::Resp3 => {
+                self.writer.boolean(*value);
             }
+            Value::Boolean(true) => self.writer.integer(1),
+            Value::Table(_) if depth >= DEPTH_MAX => {
+                self.writer.error("ERR reached lua stack limit");
+            }
+            // Only tables without an array part are checked for the special fields.
+            Value::Table(table) if table.raw_len() == 0 => self.write_typed(table, depth + 1)?,
+            Value::Table(table) => self.write_array(table, depth + 1)?,
+            _ => self.writer.null(),
         }
+        Ok(())
     }
-    Ok(true)
+
+    fn write_array(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
+        let (header, mut count) = (self.writer.defer(Aggregate::Array), 0);
+        while let element = table.raw_get::<Value>(count + 1)?
+            && !element.is_nil()
+        {
+            self.write(&element, depth)?;
+            count += 1;
+        }
+        self.writer.finish(header, count);
+        Ok(())
+    }
+
+    /// Writes a table as the error, status or RESP3 type that its field names; else as an array.
+    fn write_typed(&mut self, table: &Table, depth: usize) -> mlua::Result<()> {
+        let field = |name: &str| table.raw_get::<Value>(name);
+        if let Value::String(problem) = field("err")? {
+            self.writer.error(on_one_line(&problem.as_bytes()));
+        } else if let Value::String(status) = field("ok")? {
+            self.writer.simple(on_one_line(&status.as_bytes()));
+        } else if let Some(value) = as_float(&field("double")?) {
+            self.writer.double(value);
+        } else if let Value::String(digits) = field("big_number")? {
+            self.writer.big_number(on_one_line(&digits.as_bytes()));
+        } else if let Value::Table(verbatim) = field("verbatim_string")?
+            && let Value::String(format) = verbatim.raw_get::<Value>("format")?
+            && let Value::String(text) = verbatim.raw_get::<Value>("string")?
+        {
+            let mut name = *b"txt";
+            name.iter_mut().zip(&*format.as_bytes()).for_each(|(to, from)| *to = *from);
+            self.writer.verbatim(name, &text.as_bytes());
+        } else if let Value::Table(map) = field("map")? {
+            self.write_entries(&map, Aggregate::Map, depth)?;
+        } else if let Value::Table(set) = field("set")? {
+            self.write_entries(&set, Aggregate::Set, depth)?;
+        } else {
+            self.write_array(table, depth)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the keys of a table, and for a map their values.
+    fn write_entries(&mut self, table: &Table, kind: Aggregate, depth: usize) -> mlua::Result<()> {
+        let (header, mut count) = (self.writer.defer(kind), 0);
+        for pair in table.pairs::<Value, Value>() {
+            let (key, value) = pair?;
+            self.write(&key, depth)?;
+            if kind == Aggregate::Map {
+                self.write(&value, depth)?;
+            }
+            count += 1;
+        }
+        self.writer.finish(header, count);
+        Ok(())
+    }
 }
 
 fn on_one_line(text: &[u8]) -> Vec<u8> {
@@ -213,9 +185,7 @@ fn on_one_line(text: &[u8]) -> Vec<u8> {
 pub(crate) fn argument(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
-        Value::Integer(value) => Some(general(*value as f64, 17).into_bytes()),
-        Value::Number(value) => Some(general(*value, 17).into_bytes()),
-        _ => None,
+        other => as_float(other).map(|number| general(number, 17).into_bytes()),
     }
 }
 
@@ -233,6 +203,5 @@ pub(crate) fn write_problem(problem: &Value, name: &str, writer: &mut Writer<'_>
         text.extend_from_slice(format!(" script: {name}, on ").as_bytes());
         text.extend_from_slice(&[&source[..], b":", &line, b"."].concat());
     }
-    text.iter_mut().filter(|byte| matches!(byte, b'\r' | b'\n')).for_each(|byte| *byte = b' ');
-    writer.error(text);
+    writer.error(on_one_line(&text));
 }

@@ -17,8 +17,8 @@ use crate::budget::{Budget, MEMORY_MAX, PAUSE, check_arguments, check_size, paus
 use crate::header::check_name;
 use crate::interpreter::{Input, Output, Step};
 use crate::libraries::{self, JsonSettings, LibraryError, Raised, Shape, host_function, raise};
-use crate::number::whole;
-use crate::replies::{self, Answer, write_problem};
+use crate::number::truncate;
+use crate::replies::{self, Answer, ValueWriter, write_problem};
 use crate::{Callee, ErrorText, Flags, Function, Run, Sha};
 
 /// The number of instructions between yields. It is small because one instruction may copy a string
@@ -196,8 +196,9 @@ fn log(
     if args.len() < 2 {
         return refused("ERR redis.log() requires two arguments or more.");
     }
-    let level =
-        args.front().and_then(|level| level.as_integer().or_else(|| level.as_number().map(whole)));
+    let level = args
+        .front()
+        .and_then(|level| level.as_integer().or_else(|| level.as_number().map(truncate)));
     let Some(level) = level else {
         return refused("ERR First argument must be a number (log level).");
     };
@@ -468,8 +469,8 @@ impl<'a> Runtime<'a> {
         self.lua.set_memory_limit(0)?;
         let written = match done {
             Ok((true, value)) => {
-                let budget = Budget::new(self.lua);
-                replies::write(&value, self.shared.protocol.get(), &mut writer, &budget)
+                let (protocol, budget) = (self.shared.protocol.get(), Budget::new(self.lua));
+                ValueWriter { writer: &mut writer, protocol, budget }.write(&value, 0)
             }
             failed => failed.map(|(_, problem)| write_problem(&problem, name, &mut writer)),
         };

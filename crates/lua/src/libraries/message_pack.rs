@@ -4,6 +4,7 @@ use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
 
 use super::{DEPTH_MAX, LibraryError, check_results, host_function};
 use crate::budget::Budget;
+use crate::number::as_index;
 
 /// Deeper tables are encoded as nil, which also terminates cycles.
 const WRITTEN_DEPTH_MAX: usize = 16;
@@ -63,8 +64,7 @@ fn put_table(
 ) -> Result<(), LibraryError> {
     let (mut last, mut count, mut is_array) = (0.0_f64, 0_u32, true);
     table.for_each(|key: Value, _: Value| {
-        let index = key.as_number().or(key.as_integer().map(|key| key as f64));
-        match index.filter(|index| index.fract() == 0.0 && *index >= 1.0) {
+        match as_index(&key) {
             Some(index) => last = last.max(index),
             None => is_array = false,
         }
@@ -72,13 +72,13 @@ fn put_table(
         Ok(())
     })?;
     if is_array && last.total_cmp(&f64::from(count)).is_eq() {
-        put_header(out, (0x90, 0xdc), count);
+        put_header(out, 0x90, 0xdc, count);
         for index in 1..=count {
             put(out, &table.raw_get::<Value>(index)?, budget, depth + 1)?;
         }
         return Ok(());
     }
-    put_header(out, (0x80, 0xde), count);
+    put_header(out, 0x80, 0xde, count);
     for pair in table.pairs::<Value, Value>() {
         let (key, value) = pair?;
         put(out, &key, budget, depth + 1)?;
@@ -88,7 +88,7 @@ fn put_table(
 }
 
 /// Writes an array or map header in its fixed, 16-bit or 32-bit form.
-fn put_header(out: &mut Vec<u8>, (short, long): (u8, u8), count: u32) {
+fn put_header(out: &mut Vec<u8>, short: u8, long: u8, count: u32) {
     match (u8::try_from(count), u16::try_from(count)) {
         (Ok(count @ 0..=15), _) => out.push(short | count),
         (_, Ok(count)) => {
@@ -156,14 +156,14 @@ fn put_integer(out: &mut Vec<u8>, value: i64) {
 
 /// Returns all values; or, given a limit and an offset, the next offset followed by the values.
 fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue, LibraryError> {
-    let (limit, offset) = part.filter(|part| *part != (0, 0)).unwrap_or((i64::MAX, 0));
+    let part = part.filter(|part| *part != (0, 0));
+    let (limit, offset) = part.unwrap_or((i64::MAX, 0));
     let size = text.len();
-    let Ok(start) = usize::try_from(offset).map(|start| start.min(size + 1)) else {
-        return Err(bad_part(offset, size));
+    let (Ok(start), 0..) = (usize::try_from(offset), limit) else {
+        let text =
+            format!("Invalid request to unpack with offset of {offset} and limit of {size}.");
+        return Err(LibraryError::Text(text));
     };
-    if limit < 0 {
-        return Err(bad_part(offset, size));
-    }
     let rest = text.get(start..).ok_or_else(|| {
         LibraryError::Text(format!("Start offset {offset} greater than input length {size}."))
     })?;
@@ -174,16 +174,11 @@ fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue
         values.push(reader.value(0)?);
         count += 1;
     }
-    if part.is_some_and(|part| part != (0, 0)) {
+    if part.is_some() {
         let next = if reader.rest.is_empty() { -1.0 } else { (size - reader.rest.len()) as f64 };
         values.insert(0, Value::Number(next));
     }
     Ok(MultiValue::from_vec(values))
-}
-
-fn bad_part(offset: i64, size: usize) -> LibraryError {
-    let text = format!("Invalid request to unpack with offset of {offset} and limit of {size}.");
-    LibraryError::Text(text)
 }
 
 struct Reader<'a> {

@@ -1,92 +1,92 @@
 //! Lua values to JSON.
 
-use mlua::{Table, Value};
+use mlua::{Lua, Table, Value};
 
 use super::{InvalidNumbers, Settings, depth_max};
 use crate::budget::Budget;
 use crate::libraries::LibraryError;
-use crate::number::{general, whole};
+use crate::number::{as_index, general, truncate};
 
 pub(super) fn encode(
+    lua: &Lua,
     value: &Value,
     settings: &Settings,
-    budget: &Budget<'_>,
 ) -> Result<Vec<u8>, LibraryError> {
-    let mut out = Vec::new();
-    put(&mut out, value, settings, budget, 0)?;
-    Ok(out)
+    let mut encoder = Encoder { out: Vec::new(), settings, budget: Budget::new(lua) };
+    encoder.put(value, 0)?;
+    Ok(encoder.out)
 }
 
-fn put(
-    out: &mut Vec<u8>,
-    value: &Value,
-    settings: &Settings,
-    budget: &Budget<'_>,
-    depth: usize,
-) -> Result<(), LibraryError> {
-    budget.step(out.len())?;
-    match value {
-        Value::Nil => out.extend_from_slice(b"null"),
-        Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
-        Value::Boolean(value) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
-        Value::Integer(value) => put_number(out, *value as f64, settings)?,
-        Value::Number(value) => put_number(out, *value, settings)?,
-        Value::String(text) => put_text(out, &text.as_bytes()),
-        Value::Table(table) => put_table(out, table, settings, budget, depth + 1)?,
-        other => return Err(cannot_serialise(other, "type not supported")),
-    }
-    Ok(())
+struct Encoder<'a> {
+    out: Vec<u8>,
+    settings: &'a Settings,
+    budget: Budget<'a>,
 }
 
-fn put_table(
-    out: &mut Vec<u8>,
-    table: &Table,
-    settings: &Settings,
-    budget: &Budget<'_>,
-    depth: usize,
-) -> Result<(), LibraryError> {
-    if depth > depth_max(settings.encode_depth_max) {
-        return Err(LibraryError::Text(format!("Cannot serialise, excessive nesting ({depth})")));
-    }
-    let count = array_count(table, settings)?;
-    if count > 0 {
-        for index in 1..=count {
-            out.push(if index == 1 { b'[' } else { b',' });
-            put(out, &table.raw_get::<Value>(index)?, settings, budget, depth)?;
-        }
-        out.push(b']');
-        return Ok(());
-    }
-    out.push(b'{');
-    for (index, pair) in table.pairs::<Value, Value>().enumerate() {
-        let (key, value) = pair?;
-        if index > 0 {
-            out.push(b',');
-        }
-        match &key {
+impl Encoder<'_> {
+    fn put(&mut self, value: &Value, depth: usize) -> Result<(), LibraryError> {
+        let out = &mut self.out;
+        self.budget.step(out.len())?;
+        match value {
+            Value::Nil => out.extend_from_slice(b"null"),
+            Value::LightUserData(pointer) if pointer.0.is_null() => out.extend_from_slice(b"null"),
+            Value::Boolean(value) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
+            Value::Integer(value) => put_number(out, *value as f64, self.settings)?,
+            Value::Number(value) => put_number(out, *value, self.settings)?,
             Value::String(text) => put_text(out, &text.as_bytes()),
-            Value::Integer(_) | Value::Number(_) => {
-                out.push(b'"');
-                put(out, &key, settings, budget, depth)?;
-                out.push(b'"');
-            }
-            other => return Err(cannot_serialise(other, "table key must be a number or string")),
+            Value::Table(table) => self.put_table(table, depth + 1)?,
+            other => return Err(cannot_serialise(other, "type not supported")),
         }
-        out.push(b':');
-        put(out, &value, settings, budget, depth)?;
+        Ok(())
     }
-    out.push(b'}');
-    Ok(())
+
+    fn put_table(&mut self, table: &Table, depth: usize) -> Result<(), LibraryError> {
+        if depth > depth_max(self.settings.encode_depth_max) {
+            return Err(LibraryError::Text(format!(
+                "Cannot serialise, excessive nesting ({depth})"
+            )));
+        }
+        let count = array_count(table, self.settings)?;
+        if count > 0 {
+            for index in 1..=count {
+                self.out.push(if index == 1 { b'[' } else { b',' });
+                self.put(&table.raw_get::<Value>(index)?, depth)?;
+            }
+            self.out.push(b']');
+            return Ok(());
+        }
+        self.out.push(b'{');
+        for (index, pair) in table.pairs::<Value, Value>().enumerate() {
+            let (key, value) = pair?;
+            if index > 0 {
+                self.out.push(b',');
+            }
+            match &key {
+                Value::String(text) => put_text(&mut self.out, &text.as_bytes()),
+                Value::Integer(_) | Value::Number(_) => {
+                    self.out.push(b'"');
+                    self.put(&key, depth)?;
+                    self.out.push(b'"');
+                }
+                other => {
+                    return Err(cannot_serialise(other, "table key must be a number or string"));
+                }
+            }
+            self.out.push(b':');
+            self.put(&value, depth)?;
+        }
+        self.out.push(b'}');
+        Ok(())
+    }
 }
 
 /// The last index of an array; 0 for an empty table and for one with other keys.
 fn array_count(table: &Table, settings: &Settings) -> Result<i64, LibraryError> {
     let (mut last, mut count, mut is_array) = (0_i64, 0_i64, true);
     table.for_each(|key: Value, _: Value| {
-        let index = key.as_number().or(key.as_integer().map(|key| key as f64));
-        match index.filter(|index| index.fract() == 0.0 && *index >= 1.0) {
+        match as_index(&key) {
             Some(index) => {
-                last = last.max(whole(index));
+                last = last.max(truncate(index));
                 count += 1;
             }
             None => is_array = false,
@@ -107,24 +107,15 @@ fn array_count(table: &Table, settings: &Settings) -> Result<i64, LibraryError> 
 }
 
 fn put_number(out: &mut Vec<u8>, value: f64, settings: &Settings) -> Result<(), LibraryError> {
-    if !value.is_finite() {
-        match settings.invalid_numbers {
-            InvalidNumbers::Refused => {
-                return Err(cannot_serialise(&Value::Number(value), "must not be NaN or Inf"));
-            }
-            InvalidNumbers::Null => {
-                out.extend_from_slice(b"null");
-                return Ok(());
-            }
-            InvalidNumbers::Written if value.is_nan() => {
-                out.extend_from_slice(b"nan");
-                return Ok(());
-            }
-            InvalidNumbers::Written => {}
+    let text = match settings.invalid_numbers {
+        InvalidNumbers::Refused if !value.is_finite() => {
+            return Err(cannot_serialise(&Value::Number(value), "must not be NaN or Inf"));
         }
-    }
-    let digits = usize::try_from(settings.number_precision).unwrap_or(14);
-    out.extend_from_slice(general(value, digits).as_bytes());
+        InvalidNumbers::Null if !value.is_finite() => "null".into(),
+        _ if value.is_nan() => "nan".into(),
+        _ => general(value, usize::try_from(settings.number_precision).unwrap_or(14)),
+    };
+    out.extend_from_slice(text.as_bytes());
     Ok(())
 }
 
