@@ -248,12 +248,8 @@ const BROKEN: &str = "the interpreter has failed";
 /// Runs the coroutine to its end, so that its stack need not be unwound.
 impl Drop for Interpreter {
     fn drop(&mut self) {
-        if self.stack.is_none() {
-            return;
-        }
-        let mut step = Step::Paused;
-        while self.is_running && !matches!(step, Step::Done(_)) {
-            step = self.kill("the node is shutting down");
+        while self.is_running {
+            self.kill("the node is shutting down");
         }
         if self.stack.is_some() {
             self.resume(Input::End);

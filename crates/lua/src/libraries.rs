@@ -4,7 +4,7 @@ mod binary;
 mod bits;
 mod json;
 mod message_pack;
-mod patterns;
+pub(crate) mod patterns;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -41,8 +41,8 @@ impl From<&str> for LibraryError {
 }
 
 /// The last error raised from Rust. `prelude.lua` converts it to a Lua value.
-#[derive(Debug, Default)]
-pub(crate) struct Raised(pub(crate) Option<(BString, Shape)>);
+#[derive(Debug)]
+pub(crate) struct Raised(pub(crate) BString, pub(crate) Shape);
 
 /// How an error looks to a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub(crate) fn raise(lua: &Lua, text: &[u8], shape: Shape) -> mlua::Error {
         }
     }
     shown.extend_from_slice(text);
-    lua.set_app_data(Raised(Some((shown.into(), shape))));
+    lua.set_app_data(Raised(shown.into(), shape));
     mlua::Error::runtime("")
 }
 
@@ -96,15 +96,7 @@ fn check_results(values: &[mlua::Value]) -> Result<(), LibraryError> {
 
 /// Yields, and fails if the script was killed.
 pub(crate) fn check_killed(lua: &Lua) -> Result<(), LibraryError> {
-    match pause(lua)? {
-        true => Ok(()),
-        false => Err("the script was ended".into()),
-    }
-}
-
-/// Builds the replacements for Lua's pattern matching functions.
-pub(crate) fn patterns(lua: &Lua) -> mlua::Result<Table> {
-    patterns::library(lua)
+    if pause(lua)? { Ok(()) } else { Err("the script was ended".into()) }
 }
 
 /// Builds a table of all libraries by name.

@@ -64,26 +64,20 @@ fn try_serve(channel: Channel<'_>, first: Input) -> mlua::Result<()> {
     lua.scope(|scope| {
         let host = host(&lua, &shared)?;
         let redis: Table = host.get("redis")?;
-        let may_fail = scope.create_function(|lua, args: MultiValue| {
-            match call(channel, lua, &shared, &args)? {
-                Answer::Value(value) => Ok(value),
-                Answer::Status(text) => table_of(lua, "ok", &text),
-                Answer::Error(text) => Err(raise(lua, &text, Shape::Reply)),
-            }
-        })?;
-        redis.set("call", may_fail)?;
-        let returning = scope.create_function(|lua, args: MultiValue| {
-            match call(channel, lua, &shared, &args)? {
-                Answer::Value(value) => Ok(value),
-                Answer::Status(text) => table_of(lua, "ok", &text),
-                Answer::Error(text) => table_of(lua, "err", &text),
-            }
-        })?;
-        redis.set("pcall", returning)?;
-        redis.set(
-            "acl_check_cmd",
-            scope.create_function(|lua, args| may_run(channel, lua, &shared, &args))?,
-        )?;
+        for name in ["call", "pcall"] {
+            let shared = &shared;
+            let function = scope.create_function(move |lua, args: MultiValue| {
+                match call(channel, lua, shared, &args)? {
+                    Answer::Value(value) => Ok(value),
+                    Answer::Status(text) => table_of(lua, "ok", &text),
+                    Answer::Error(text) if name == "pcall" => table_of(lua, "err", &text),
+                    Answer::Error(text) => Err(raise(lua, &text, Shape::Reply)),
+                }
+            })?;
+            redis.set(name, function)?;
+        }
+        let may_run = scope.create_function(|lua, args| may_run(channel, lua, &shared, &args))?;
+        redis.set("acl_check_cmd", may_run)?;
         redis.set("log", scope.create_function(|lua, args| log(channel, lua, &shared, &args))?)?;
         let pause = scope.create_function(|lua, ()| {
             suspend(channel, lua, &shared, Step::Paused)?;
@@ -114,12 +108,12 @@ fn suspend(
 
 /// Installs the hook that yields and checks for a kill; it runs every `count` instructions.
 fn set_hook(lua: &Lua, shared: &Rc<Shared>, count: u32) -> mlua::Result<()> {
-    let (shared, unasked) = (Rc::clone(shared), Cell::new(0_u32));
+    let (shared, since_pause) = (Rc::clone(shared), Cell::new(0_u32));
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(count), move |lua, _| {
-        unasked.set(unasked.get().saturating_add(count));
-        let is_due = unasked.get() >= INSTRUCTIONS_COUNT || lua.used_memory() > LARGE_SIZE;
+        since_pause.set(since_pause.get().saturating_add(count));
+        let is_due = since_pause.get() >= INSTRUCTIONS_COUNT || lua.used_memory() > LARGE_SIZE;
         if is_due && shared.killed.get().is_none() {
-            unasked.set(0);
+            since_pause.set(0);
             pause(lua)?;
         }
         match shared.killed.get() {
@@ -215,7 +209,7 @@ fn log(
 fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let host = lua.create_table()?;
     host.set("libraries", libraries::all(lua, &shared.json)?)?;
-    host.set("patterns", libraries::patterns(lua)?)?;
+    host.set("patterns", libraries::patterns::library(lua)?)?;
     host.set("guard", lua.load(include_str!("guards.lua")).set_name("=prelude").into_function()?)?;
     host.set("memory_max", MEMORY_MAX)?;
     host.set("null", Value::NULL)?;
@@ -237,37 +231,34 @@ fn host(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
         Ok((None, None))
     })?;
     host.set("place", place)?;
-    let chance = Rc::clone(shared);
-    host.set("random", lua.create_function(move |_, ()| Ok(chance.rng.borrow_mut().f64()))?)?;
-    let chance = Rc::clone(shared);
+    let state = Rc::clone(shared);
+    host.set("random", lua.create_function(move |_, ()| Ok(state.rng.borrow_mut().f64()))?)?;
+    let state = Rc::clone(shared);
     let seed = host_function(lua, move |_, seed: f64| {
-        chance.rng.borrow_mut().seed(seed.to_bits());
+        state.rng.borrow_mut().seed(seed.to_bits());
         Ok(())
     })?;
     host.set("seed", seed)?;
     let raised = lua.create_function(|lua, ()| {
-        let raised = lua.remove_app_data::<Raised>().and_then(|raised| raised.0);
-        Ok(raised.map(|(text, shape)| (text, shape == Shape::Reply)).unzip())
+        let raised = lua.remove_app_data::<Raised>();
+        Ok(raised.map(|Raised(text, shape)| (text, shape == Shape::Reply)).unzip())
     })?;
     host.set("raised", raised)?;
     host.set("redis", redis_functions(lua, shared)?)?;
-    let register = {
-        let shared = Rc::clone(shared);
-        lua.create_function(move |_, args| Ok(register(&shared, args).err()))?
-    };
-    host.set("register", register)?;
+    let shared = Rc::clone(shared);
+    host.set("register", lua.create_function(move |_, args| Ok(register(&shared, args).err()))?)?;
     Ok(host)
 }
 
 /// The functions of `redis` that call no command.
 fn redis_functions(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let redis = lua.create_table()?;
-    let spoken = Rc::clone(shared);
+    let state = Rc::clone(shared);
     let set_protocol = host_function(lua, move |_, args: MultiValue| {
         let [version] = args.iter().collect::<Vec<_>>()[..] else {
             return Err(LibraryError::Reply("ERR redis.setresp() requires one argument.".into()));
         };
-        spoken.protocol.set(match version.as_integer() {
+        state.protocol.set(match version.as_integer() {
             Some(2) => Protocol::Resp2,
             Some(3) => Protocol::Resp3,
             _ => return Err(LibraryError::Reply("ERR RESP version must be 2 or 3.".into())),
@@ -454,8 +445,8 @@ impl<'a> Runtime<'a> {
         let (runner, found, name) = match &callee {
             Callee::Script(sha) => (&self.run_script, self.scripts.get(sha), sha.as_str()),
             Callee::Function(name) => {
-                let small = name.to_ascii_lowercase();
-                let found = self.functions.values().find_map(|library| library.get(&small));
+                let lowercase = name.to_ascii_lowercase();
+                let found = self.functions.values().find_map(|library| library.get(&lowercase));
                 (&self.run_function, found, name.as_str())
             }
         };
@@ -463,7 +454,9 @@ impl<'a> Runtime<'a> {
             writer.error("ERR the script is not compiled");
             return Ok(reply);
         };
-        let (keys, arguments) = self.tables(keys, arguments)?;
+        let table =
+            |all: Vec<Vec<u8>>| self.lua.create_sequence_from(all.into_iter().map(BString::from));
+        let (keys, arguments) = (table(keys)?, table(arguments)?);
         self.lua.set_memory_limit(MEMORY_MAX)?;
         let done = runner.call::<(bool, Value)>((found, keys, arguments));
         self.lua.set_memory_limit(0)?;
@@ -482,13 +475,6 @@ impl<'a> Runtime<'a> {
         // The usual cause is running out of memory.
         self.lua.gc_collect()?;
         Ok(format!("-ERR {why}\r\n").into_bytes())
-    }
-
-    fn tables(&self, keys: Vec<Vec<u8>>, arguments: Vec<Vec<u8>>) -> mlua::Result<(Table, Table)> {
-        let table = |values: Vec<Vec<u8>>| {
-            self.lua.create_sequence_from(values.into_iter().map(BString::from))
-        };
-        Ok((table(keys)?, table(arguments)?))
     }
 }
 

@@ -6,7 +6,7 @@ mod encoder;
 use std::cell::Cell;
 use std::rc::Rc;
 
-use mlua::{BString, Function, Lua, Table, Value, Variadic};
+use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, Table, Value, Variadic};
 
 use super::{DEPTH_MAX, LibraryError, host_function};
 
@@ -68,89 +68,78 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
     })?;
     library.set("decode", decode)?;
     let number = |name: &str, most: i64, place: fn(&mut Settings) -> &mut i64| {
-        library.set(name, number_setting(lua, settings, most, place)?)
+        let set = setting(lua, settings, move |_, all, wanted: Option<i64>| {
+            if wanted.is_some_and(|wanted| !(1..=most).contains(&wanted)) {
+                return Err(LibraryError::Text(format!("expected integer between 1 and {most}")));
+            }
+            *place(all) = wanted.unwrap_or(*place(all));
+            Ok(*place(all))
+        })?;
+        library.set(name, set)
     };
     number("encode_max_depth", i64::from(i32::MAX), |all| &mut all.encode_depth_max)?;
     number("decode_max_depth", i64::from(i32::MAX), |all| &mut all.decode_depth_max)?;
     number("encode_number_precision", 14, |all| &mut all.number_precision)?;
     let switch = |name: &str, place: fn(&mut Settings) -> &mut bool| {
-        let settings = Rc::clone(settings);
-        let set = host_function(lua, move |_, wanted: Option<Value>| {
-            let mut all = settings.get();
-            if let Some(wanted) = wanted.filter(|wanted| !wanted.is_nil()) {
-                *place(&mut all) = parse_switch(&wanted)?;
+        let set = setting(lua, settings, move |_, all, wanted: Option<Value>| {
+            if let Some(wanted) = wanted {
+                *place(all) = parse_switch(&wanted)?;
             }
-            settings.set(all);
-            Ok(*place(&mut all))
+            Ok(*place(all))
         })?;
         library.set(name, set)
     };
     switch("encode_keep_buffer", |all| &mut all.keeps_buffer)?;
     switch("decode_invalid_numbers", |all| &mut all.reads_invalid_numbers)?;
-    library.set("encode_invalid_numbers", invalid_numbers_setting(lua, settings)?)?;
-    library.set("encode_sparse_array", sparse_setting(lua, settings)?)?;
+    library.set("encode_invalid_numbers", setting(lua, settings, invalid_numbers)?)?;
+    library.set("encode_sparse_array", setting(lua, settings, sparse_array)?)?;
     Ok(library)
 }
 
-/// Builds the function that gets or sets an integer setting in `1..=most`.
-fn number_setting(
+/// Builds a function that reads or changes settings. If it fails, they stay as they were.
+fn setting<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
     settings: &Rc<Cell<Settings>>,
-    most: i64,
-    place: fn(&mut Settings) -> &mut i64,
+    change: impl Fn(&Lua, &mut Settings, A) -> Result<R, LibraryError> + 'static,
 ) -> mlua::Result<Function> {
     let settings = Rc::clone(settings);
-    host_function(lua, move |_, wanted: Option<i64>| {
+    host_function(lua, move |lua, args| {
         let mut all = settings.get();
-        if let Some(wanted) = wanted {
-            if !(1..=most).contains(&wanted) {
-                let text = format!("expected integer between 1 and {most}");
-                return Err(LibraryError::Text(text));
-            }
-            *place(&mut all) = wanted;
-        }
-        settings.set(all);
-        Ok(*place(&mut all))
+        change(lua, &mut all, args).inspect(|_| settings.set(all))
     })
 }
 
-fn invalid_numbers_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
-    let settings = Rc::clone(settings);
-    host_function(lua, move |lua, wanted: Option<Value>| {
-        let mut all = settings.get();
-        if let Some(wanted) = wanted.filter(|wanted| !wanted.is_nil()) {
-            all.invalid_numbers = match &wanted {
-                Value::String(text) if &*text.as_bytes() == b"null" => InvalidNumbers::Null,
-                other if parse_switch(other)? => InvalidNumbers::Written,
-                _ => InvalidNumbers::Refused,
-            };
-        }
-        settings.set(all);
-        Ok(match all.invalid_numbers {
-            InvalidNumbers::Null => Value::String(lua.create_string("null")?),
-            other => Value::Boolean(other == InvalidNumbers::Written),
-        })
+fn invalid_numbers(
+    lua: &Lua,
+    all: &mut Settings,
+    wanted: Option<Value>,
+) -> Result<Value, LibraryError> {
+    all.invalid_numbers = match wanted {
+        None => all.invalid_numbers,
+        Some(Value::String(text)) if &*text.as_bytes() == b"null" => InvalidNumbers::Null,
+        Some(other) if parse_switch(&other)? => InvalidNumbers::Written,
+        Some(_) => InvalidNumbers::Refused,
+    };
+    Ok(match all.invalid_numbers {
+        InvalidNumbers::Null => Value::String(lua.create_string("null")?),
+        other => Value::Boolean(other == InvalidNumbers::Written),
     })
 }
 
-fn sparse_setting(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Function> {
-    let settings = Rc::clone(settings);
-    host_function(
-        lua,
-        move |_, (convert, ratio, safe): (Option<Value>, Option<i64>, Option<i64>)| {
-            let mut all = settings.get();
-            if let Some(convert) = convert.filter(|convert| !convert.is_nil()) {
-                all.is_sparse_converted = parse_switch(&convert)?;
-            }
-            if ratio.into_iter().chain(safe).any(|value| value < 0) {
-                return Err("expected integer between 0 and 2147483647".into());
-            }
-            all.sparse_ratio = ratio.unwrap_or(all.sparse_ratio);
-            all.sparse_safe = safe.unwrap_or(all.sparse_safe);
-            settings.set(all);
-            Ok((all.is_sparse_converted, all.sparse_ratio, all.sparse_safe))
-        },
-    )
+fn sparse_array(
+    _: &Lua,
+    all: &mut Settings,
+    (convert, ratio, safe): (Option<Value>, Option<i64>, Option<i64>),
+) -> Result<(bool, i64, i64), LibraryError> {
+    if let Some(convert) = convert {
+        all.is_sparse_converted = parse_switch(&convert)?;
+    }
+    if ratio.into_iter().chain(safe).any(|value| value < 0) {
+        return Err("expected integer between 0 and 2147483647".into());
+    }
+    all.sparse_ratio = ratio.unwrap_or(all.sparse_ratio);
+    all.sparse_safe = safe.unwrap_or(all.sparse_safe);
+    Ok((all.is_sparse_converted, all.sparse_ratio, all.sparse_safe))
 }
 
 fn parse_switch(value: &Value) -> Result<bool, LibraryError> {

@@ -5,16 +5,18 @@
 
 mod matcher;
 
+use std::ops::RangeInclusive;
+
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
 use super::{LibraryError, host_function};
 use crate::budget::Budget;
 use matcher::{Capture, Matched, Matcher};
 
-pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
+pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     let find = host_function(lua, |lua, (text, pattern, start, is_plain): Search| {
-        let Some(found) = search(lua, (&text, &pattern), start, is_plain.unwrap_or(false))? else {
+        let Some(found) = search(lua, &text, &pattern, start, is_plain.unwrap_or(false))? else {
             return Ok(MultiValue::from_vec(vec![Value::Nil]));
         };
         let mut values = vec![position(found.start + 1), position(found.end)];
@@ -23,7 +25,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     })?;
     library.set("find", find)?;
     let matching = host_function(lua, |lua, (text, pattern, start, _): Search| {
-        Ok(MultiValue::from_vec(match search(lua, (&text, &pattern), start, false)? {
+        Ok(MultiValue::from_vec(match search(lua, &text, &pattern, start, false)? {
             Some(found) => captures_or_all(lua, &text, &found)?,
             None => vec![Value::Nil],
         }))
@@ -34,8 +36,10 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
         lua,
         |lua, (text, pattern, from, is_anchored): (_, LuaString, usize, bool)| {
             let (text, pattern): (LuaString, _) = (text, pattern.as_bytes());
-            let pattern = if is_anchored { &pattern[1..] } else { &pattern[..] };
-            let found = first(lua, &text.as_bytes(), (pattern, is_anchored), from)?;
+            let found = match is_anchored {
+                true => first(lua, &text.as_bytes(), &pattern[1..], from..=from)?,
+                false => first(lua, &text.as_bytes(), &pattern, from..=text.as_bytes().len())?,
+            };
             let Some(found) = found else { return Ok(MultiValue::new()) };
             let mut values = vec![position(found.start), position(found.end)];
             values.extend(captures_or_all(lua, &text, &found)?);
@@ -50,12 +54,10 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
 /// Text, pattern, where to begin, and whether the pattern is plain text.
 type Search = (LuaString, LuaString, Option<f64>, Option<bool>);
 
-/// A text and a pattern.
-type Pair<'a> = (&'a LuaString, &'a LuaString);
-
 fn search(
     lua: &Lua,
-    (text, pattern): Pair<'_>,
+    text: &LuaString,
+    pattern: &LuaString,
     start: Option<f64>,
     is_plain: bool,
 ) -> Result<Option<Matched>, LibraryError> {
@@ -70,8 +72,8 @@ fn search(
         }));
     }
     match pattern.strip_prefix(b"^") {
-        Some(rest) => first(lua, &text, (rest, true), from),
-        None => first(lua, &text, (&pattern, false), from),
+        Some(rest) => first(lua, &text, rest, from..=from),
+        None => first(lua, &text, &pattern, from..=text.len()),
     }
 }
 
@@ -83,16 +85,15 @@ fn offset(start: f64, size: usize) -> usize {
     (start.max(0.0) as usize).min(size)
 }
 
-/// The first match from an offset on; an anchored one begins there.
+/// The first match that begins at one of `starts`.
 fn first(
     lua: &Lua,
     text: &[u8],
-    (pattern, is_anchored): (&[u8], bool),
-    from: usize,
+    pattern: &[u8],
+    starts: RangeInclusive<usize>,
 ) -> Result<Option<Matched>, LibraryError> {
     let mut matcher = Matcher::new(lua, text, pattern);
-    let last = if is_anchored { from } else { text.len() };
-    for start in from..=last {
+    for start in starts {
         if let Some(found) = matcher.matches(start)? {
             return Ok(Some(found));
         }

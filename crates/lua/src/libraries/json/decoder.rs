@@ -50,13 +50,21 @@ impl Decoder<'_> {
         }
         match first {
             Some(b'"') => Ok(Value::String(self.lua.create_string(self.string()?)?)),
-            Some(b'[') => self.array(),
-            Some(b'{') => self.object(),
+            Some(b'[') => self.table(b']'),
+            Some(b'{') => self.table(b'}'),
             _ => self.number(),
         }
     }
 
-    fn descend(&mut self) -> Result<(), LibraryError> {
+    /// Consumes `byte` if it is next.
+    fn skip(&mut self, byte: u8) -> bool {
+        let is_next = self.next_byte() == Some(byte);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    /// Reads an array or an object, up to its closing bracket `end`.
+    fn table(&mut self, end: u8) -> Result<Value, LibraryError> {
         self.at += 1;
         self.depth += 1;
         if self.depth > depth_max(self.settings.decode_depth_max) {
@@ -64,65 +72,27 @@ impl Decoder<'_> {
             let text = format!("Found too many nested data structures ({depth}) at character {at}");
             return Err(LibraryError::Text(text));
         }
-        Ok(())
-    }
-
-    /// Consumes a comma or the closing bracket; returns whether another element follows.
-    fn is_continued(&mut self, end: u8, expected: &str) -> Result<bool, LibraryError> {
-        match self.next_byte() {
-            Some(b',') => {
-                self.at += 1;
-                Ok(true)
+        let (table, mut count, is_array) = (self.lua.create_table()?, 0, end == b']');
+        while !self.skip(end) {
+            if count > 0 && !self.skip(b',') {
+                let expected = if is_array { "comma or array end" } else { "comma or object end" };
+                return Err(self.unexpected(expected));
             }
-            Some(byte) if byte == end => {
-                self.at += 1;
-                self.depth -= 1;
-                Ok(false)
-            }
-            _ => Err(self.unexpected(expected)),
-        }
-    }
-
-    fn array(&mut self) -> Result<Value, LibraryError> {
-        self.descend()?;
-        let table = self.lua.create_table()?;
-        if self.next_byte() == Some(b']') {
-            self.at += 1;
-            self.depth -= 1;
-            return Ok(Value::Table(table));
-        }
-        let mut index = 1;
-        loop {
-            table.raw_set(index, self.value()?)?;
-            index += 1;
-            if !self.is_continued(b']', "comma or array end")? {
-                return Ok(Value::Table(table));
-            }
-        }
-    }
-
-    fn object(&mut self) -> Result<Value, LibraryError> {
-        self.descend()?;
-        let table = self.lua.create_table()?;
-        if self.next_byte() == Some(b'}') {
-            self.at += 1;
-            self.depth -= 1;
-            return Ok(Value::Table(table));
-        }
-        loop {
-            if self.next_byte() != Some(b'"') {
-                return Err(self.unexpected("object key string"));
-            }
-            let key = self.lua.create_string(self.string()?)?;
-            if self.next_byte() != Some(b':') {
-                return Err(self.unexpected("colon"));
-            }
-            self.at += 1;
+            count += 1;
+            let key = if is_array { Value::Integer(count) } else { self.key()? };
             table.raw_set(key, self.value()?)?;
-            if !self.is_continued(b'}', "comma or object end")? {
-                return Ok(Value::Table(table));
-            }
         }
+        self.depth -= 1;
+        Ok(Value::Table(table))
+    }
+
+    /// Reads the key of an object's member, with its colon.
+    fn key(&mut self) -> Result<Value, LibraryError> {
+        if self.next_byte() != Some(b'"') {
+            return Err(self.unexpected("object key string"));
+        }
+        let key = Value::String(self.lua.create_string(self.string()?)?);
+        if self.skip(b':') { Ok(key) } else { Err(self.unexpected("colon")) }
     }
 
     fn string(&mut self) -> Result<Vec<u8>, LibraryError> {
