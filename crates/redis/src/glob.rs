@@ -62,7 +62,7 @@ fn match_one(pattern: &[u8], byte: u8, case: Case) -> (usize, bool) {
         [b'?', ..] => (1, true),
         [b'[', set @ ..] => match_set(set, byte, case),
         [b'\\', escaped, ..] => (2, case.are_same(*escaped, byte)),
-        [plain, ..] => (1, case.are_same(*plain, byte)),
+        [literal, ..] => (1, case.are_same(*literal, byte)),
     }
 }
 

@@ -49,10 +49,10 @@ pub(super) fn batch_command(step: Step, shard_count: u16) -> Step {
         return Step::Calls { calls, pending };
     }
     let mut batches = Batches::new(Vec::new(), shard_count);
-    let places = batches.add(calls);
+    let indexes = batches.add(calls);
     let (calls, reply) = (batches.into_calls(&pending.caller), pending.then);
     let then = Then::write_any(move |outcomes, writer| {
-        reply.run(&outcomes_at(outcomes, &places), writer).map(drop)
+        reply.run(&outcomes_at(outcomes, &indexes), writer).map(drop)
     });
     Step::Calls { calls, pending: Pending { then, ..pending } }
 }
@@ -106,7 +106,7 @@ impl Batches {
 }
 
 /// A transaction in progress.
-pub(crate) struct Run {
+pub(crate) struct BatchedTransaction {
     remaining: VecDeque<Planned>,
     count: usize,
     checks: Vec<Check>,
@@ -116,7 +116,7 @@ pub(crate) struct Run {
     replies: Vec<u8>,
 }
 
-impl Run {
+impl BatchedTransaction {
     pub(crate) fn new(
         planned: VecDeque<Planned>,
         checks: Vec<Check>,
@@ -184,9 +184,9 @@ impl Run {
     /// Batches all commands up to the next one that cannot be batched.
     fn run_batched(mut self) -> Next {
         let mut batches = self.take_checks();
-        let mut together = Vec::new();
+        let mut batched = Vec::new();
         while let Some(planned) = self.remaining.pop_front_if(|planned| planned.is_batchable()) {
-            together.push(match planned {
+            batched.push(match planned {
                 Planned::Replied(reply) => (reply, None),
                 Planned::Calls(calls, pending) => (Vec::new(), Some((pending, batches.add(calls)))),
             });
@@ -197,10 +197,10 @@ impl Run {
                 return Ok(abort(writer));
             }
             let protocol = writer.protocol();
-            for (reply, called) in together {
+            for (reply, called) in batched {
                 self.replies.extend_from_slice(&reply);
-                if let Some((pending, places)) = called {
-                    self.answer(pending, &outcomes_at(outcomes, &places), protocol)?;
+                if let Some((pending, indexes)) = called {
+                    self.answer(pending, &outcomes_at(outcomes, &indexes), protocol)?;
                 }
             }
             self.next(writer)
@@ -254,21 +254,21 @@ fn abort(writer: &mut Writer<'_>) -> Next {
 }
 
 /// Extracts the outcomes of one command. They are copied only if they are in several batches.
-fn outcomes_at<'a>(batches: &'a [Outcome], places: &[PartIndex]) -> Cow<'a, [Outcome]> {
-    if let Some(&(batch, first)) = places.first()
-        && places.iter().all(|place| place.0 == batch)
+fn outcomes_at<'a>(batches: &'a [Outcome], indexes: &[PartIndex]) -> Cow<'a, [Outcome]> {
+    if let Some(&(batch, first)) = indexes.first()
+        && indexes.iter().all(|index| index.0 == batch)
         && let Some(Outcome::Batch(outcomes)) = batches.get(batch)
-        && let Some(outcomes) = outcomes.get(first..first + places.len())
+        && let Some(outcomes) = outcomes.get(first..first + indexes.len())
     {
         return Cow::Borrowed(outcomes);
     }
-    places.iter().map(|place| outcome_at(batches, *place)).collect()
+    indexes.iter().map(|index| outcome_at(batches, *index)).collect()
 }
 
 /// Extracts one call's outcome. If the batch failed, each of its calls gets that error.
-fn outcome_at(batches: &[Outcome], (batch, place): PartIndex) -> Outcome {
+fn outcome_at(batches: &[Outcome], (batch, index): PartIndex) -> Outcome {
     let found = match batches.get(batch) {
-        Some(Outcome::Batch(outcomes)) => outcomes.get(place).cloned(),
+        Some(Outcome::Batch(outcomes)) => outcomes.get(index).cloned(),
         Some(Outcome::Failed(error)) => Some(Outcome::Failed(error.clone())),
         _ => None,
     };

@@ -66,8 +66,8 @@ impl ForwardedCommand {
         let words = self.commands.iter().flatten();
         let mut out = Vec::with_capacity(64 + words.map(|word| word.len() + 5).sum::<usize>());
         let level = |wanted: &Level| {
-            let place = Level::all().position(|level| level == *wanted);
-            u8::try_from(place.unwrap_or_default()).expect("there are few levels")
+            let index = Level::all().position(|level| level == *wanted);
+            u8::try_from(index.unwrap_or_default()).expect("there are few levels")
         };
         let is_resp3 = u8::from(self.protocol == Protocol::Resp3);
         out.push(is_resp3 | u8::from(self.is_transaction) << 1 | u8::from(self.tracks_reads) << 2);

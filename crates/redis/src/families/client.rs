@@ -112,7 +112,7 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Refusal> {
 
 fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [attribute, value] = request.fixed_args();
-    let place = match () {
+    let field = match () {
         () if is_keyword(attribute, "lib-name") => &request.session.info.library_name,
         () if is_keyword(attribute, "lib-ver") => &request.session.info.library_version,
         () => return Err(Refusal::quoting("ERR Unrecognized option '", attribute, "'")),
@@ -121,7 +121,7 @@ fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let after = " cannot contain spaces, newlines or special characters.";
         return Err(Refusal::quoting("ERR ", attribute, after));
     }
-    *place.borrow_mut() = value.to_vec();
+    *field.borrow_mut() = value.to_vec();
     request.ok()
 }
 

@@ -60,7 +60,7 @@ pub(super) fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal
     request.start(match (cursor, remembered) {
         (0, _) => scan.page(None),
         (_, Some(name)) => scan.page(Some(name)),
-        (cursor, None) => scan.look_for(cursor, None),
+        (cursor, None) => scan.find_cursor(cursor, None),
     })
 }
 
@@ -94,7 +94,7 @@ impl Scan {
     }
 
     /// Searches for the element of a cursor that is not cached.
-    fn look_for(self, cursor: u64, after: Option<Vec<u8>>) -> Next {
+    fn find_cursor(self, cursor: u64, after: Option<Vec<u8>>) -> Next {
         let (key, read) =
             (self.key.clone(), Operation::Page { of: self.of, after, limit: PAGE_COUNT_MAX });
         let then = Then::next(move |outcomes, _| {
@@ -102,7 +102,7 @@ impl Scan {
             let found = names.iter().find(|name| cursor_of(&self.key, name) == cursor);
             Ok(match (found, names.last()) {
                 (None, Some(last)) if names.len() as u64 >= PAGE_COUNT_MAX => {
-                    self.look_for(cursor, Some(last.to_vec()))
+                    self.find_cursor(cursor, Some(last.to_vec()))
                 }
                 _ => self.page(found.map(|name| name.to_vec())),
             })

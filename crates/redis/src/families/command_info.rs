@@ -199,13 +199,13 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn get_keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = keys_asked(request)?;
+    let keys = keys_of_command(request)?;
     request.writer.bulks(keys.iter().map(|(key, _)| key));
     Ok(Step::Reply)
 }
 
 fn get_keys_and_flags(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = keys_asked(request)?;
+    let keys = keys_of_command(request)?;
     request.writer.array(keys.len());
     for (key, flags) in keys {
         request.writer.array(2);
@@ -220,7 +220,7 @@ fn get_keys_and_flags(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 type Access<'t> = (&'t [u8], &'static [&'static str]);
 
 /// The keys of the command given to `COMMAND GETKEYS`.
-fn keys_asked<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
+fn keys_of_command<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
     let args = request.args_after_name();
     let command = table::find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;
     if command.key_specs().next().is_none() {

@@ -86,7 +86,7 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         match Settings::check(&text(name), &text(value)) {
             Err(SetError::Unknown) => return Err(unknown(name)),
             Err(SetError::Refused(why)) => refused = refused.or(Some(refuse(&why))),
-            Ok(one) if checked.iter().any(|held| held.0 == one.0) => {
+            Ok(one) if checked.iter().any(|other| other.0 == one.0) => {
                 refused = refused.or(Some(refuse("duplicate parameter")));
             }
             Ok(one) => checked.push(one),

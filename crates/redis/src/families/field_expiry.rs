@@ -74,7 +74,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 struct FieldArgs<'a> {
     /// The arguments before and after the block.
     options: Vec<&'a [u8]>,
-    counted: Vec<Vec<u8>>,
+    fields: Vec<Vec<u8>>,
 }
 
 impl<'a> FieldArgs<'a> {
@@ -84,10 +84,10 @@ impl<'a> FieldArgs<'a> {
         let [count, rest @ ..] = &args[at + 1..] else { return Err(Refusal::Arity) };
         let not_positive = Refusal::text("ERR Number of fields must be a positive integer");
         let count: usize = integer_in(count, 1..).ok_or(not_positive)?;
-        let (counted, behind) =
+        let (fields, after) =
             rest.split_at_checked(count.saturating_mul(each)).ok_or(MISCOUNTED)?;
-        let counted = owned(counted);
-        Ok(Self { options: [&args[..at], behind].concat(), counted })
+        let fields = owned(fields);
+        Ok(Self { options: [&args[..at], after].concat(), fields })
     }
 }
 
@@ -100,11 +100,11 @@ fn call(
     action: FieldAction,
     then: impl Into<Then>,
 ) -> Result<Step, Refusal> {
-    let FieldArgs { options, counted } = FieldArgs::split(&request.args[2..], 1)?;
+    let FieldArgs { options, fields } = FieldArgs::split(&request.args[2..], 1)?;
     if !options.is_empty() {
         return Err(if is_keyword(request.args[2], "fields") { MISCOUNTED } else { NO_FIELDS });
     }
-    request.call(request.args[1], action.on(counted), then)
+    request.call(request.args[1], action.on(fields), then)
 }
 
 fn parse_expiry(
@@ -120,14 +120,14 @@ fn parse_expiry(
 
 fn expire(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let at = parse_expiry(request, form, request.args[2])?;
-    let FieldArgs { options, counted } = FieldArgs::split(&request.args[3..], 1)?;
+    let FieldArgs { options, fields } = FieldArgs::split(&request.args[3..], 1)?;
     let mut conditions = Conditions::default();
     if let Some(word) = options.last().filter(|word| options.len() > 1 || !conditions.set(word)) {
         return Err(Refusal::quoting("ERR unknown argument: ", word, ""));
     }
     let (presence, comparison) = (conditions.presence(), conditions.comparison());
     let action = FieldAction::Expire { at, presence, comparison };
-    request.call(request.args[1], action.on(counted), ReplyShape::Integers)
+    request.call(request.args[1], action.on(fields), ReplyShape::Integers)
 }
 
 fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
@@ -158,17 +158,17 @@ fn parse_lifetime(request: &Request<'_, '_>, options: &[&[u8]]) -> Result<Lifeti
 }
 
 fn hgetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let FieldArgs { options, counted } = FieldArgs::split(&request.args[2..], 1)?;
+    let FieldArgs { options, fields } = FieldArgs::split(&request.args[2..], 1)?;
     let lifetime = match options[..] {
         [] => Lifetime::Keep,
         [word] if is_keyword(word, "persist") => Lifetime::Forever,
         _ => parse_lifetime(request, &options)?,
     };
-    request.call(request.args[1], FieldAction::Touch(lifetime).on(counted), ReplyShape::Optionals)
+    request.call(request.args[1], FieldAction::Touch(lifetime).on(fields), ReplyShape::Optionals)
 }
 
 fn hsetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let FieldArgs { mut options, counted } = FieldArgs::split(&request.args[2..], 2)?;
+    let FieldArgs { mut options, fields } = FieldArgs::split(&request.args[2..], 2)?;
     let is_condition = |word: &mut &[u8]| is_keyword(word, "fnx") || is_keyword(word, "fxx");
     let condition = match options.extract_if(.., is_condition).collect::<Vec<_>>()[..] {
         [] => SetCondition::Always,
@@ -181,8 +181,8 @@ fn hsetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [word] if is_keyword(word, "keepttl") => Lifetime::Keep,
         _ => parse_lifetime(request, &options)?,
     };
-    let mut counted = counted.into_iter();
-    let (fields, values) = std::iter::from_fn(|| counted.next().zip(counted.next())).unzip();
+    let mut args = fields.into_iter();
+    let (fields, values) = std::iter::from_fn(|| args.next().zip(args.next())).unzip();
     let action = FieldAction::Set { values, lifetime, condition };
     request.call(request.args[1], action.on(fields), ReplyShape::Integer)
 }

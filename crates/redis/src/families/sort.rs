@@ -207,7 +207,7 @@ fn look_up(
 impl LookUp {
     fn next(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         let total = self.elements.len() * self.patterns.len();
-        let (mut operations, mut places): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
+        let (mut operations, mut indexes): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
         while self.found.len() < total && operations.len() < LOOKUPS_MAX {
             let at = self.found.len();
             let element = &self.elements[at / self.patterns.len()];
@@ -221,16 +221,16 @@ impl LookUp {
             });
             if let Some(one) = pattern.operation(element) {
                 operations.push(one);
-                places.push(at);
+                indexes.push(at);
             }
         }
         if operations.is_empty() {
             return (self.then)(self.elements, self.found, writer);
         }
         let then = Then::next_any(move |outcomes, writer| {
-            for (place, outcome) in places.into_iter().zip(outcomes) {
+            for (index, outcome) in indexes.into_iter().zip(outcomes) {
                 self.size.add(outcome.size()).map_err(Refusal::generic)?;
-                self.found[place] = match outcome {
+                self.found[index] = match outcome {
                     Outcome::Value(value) => Some(value.clone()),
                     Outcome::Optionals(values) => values.first().cloned().flatten(),
                     Outcome::Nothing | Outcome::Failed(CallError::WrongType) => None,

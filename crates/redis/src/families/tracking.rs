@@ -105,12 +105,14 @@ fn check_switch(before: Mode, after: Mode) -> Result<(), Refusal> {
 }
 
 /// Adds prefixes, rejecting any that overlap.
-fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refusal> {
+fn add_prefixes(prefixes: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refusal> {
     for (at, prefix) in new.iter().map(|prefix| prefix.to_vec()).enumerate().rev() {
-        let below =
-            held.range::<Vec<u8>, _>(..=&prefix).next_back().filter(|one| prefix.starts_with(one));
+        let below = prefixes
+            .range::<Vec<u8>, _>(..=&prefix)
+            .next_back()
+            .filter(|one| prefix.starts_with(one));
         let above =
-            held.range::<Vec<u8>, _>(&prefix..).next().filter(|one| one.starts_with(&prefix));
+            prefixes.range::<Vec<u8>, _>(&prefix..).next().filter(|one| one.starts_with(&prefix));
         if let Some(other) = below.or(above) {
             let is_new = new[at + 1..].contains(&other.as_slice());
             let which = if is_new { "another provided" } else { "an existing" };
@@ -120,7 +122,7 @@ fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refus
                  single client must not overlap."
             )));
         }
-        held.insert(prefix);
+        prefixes.insert(prefix);
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use api::{Check, Operation, Outcome};
 
 use crate::args::owned;
-use crate::atomic::batches::{Planned, Run};
+use crate::atomic::batches::{BatchedTransaction, Planned};
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
@@ -142,7 +142,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // The calls of each command are checked as that command's.
     request.permissions = None;
     let shard_count = request.view.shard_count;
-    let run = Run::new(planned, watched.take(), shard_count, request.caller());
+    let run = BatchedTransaction::new(planned, watched.take(), shard_count, request.caller());
     let next = run.start(request.writer)?;
     request.start(next)
 }

@@ -142,7 +142,7 @@ impl Channels {
 
     /// Returns the active subscriptions with their subscriber counts.
     pub(crate) fn active(&self, kind: Kind) -> impl Iterator<Item = (&[u8], usize)> {
-        let all = self.subscribers.iter().filter(move |((held, _), _)| *held == kind);
+        let all = self.subscribers.iter().filter(move |((other, _), _)| *other == kind);
         all.map(|((_, name), clients)| (name.as_slice(), clients.len()))
     }
 

@@ -100,9 +100,9 @@ impl Statistics {
         reply: &[u8],
     ) {
         // Table rows are static, so their address identifies them.
-        let place = std::ptr::from_ref(command).addr();
+        let address = std::ptr::from_ref(command).addr();
         let (_, measured) =
-            self.measured.entry(place).or_insert((command, CommandStats::default()));
+            self.measured.entry(address).or_insert((command, CommandStats::default()));
         measured.count += 1;
         measured.micros += micros;
         measured.buckets[bucket_of(micros)] += 1;
@@ -165,8 +165,8 @@ impl Statistics {
     }
 
     pub(crate) fn measured_of(&self, command: &'static Command) -> Option<CommandStats> {
-        let place = std::ptr::from_ref(command).addr();
-        self.measured.get(&place).map(|(_, measured)| *measured)
+        let address = std::ptr::from_ref(command).addr();
+        self.measured.get(&address).map(|(_, measured)| *measured)
     }
 
     /// Resets the command and error statistics.

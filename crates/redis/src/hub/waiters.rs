@@ -106,18 +106,18 @@ impl Waiters {
     pub(crate) fn wait(&mut self, client: ClientId, keys: &[BlockedKey], since: Millis) {
         self.leave(client);
         self.last += 1;
-        let place = (since, self.last);
+        let position = (since, self.last);
         for key in keys {
-            self.local.entry(key.clone()).or_default().insert(place, client);
+            self.local.entry(key.clone()).or_default().insert(position, client);
         }
-        self.of_client.insert(client, (keys.to_vec(), place));
+        self.of_client.insert(client, (keys.to_vec(), position));
     }
 
     pub(crate) fn leave(&mut self, client: ClientId) {
-        let Some((keys, place)) = self.of_client.remove(&client) else { return };
+        let Some((keys, position)) = self.of_client.remove(&client) else { return };
         for key in keys {
             if let Some(waiting) = self.local.get_mut(&key) {
-                waiting.remove(&place);
+                waiting.remove(&position);
                 if waiting.is_empty() {
                     self.local.remove(&key);
                 }
@@ -148,8 +148,10 @@ impl Waiters {
 
     /// Returns what a client waits for, and since when.
     pub(crate) fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
-        let held = self.of_client.get(&client).into_iter();
-        held.flat_map(|(keys, (since, _))| keys.iter().map(|key| (key.clone(), *since))).collect()
+        let waiting = self.of_client.get(&client).into_iter();
+        waiting
+            .flat_map(|(keys, (since, _))| keys.iter().map(|key| (key.clone(), *since)))
+            .collect()
     }
 
     /// Records a waiter on another node.
@@ -188,8 +190,8 @@ impl Waiters {
         let local = self.local(key).next().map(|(client, since)| ((since, me), Wake::Here(client)));
         let nodes = self.remote.get(key).into_iter().flatten();
         let live = nodes.filter(|(_, remote)| remote.until > now);
-        let there = live.map(|(node, remote)| ((remote.since, *node), Wake::At(*node)));
-        let (_, wake) = local.into_iter().chain(there).min_by_key(|(place, _)| *place)?;
+        let remote = live.map(|(node, remote)| ((remote.since, *node), Wake::At(*node)));
+        let (_, wake) = local.into_iter().chain(remote).min_by_key(|(position, _)| *position)?;
         if let Wake::At(node) = wake
             && let Some(nodes) = self.remote.get_mut(key)
         {

@@ -52,7 +52,7 @@ impl User {
         }
         self.check_databases(command, args, database)?;
         for keys in command.key_specs() {
-            let wants_read = keys.access.contains(&"access") && !is_blind(command, args);
+            let wants_read = keys.access.contains(&"access") && !is_write_only_set(command, args);
             let writes = ["insert", "update", "delete"];
             let wants_write = keys.access.iter().any(|word| writes.contains(word));
             for key in keys.of(args) {
@@ -172,7 +172,7 @@ impl User {
 }
 
 /// Whether this is `SET` without `GET` or `IFEQ`, which needs no read permission.
-fn is_blind(command: &Command, args: &[&[u8]]) -> bool {
+fn is_write_only_set(command: &Command, args: &[&[u8]]) -> bool {
     let mut options = args.iter().skip(3);
     let reads = |word: &&[u8]| is_keyword(word, "get") || is_keyword(word, "ifeq");
     command.container.is_none() && command.name == "set" && !options.any(reads)

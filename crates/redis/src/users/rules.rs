@@ -250,14 +250,14 @@ impl fmt::Display for KeyPattern {
     }
 }
 
-fn add_once<T: PartialEq>(held: &mut Vec<T>, added: T) -> Result<(), RuleError> {
-    if held.contains(&added) {
+fn add_once<T: PartialEq>(list: &mut Vec<T>, added: T) -> Result<(), RuleError> {
+    if list.contains(&added) {
         return Ok(());
     }
-    if held.len() >= RULES_COUNT_MAX {
+    if list.len() >= RULES_COUNT_MAX {
         return Err(RuleError::TooMany);
     }
-    held.push(added);
+    list.push(added);
     Ok(())
 }
 

@@ -174,7 +174,7 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
     match outcomes.iter().filter_map(of_stream).collect::<Vec<_>>()[..] {
         [StreamOutcome::Info(info)] => {
             writer.map(10);
-            write_figures(info, writer);
+            write_counts(info, writer);
             writer.field("groups").count(info.group_count);
             let (first, last) = info.ends.as_ref().map(|(first, last)| (first, last)).unzip();
             for (name, entry) in [("first-entry", first), ("last-entry", last)] {
@@ -190,17 +190,17 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
             StreamOutcome::Groups(all),
         ] => {
             writer.map(9);
-            write_figures(info, writer);
+            write_counts(info, writer);
             write_entries(entries, writer.field("entries"));
             writer.field("groups").array(all.len());
-            all.iter().for_each(|group| write_whole_group(group, writer));
+            all.iter().for_each(|group| write_full_group(group, writer));
         }
         _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }
 
-fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
+fn write_counts(info: &StreamInfo, writer: &mut Writer<'_>) {
     writer.field("length").count(info.length);
     // There is no radix tree here; these numbers estimate what Redis would report.
     let blocks_count = info.length.div_ceil(super::STEP);
@@ -213,7 +213,7 @@ fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
     write_id(first, writer.field("recorded-first-entry-id"));
 }
 
-fn write_whole_group(group: &GroupInfo, writer: &mut Writer<'_>) {
+fn write_full_group(group: &GroupInfo, writer: &mut Writer<'_>) {
     writer.map(7);
     writer.field("name").bulk(&group.name);
     write_position(group, writer);

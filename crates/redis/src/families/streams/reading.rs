@@ -237,14 +237,14 @@ impl Reading {
         mut fenced: &[Outcome],
         writer: &mut Writer<'_>,
     ) -> Next {
-        let (mut places, mut calls) = (Vec::new(), Vec::new());
-        for (place, source) in self.sources.iter().enumerate() {
+        let (mut indexes, mut calls) = (Vec::new(), Vec::new());
+        for (index, source) in self.sources.iter().enumerate() {
             let count = source.fences.as_ref().map_or(0, |fences| fences.beside.len());
             let watermark = fenced.split_off(..count).and_then(watermark_of);
             if let (Some(watermark), ReadFrom::After(after)) = (watermark, source.from) {
                 let read = StreamOperation::ReadTo { after, limit: self.limit, watermark };
                 calls.push(self.bookkeeping(source, Level::LocalOne, read));
-                places.push(place);
+                indexes.push(index);
             }
         }
         if calls.is_empty() {
@@ -252,7 +252,7 @@ impl Reading {
         }
         let then = Then::next_any(move |outcomes, writer| {
             let mut found: Found<'_> = found;
-            for (at, outcome) in places.into_iter().zip(outcomes) {
+            for (at, outcome) in indexes.into_iter().zip(outcomes) {
                 if !matches!(outcome, Outcome::Failed(_)) {
                     found[at] = self.sources[at].take(outcome);
                 }
