@@ -1,8 +1,9 @@
 //! Argument parsers that several command families share.
 
 use std::cmp::Reverse;
+use std::ops::RangeBounds;
 
-use api::Amount;
+use api::{Amount, Comparison, Presence};
 pub(crate) use cells::types::float::parse_in_range as parse_float;
 use smallvec::SmallVec;
 
@@ -12,34 +13,53 @@ pub(crate) fn parse_integer(text: &[u8]) -> Result<i64, Refusal> {
     resp::parse_integer(text).ok_or(Refusal::NotAnInteger)
 }
 
+/// Parses an integer; `None` if it is malformed or outside `range`.
+pub(crate) fn integer_in<T: TryFrom<i64> + Ord>(
+    text: &[u8],
+    range: impl RangeBounds<T>,
+) -> Option<T> {
+    T::try_from(resp::parse_integer(text)?).ok().filter(|number| range.contains(number))
+}
+
+/// Parses an integer that must fit an unsigned type.
+pub(crate) fn parse_unsigned<T: TryFrom<i64>>(
+    text: &[u8],
+    out_of_range: &'static str,
+) -> Result<T, Refusal> {
+    T::try_from(parse_integer(text)?).map_err(|_| Refusal::text(out_of_range))
+}
+
 /// Parses a non-negative count.
 pub(crate) fn parse_count(text: &[u8]) -> Result<u64, Refusal> {
-    let refusal = Refusal::text("ERR value is out of range, must be positive");
-    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
-    count.ok_or(refusal)
+    integer_in(text, 0..).ok_or(Refusal::text("ERR value is out of range, must be positive"))
+}
+
+/// Parses a limit, where 0 means none.
+pub(crate) fn parse_limit(text: &[u8], invalid: &'static str) -> Result<u64, Refusal> {
+    let limit = integer_in(text, 0..).ok_or(Refusal::text(invalid))?;
+    Ok(if limit == 0 { u64::MAX } else { limit })
 }
 
 /// The limit on random picks with repetition, which are all made in one turn.
 const REPEATED_COUNT_MAX: u64 = 65_536;
 
-/// Parses the count of `SRANDMEMBER` and similar commands; a negative one allows repeats. Values
-/// below `least` are out of range.
-pub(crate) fn parse_amount(text: &[u8], least: i64) -> Result<Amount, Refusal> {
-    let count = parse_integer(text)?;
-    if count < least {
-        let greatest = least.checked_neg().unwrap_or(i64::MAX);
-        let text = format!("ERR value is out of range, value must between {least} and {greatest}");
-        return Err(Refusal::owned(text));
-    }
-    let size = count.unsigned_abs();
-    match count < 0 {
-        true if size > REPEATED_COUNT_MAX => {
-            let text = "ERR value is out of range, at most 65536 elements may repeat";
-            Err(Refusal::text(text))
+/// Parses the count of `SRANDMEMBER` and similar commands; a negative one allows repeats.
+pub(crate) fn parse_amount(text: &[u8]) -> Result<Amount, Refusal> {
+    match parse_symmetric(text)? {
+        count @ 0.. => Ok(Amount::Distinct(count.unsigned_abs())),
+        count if count.unsigned_abs() <= REPEATED_COUNT_MAX => {
+            Ok(Amount::Repeated(count.unsigned_abs()))
         }
-        true => Ok(Amount::Repeated(size)),
-        false => Ok(Amount::Distinct(size)),
+        _ => Err(Refusal::text("ERR value is out of range, at most 65536 elements may repeat")),
     }
+}
+
+/// Parses an integer that can be negated.
+pub(crate) fn parse_symmetric(text: &[u8]) -> Result<i64, Refusal> {
+    Some(parse_integer(text)?).filter(|number| *number != i64::MIN).ok_or(Refusal::text(
+        "ERR value is out of range, value must between -9223372036854775807 and \
+         9223372036854775807",
+    ))
 }
 
 /// Parses a float as `SORT` and score ranges do: leading spaces are allowed, and empty means 0.
@@ -53,17 +73,85 @@ pub(crate) type KeysAndRest<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);
 /// count that is not a number, is below 1, or exceeds the arguments.
 pub(crate) fn counted_keys<'a>(
     args: &'a [&'a [u8]],
-    [odd, least, most]: [Refusal; 3],
+    [malformed, too_few, too_many]: [Refusal; 3],
 ) -> Result<KeysAndRest<'a>, Refusal> {
     let (count, rest) = args.split_first().ok_or(Refusal::Arity)?;
-    let count = resp::parse_integer(count).ok_or(odd)?;
+    let count = resp::parse_integer(count).ok_or(malformed)?;
     let count = usize::try_from(count).ok().filter(|count| *count > 0);
-    rest.split_at_checked(count.ok_or(least)?).ok_or(most)
+    rest.split_at_checked(count.ok_or(too_few)?).ok_or(too_many)
 }
 
 /// Whether an argument equals a keyword, ignoring case.
 pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
+}
+
+/// Lowercases an argument on the stack, to match it with keywords. They all have under 16 bytes.
+pub(crate) fn lowercase(text: &[u8]) -> SmallVec<[u8; 16]> {
+    text.iter().take(16).map(u8::to_ascii_lowercase).collect()
+}
+
+/// Looks up an argument among keywords, ignoring case.
+pub(crate) fn keyword<T: Copy>(text: &[u8], meanings: &[(&str, T)]) -> Option<T> {
+    meanings.iter().find(|(word, _)| is_keyword(text, word)).map(|(_, meaning)| *meaning)
+}
+
+/// Takes the value of an option from the front of `args`.
+pub(crate) fn next_arg<'a>(args: &mut &[&'a [u8]]) -> Result<&'a [u8], Refusal> {
+    args.split_off_first().copied().ok_or(Refusal::Syntax)
+}
+
+/// Takes the `N` values of an option from the front of `args`.
+pub(crate) fn next_args<'a, const N: usize>(
+    args: &mut &[&'a [u8]],
+) -> Result<[&'a [u8]; N], Refusal> {
+    let (values, later) = args.split_first_chunk().ok_or(Refusal::Syntax)?;
+    *args = later;
+    Ok(*values)
+}
+
+/// The options `NX`, `XX`, `GT` and `LT`. Commands differ in which of them may be combined.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Conditions {
+    pub(crate) nx: bool,
+    pub(crate) xx: bool,
+    pub(crate) gt: bool,
+    pub(crate) lt: bool,
+}
+
+impl Conditions {
+    /// Sets the option that `word` names; returns false if it is none of them.
+    pub(crate) fn set(&mut self, word: &[u8]) -> bool {
+        let options = [
+            ("nx", &mut self.nx),
+            ("xx", &mut self.xx),
+            ("gt", &mut self.gt),
+            ("lt", &mut self.lt),
+        ];
+        let option = options.into_iter().find(|(name, _)| is_keyword(word, name));
+        option.map(|(_, is_set)| *is_set = true).is_some()
+    }
+
+    pub(crate) const fn presence(self) -> Presence {
+        match (self.nx, self.xx) {
+            (true, _) => Presence::Absent,
+            (_, true) => Presence::Present,
+            _ => Presence::Any,
+        }
+    }
+
+    pub(crate) const fn comparison(self) -> Comparison {
+        match (self.gt, self.lt) {
+            (true, _) => Comparison::Greater,
+            (_, true) => Comparison::Less,
+            _ => Comparison::Any,
+        }
+    }
+}
+
+/// Copies arguments.
+pub(crate) fn owned(args: &[&[u8]]) -> Vec<Vec<u8>> {
+    args.iter().map(|arg| arg.to_vec()).collect()
 }
 
 /// Copies arguments without duplicates, so that the node counts each one once.
@@ -98,11 +186,14 @@ pub(crate) fn pairs<'a>(args: &[&'a [u8]]) -> Result<Vec<Pair<'a>>, Refusal> {
     Ok(sorted.into_iter().map(|([name, value], _)| (name, value)).collect())
 }
 
-/// Rejects a count that would overflow when doubled for a reply of pairs.
-pub(crate) fn check_doubled(amount: Amount) -> Result<(), Refusal> {
-    let (Amount::Distinct(count) | Amount::Repeated(count)) = amount;
-    let fits = count <= i64::MAX.unsigned_abs() / 2;
-    fits.then_some(()).ok_or(Refusal::text("ERR value is out of range"))
+/// Like [`parse_amount`], for a reply of pairs: twice the count must not overflow.
+pub(crate) fn parse_amount_of_pairs(text: &[u8]) -> Result<Amount, Refusal> {
+    match parse_amount(text)? {
+        Amount::Distinct(count) if count > i64::MAX.unsigned_abs() / 2 => {
+            Err(Refusal::text("ERR value is out of range"))
+        }
+        amount => Ok(amount),
+    }
 }
 
 /// Parses a timeout in milliseconds.

@@ -3,12 +3,14 @@
 //! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
 //! error, except where Redis answers otherwise (`MGET` over a key of another type).
 
-use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Sibling, Siblings};
+use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Score, Sibling, Siblings};
 use causality::Millis;
-use resp::Writer;
+use resp::{Protocol, Writer};
 
 use crate::clock::Now;
 use crate::expiry::TimeFormat;
+use crate::refusal::Refusal;
+use crate::refusal::write_failure;
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,16 +47,26 @@ pub(crate) enum ReplyShape {
     FirstInteger,
     /// All numbers.
     Integers,
+    /// This number, whatever the calls return.
+    Constant(i64),
     /// Strings without order.
     Set,
     /// Strings in their order.
     List,
-    /// The first string or null.
+    /// Like `List`, or a null array for no key.
+    ListOrNull,
+    /// The first element, field or member; null for none.
+    First,
+    /// The only string or null.
     FirstOptional,
     /// Each string or null.
     Optionals,
     /// Whether there is a string, as 1 or 0.
     Presence,
+    /// The only score or null.
+    Score,
+    /// Each score or null.
+    Scores,
     /// Fields and values.
     Pairs,
     /// The fields of pairs.
@@ -71,70 +83,71 @@ pub(crate) enum ReplyShape {
     Siblings,
 }
 
-/// The reply to an outcome of the wrong type. It indicates a bug in the server.
-pub(crate) const UNEXPECTED_OUTCOME: &str =
-    "ERR internal error: the outcome does not fit the command";
+/// The error for an outcome of the wrong type. It indicates a bug in the server.
+pub(crate) const fn unexpected_outcome() -> Refusal {
+    Refusal::text("ERR internal error: the outcome does not fit the command")
+}
+
+/// Returns the error of the first call that failed.
+pub(crate) fn check_failures(outcomes: &[Outcome]) -> Result<(), Refusal> {
+    outcomes.iter().try_for_each(|outcome| match outcome {
+        Outcome::Failed(error) => Err(error.clone().into()),
+        _ => Ok(()),
+    })
+}
 
 impl ReplyShape {
-    pub(crate) fn write(self, outcomes: &[Outcome], writer: &mut Writer<'_>) {
-        if let Some(error) = outcomes.iter().find_map(|outcome| self.failure(outcome)) {
-            return self.write_error(error, writer);
+    pub(crate) fn write(
+        self,
+        outcomes: &[Outcome],
+        writer: &mut Writer<'_>,
+    ) -> Result<(), Refusal> {
+        outcomes.iter().try_for_each(|outcome| self.check(outcome))?;
+        match (self, outcomes) {
+            (_, []) => return Err(unexpected_outcome()),
+            (Self::Constant(number), _) => writer.integer(number),
+            (Self::EachValue, all) => write_each_value(all, writer)?,
+            (Self::Sum, all) => writer.integer(sum_of(all).ok_or_else(unexpected_outcome)?),
+            (Self::Ok, all) if all.iter().all(|one| *one == Outcome::Done) => writer.ok(),
+            (_, [one]) => self.write_one(one, writer)?,
+            _ => return Err(unexpected_outcome()),
         }
-        let is_written = match (self, outcomes) {
-            (_, []) => false,
-            (Self::EachValue, all) => write_each_value(all, writer),
-            (Self::Sum, all) => write_sum(all, writer),
-            (Self::Ok, all) if all.iter().all(|one| *one == Outcome::Done) => {
-                writer.ok();
-                true
-            }
-            (_, [one]) => self.write_one(one, writer),
-            _ => false,
-        };
-        if !is_written {
-            writer.error(UNEXPECTED_OUTCOME);
-        }
+        Ok(())
     }
 
-    fn failure(self, outcome: &Outcome) -> Option<&CallError> {
-        match (self, outcome) {
-            (Self::EachValue, Outcome::Failed(CallError::WrongType)) => None,
-            (_, Outcome::Failed(error)) => Some(error),
-            _ => None,
-        }
+    fn check(self, outcome: &Outcome) -> Result<(), Refusal> {
+        let Outcome::Failed(error) = outcome else { return Ok(()) };
+        Err(match (self, error) {
+            (Self::EachValue, CallError::WrongType) => return Ok(()),
+            (Self::FieldInteger, CallError::NotAnInteger) => {
+                Refusal::text("ERR hash value is not an integer")
+            }
+            (Self::FieldValue, CallError::NotANumber) => {
+                Refusal::text("ERR hash value is not a float")
+            }
+            _ => error.clone().into(),
+        })
     }
 
-    fn write_error(self, error: &CallError, writer: &mut Writer<'_>) {
-        match error {
-            CallError::NotAnInteger if self == Self::FieldInteger => {
-                writer.error("ERR hash value is not an integer");
-            }
-            CallError::NotANumber if self == Self::FieldValue => {
-                writer.error("ERR hash value is not a float");
-            }
-            error => write_failure(error, writer),
-        }
-    }
-
-    /// Writes the reply of a single-call command; returns false for an unexpected outcome.
-    fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
+    /// Writes the reply of a single-call command.
+    fn write_one(self, outcome: &Outcome, writer: &mut Writer<'_>) -> Result<(), Refusal> {
         match (self, outcome) {
             (Self::OkOrNull | Self::Resolved, Outcome::Done)
             | (Self::Resolved, Outcome::Value(_))
             | (Self::OkCounted, Outcome::Integer(_)) => writer.ok(),
-            (Self::OkOrNull | Self::Value, Outcome::Nothing) => writer.null(),
+            (Self::OkOrNull | Self::Value | Self::First, Outcome::Nothing) => writer.null(),
+            (Self::ListOrNull, Outcome::Nothing) => writer.null_array(),
             (Self::DoneOrNot, Outcome::Done) => writer.integer(1),
             (Self::DoneOrNot | Self::Size, Outcome::Nothing) => writer.integer(0),
             (Self::Value | Self::FieldValue, Outcome::Value(value)) => writer.bulk(value),
-            (Self::Size, Outcome::Value(value)) => writer.integer(integer(value.len())),
+            (Self::Size, Outcome::Value(value)) => writer.count(value.len()),
             (Self::Word, Outcome::Type(kind)) => writer.simple(kind.name()),
             (Self::Integer | Self::FieldInteger, Outcome::Integer(value)) => {
                 writer.integer(*value);
             }
-            (Self::FirstInteger, Outcome::Integers(values)) => match values.as_slice() {
-                [value] => writer.integer(*value),
-                _ => return false,
-            },
+            (Self::FirstInteger, Outcome::Integers(values)) if let [value] = &values[..] => {
+                writer.integer(*value);
+            }
             (Self::Integers, Outcome::Integers(values)) => {
                 writer.array(values.len());
                 values.iter().for_each(|value| writer.integer(*value));
@@ -146,34 +159,38 @@ impl ReplyShape {
             }
             _ => return self.write_collection(outcome, writer),
         }
-        true
+        Ok(())
     }
 
-    fn write_collection(self, outcome: &Outcome, writer: &mut Writer<'_>) -> bool {
+    fn write_collection(self, outcome: &Outcome, writer: &mut Writer<'_>) -> Result<(), Refusal> {
         match (self, outcome) {
             (Self::Set, Outcome::Values(members)) => {
                 writer.set(members.len());
                 members.iter().for_each(|member| writer.bulk(member));
             }
-            (Self::List, Outcome::Values(values)) => {
-                writer.array(values.len());
-                values.iter().for_each(|value| writer.bulk(value));
+            (Self::List | Self::ListOrNull, Outcome::Values(values)) => writer.bulks(values),
+            (Self::First, Outcome::Values(values)) => writer.optional(values.first()),
+            (Self::First, Outcome::Pairs(all)) => writer.optional(all.first().map(|one| &one.0)),
+            (Self::First, Outcome::Scored(all)) => writer.optional(all.first().map(|one| &one.0)),
+            (Self::Score, Outcome::Scores(scores)) if let [score] = scores[..] => {
+                write_score(score, writer);
             }
-            (Self::FirstOptional, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => write_optional(value.as_deref(), writer),
-                _ => return false,
-            },
-            (Self::FieldSize, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => writer.integer(integer(value.as_ref().map_or(0, Vec::len))),
-                _ => return false,
-            },
-            (Self::Presence, Outcome::Optionals(values)) => match values.as_slice() {
-                [value] => writer.integer(i64::from(value.is_some())),
-                _ => return false,
-            },
+            (Self::Scores, Outcome::Scores(scores)) => {
+                writer.array(scores.len());
+                scores.iter().for_each(|score| write_score(*score, writer));
+            }
+            (Self::FirstOptional, Outcome::Optionals(values)) if let [value] = &values[..] => {
+                writer.optional(value.as_deref());
+            }
+            (Self::FieldSize, Outcome::Optionals(values)) if let [value] = &values[..] => {
+                writer.count(value.as_ref().map_or(0, Vec::len));
+            }
+            (Self::Presence, Outcome::Optionals(values)) if let [value] = &values[..] => {
+                writer.integer(i64::from(value.is_some()));
+            }
             (Self::Optionals, Outcome::Optionals(values)) => {
                 writer.array(values.len());
-                values.iter().for_each(|value| write_optional(value.as_deref(), writer));
+                values.iter().for_each(|value| writer.optional(value.as_deref()));
             }
             (Self::Pairs, Outcome::Pairs(pairs)) => {
                 writer.map(pairs.len());
@@ -183,50 +200,24 @@ impl ReplyShape {
                 }
             }
             (Self::Names, Outcome::Pairs(pairs)) => {
-                writer.array(pairs.len());
-                pairs.iter().for_each(|(name, _)| writer.bulk(name));
+                writer.bulks(pairs.iter().map(|(name, _)| name));
             }
             (Self::Values, Outcome::Pairs(pairs)) => {
-                writer.array(pairs.len());
-                pairs.iter().for_each(|(_, value)| writer.bulk(value));
+                writer.bulks(pairs.iter().map(|(_, value)| value));
             }
-            (Self::Siblings, Outcome::Siblings(siblings)) => {
-                write_siblings(siblings, writer);
-            }
-            _ => return false,
+            (Self::Siblings, Outcome::Siblings(siblings)) => write_siblings(siblings, writer),
+            _ => return Err(unexpected_outcome()),
         }
-        true
+        Ok(())
     }
 }
 
-/// Writes the error reply of a call that failed.
-pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
-    match error {
-        CallError::WrongType | CallError::NotASketch => {
-            writer.error_fmt(format_args!("WRONGTYPE {error}"));
-        }
-        CallError::NotEnoughReplicas { .. }
-        | CallError::NoOwner
-        | CallError::NoPrimary
-        | CallError::TooStale { .. } => {
-            writer.error_fmt(format_args!("NOREPLICAS {error}"));
-        }
-        CallError::Stream(api::streams::StreamError::GroupExists) => {
-            writer.error_fmt(format_args!("BUSYGROUP {error}"));
-        }
-        CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
-        CallError::SessionAhead => writer.error_fmt(format_args!("TRYAGAIN {error}")),
-        CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),
-        error => writer.error_fmt(format_args!("ERR {error}")),
-    }
-}
-
-fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
+fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let fits = |outcome: &Outcome| {
         matches!(outcome, Outcome::Value(_) | Outcome::Nothing | Outcome::Failed(_))
     };
     if !outcomes.iter().all(fits) {
-        return false;
+        return Err(unexpected_outcome());
     }
     writer.array(outcomes.len());
     for outcome in outcomes {
@@ -235,52 +226,58 @@ fn write_each_value(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
             _ => writer.null(),
         }
     }
-    true
+    Ok(())
 }
 
-fn write_sum(outcomes: &[Outcome], writer: &mut Writer<'_>) -> bool {
-    let sum = outcomes.iter().try_fold(0_i64, |sum, outcome| match outcome {
+fn sum_of(outcomes: &[Outcome]) -> Option<i64> {
+    outcomes.iter().try_fold(0_i64, |sum, outcome| match outcome {
         Outcome::Integer(value) => sum.checked_add(*value),
         _ => None,
-    });
-    let Some(sum) = sum else {
-        return false;
-    };
-    writer.integer(sum);
-    true
+    })
 }
 
-fn write_optional(value: Option<&[u8]>, writer: &mut Writer<'_>) {
-    match value {
-        Some(value) => writer.bulk(value),
+/// Writes names with their values: as pairs in RESP3, and side by side in RESP2.
+pub(crate) fn write_pairs<T>(
+    pairs: &[(Vec<u8>, T)],
+    writer: &mut Writer<'_>,
+    write_value: impl Fn(&T, &mut Writer<'_>),
+) {
+    let is_flat = writer.protocol() == Protocol::Resp2;
+    writer.array(if is_flat { 2 * pairs.len() } else { pairs.len() });
+    for (name, value) in pairs {
+        if !is_flat {
+            writer.array(2);
+        }
+        writer.bulk(name);
+        write_value(value, writer);
+    }
+}
+
+fn write_score(score: Option<Score>, writer: &mut Writer<'_>) {
+    match score {
+        Some(score) => writer.double(score.get()),
         None => writer.null(),
     }
 }
 
 fn write_siblings(siblings: &Siblings, writer: &mut Writer<'_>) {
     writer.map(4);
-    writer.bulk(b"value");
-    write_optional(siblings.value.as_deref(), writer);
+    writer.field("value").optional(siblings.value.as_deref());
     writer.bulk(b"expires");
     match siblings.expiry {
-        Some(Millis(at)) => writer.integer(i64::try_from(at).unwrap_or(i64::MAX)),
+        Some(Millis(at)) => writer.count(at),
         None => writer.null(),
     }
-    writer.bulk(b"context");
-    writer.bulk(siblings.context.to_string().as_bytes());
-    writer.bulk(b"versions");
-    writer.array(siblings.versions.len());
+    writer.field("context").bulk(siblings.context.to_string().as_bytes());
+    writer.field("versions").array(siblings.versions.len());
     siblings.versions.iter().for_each(|sibling| write_sibling(sibling, writer));
 }
 
 fn write_sibling(sibling: &Sibling, writer: &mut Writer<'_>) {
     writer.map(3);
-    writer.bulk(b"dot");
-    writer.bulk(sibling.dot.to_string().as_bytes());
-    writer.bulk(b"time");
-    writer.bulk(sibling.time.to_string().as_bytes());
-    writer.bulk(b"value");
-    writer.bulk(&sibling.value);
+    writer.field("dot").bulk(sibling.dot.to_string().as_bytes());
+    writer.field("time").bulk(sibling.time.to_string().as_bytes());
+    writer.field("value").bulk(&sibling.value);
 }
 
 /// Converts a count to a RESP integer, saturating.
@@ -293,7 +290,7 @@ pub(crate) fn integer(count: impl TryInto<i64>) -> i64 {
 pub(crate) fn bound_reply(replies: &mut Vec<u8>, start: usize, size_before: usize) {
     if size_before > ANSWER_SIZE_MAX && replies.len() - start > SHORT_ANSWER_SIZE_MAX {
         replies.truncate(start);
-        let mut writer = Writer::new(replies, resp::Protocol::Resp2);
+        let mut writer = Writer::new(replies, Protocol::Resp2);
         write_failure(&CallError::AnswerNotKept, &mut writer);
     }
 }

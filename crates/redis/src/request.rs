@@ -9,7 +9,6 @@ use crate::clock::Now;
 use crate::command::Command;
 use crate::continuation::{Caller, Next, Operations, Then};
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
 use crate::users::Permissions;
 use crate::{ClusterView, Session, Step};
 
@@ -33,25 +32,15 @@ impl<'t> Request<'t, '_> {
         run.ok_or(Refusal::Arity)?(self)
     }
 
-    /// Runs one operation and replies in a common shape.
+    /// Runs one operation, and replies in a common shape or continues.
     pub(crate) fn call(
         &self,
         key: &[u8],
         operation: Operation,
-        shape: ReplyShape,
+        then: impl Into<Then>,
     ) -> Result<Step, Refusal> {
         let call = self.caller().call(key.to_vec(), operation)?;
-        self.start(Next::Call(vec![call], Then::Reply(shape)))
-    }
-
-    /// Runs one operation and continues with `then`.
-    pub(crate) fn call_then(
-        &self,
-        key: &[u8],
-        operation: Operation,
-        then: Then,
-    ) -> Result<Step, Refusal> {
-        self.run_round(vec![(key.to_vec(), operation)], then)
+        self.start(Next::Call(vec![call], then.into()))
     }
 
     /// Rejects an argument that Redis parses only after finding the key. `probe` must fail for a
@@ -59,7 +48,7 @@ impl<'t> Request<'t, '_> {
     /// null.
     pub(crate) fn refuse_if_present(
         &self,
-        (key, probe): (&[u8], Operation),
+        probe: Operation,
         refusal: Refusal,
         absent: Option<Refusal>,
     ) -> Result<Step, Refusal> {
@@ -71,39 +60,35 @@ impl<'t> Request<'t, '_> {
             ([Outcome::Nothing], Some(absent)) => Err(absent),
             _ => Err(refusal),
         });
-        self.call_then(key, probe, then)
+        self.call(self.first_arg(), probe, then)
     }
 
     /// Returns the command names after a subcommand. Their number is limited to bound the reply.
     pub(crate) fn command_names(&self) -> Result<&'t [&'t [u8]], Refusal> {
         const COUNT_MAX: usize = 1024;
-        let names = self.args.get(2..).filter(|names| names.len() <= COUNT_MAX);
+        let names = Some(self.args_after_name()).filter(|names| names.len() <= COUNT_MAX);
         names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
     }
 
-    /// Runs several operations and replies in a common shape.
-    pub(crate) fn calls<'k>(
+    /// Runs several operations, and replies in a common shape or continues.
+    pub(crate) fn run_round(
         &self,
-        operations: impl IntoIterator<Item = (&'k [u8], Operation)>,
-        shape: ReplyShape,
+        operations: Operations,
+        then: impl Into<Then>,
     ) -> Result<Step, Refusal> {
-        let operations = operations.into_iter().map(|(key, operation)| (key.to_vec(), operation));
-        self.run_round(operations.collect(), Then::Reply(shape))
-    }
-
-    /// Runs several operations and continues with `then`.
-    pub(crate) fn run_round(&self, operations: Operations, then: Then) -> Result<Step, Refusal> {
-        self.start(Next::Run(operations, then))
+        self.start(Next::Run(operations, then.into()))
     }
 
     /// Starts the command's first round.
     pub(crate) fn start(&self, next: Next) -> Result<Step, Refusal> {
-        let (caller, protocol) = (self.caller(), self.session.protocol());
-        crate::continuation::into_step(next, caller, self.command, protocol)
+        self.caller().start(next)
     }
 
     pub(crate) fn caller(&self) -> Caller {
         Caller {
+            command: self.command,
+            protocol: self.session.protocol(),
+            is_silent: false,
             permissions: self.permissions.clone(),
             keyspace: self.session.keyspace(),
             consistency: self.session.consistency(),
@@ -112,12 +97,25 @@ impl<'t> Request<'t, '_> {
         }
     }
 
-    /// Returns the one argument, or the one after a subcommand's name.
-    pub(crate) fn only_arg(&self) -> Result<&'t [u8], Refusal> {
-        match (self.command.container, self.args) {
-            (None, [_, only]) | (Some(_), [_, _, only]) => Ok(only),
-            _ => Err(Refusal::Arity),
-        }
+    /// The arguments after the name of the command, and of the subcommand if it is one.
+    pub(crate) fn args_after_name(&self) -> &'t [&'t [u8]] {
+        &self.args[1 + usize::from(self.command.container.is_some())..]
+    }
+
+    /// The `N` arguments that the command's arity guarantees, and any further ones.
+    pub(crate) fn split_args<const N: usize>(&self) -> ([&'t [u8]; N], &'t [&'t [u8]]) {
+        let split = self.args_after_name().split_first_chunk();
+        split.map(|(fixed, more)| (*fixed, more)).expect("the arity is checked")
+    }
+
+    /// The arguments of a command that takes exactly `N`.
+    pub(crate) fn fixed_args<const N: usize>(&self) -> [&'t [u8]; N] {
+        self.args_after_name().try_into().expect("the arity is checked")
+    }
+
+    /// The first argument, usually the key.
+    pub(crate) fn first_arg(&self) -> &'t [u8] {
+        self.args_after_name()[0]
     }
 
     /// Redis's error for a subcommand with invalid arguments.

@@ -6,16 +6,16 @@
 //! command is an ordinary byte, whereas Redis would wait for more input until its line limit.
 
 mod ahead;
-mod command;
 mod error;
 mod header;
 mod inline;
+
+use std::ops::Range;
 
 use memchr::memchr;
 
 use crate::limits::{Limits, Trust};
 pub use ahead::peek_commands;
-pub use command::{ArgRange, Command};
 pub use error::ProtocolError;
 use header::{LINE_END_SIZE, bulk_size, multibulk_count, short_header};
 
@@ -38,10 +38,25 @@ pub enum Parsed<'a> {
     Incomplete {
         /// Bytes to drop from the front of the buffer before the next call (empty commands).
         consumed: usize,
-        /// At least this many more bytes are needed. The client claims this: read towards it,
-        /// but reserve memory only as bytes arrive.
-        needed: usize,
     },
+}
+
+/// One command: at least one argument, the first being its name.
+#[derive(Clone, Copy, Debug)]
+pub struct Command<'a> {
+    /// A part of the connection's buffer, or of the parser for an inline command, whose quotes had
+    /// to be undone.
+    bytes: &'a [u8],
+    args: &'a [Range<usize>],
+}
+
+impl<'a> Command<'a> {
+    /// Returns all arguments in order, the name included.
+    #[inline]
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &'a [u8]> + use<'a> {
+        let bytes = self.bytes;
+        self.args.iter().map(move |range| &bytes[range.clone()])
+    }
 }
 
 /// The state of one connection between two reads.
@@ -54,7 +69,7 @@ pub enum Parsed<'a> {
 /// let Ok(Parsed::Command { command, consumed }) = parser.parse(buffer) else { panic!() };
 /// assert_eq!(command.iter().collect::<Vec<_>>(), [b"GET", b"key"]);
 /// let rest = &buffer[consumed..];
-/// assert!(matches!(parser.parse(rest), Ok(Parsed::Incomplete { consumed: 0, needed: 1 })));
+/// assert!(matches!(parser.parse(rest), Ok(Parsed::Incomplete { consumed: 0 })));
 /// ```
 #[derive(Debug)]
 pub struct Parser {
@@ -62,7 +77,7 @@ pub struct Parser {
     trust: Trust,
     progress: Progress,
     failure: Option<ProtocolError>,
-    args: Vec<ArgRange>,
+    args: Vec<Range<usize>>,
     inline: Vec<u8>,
 }
 
@@ -83,7 +98,7 @@ struct Progress {
 enum Step {
     Command { consumed: usize, source: Source },
     Empty { consumed: usize },
-    Incomplete { needed: usize },
+    Incomplete,
 }
 
 /// Where the arguments of a complete command lie.
@@ -118,7 +133,7 @@ impl Parser {
     /// Returns the bytes of memory that the parser holds beside the connection's buffer.
     #[must_use]
     pub const fn memory_size(&self) -> usize {
-        self.args.capacity() * size_of::<ArgRange>() + self.inline.capacity()
+        self.args.capacity() * size_of::<Range<usize>>() + self.inline.capacity()
     }
 
     /// Finds the command at the front of `buffer`.
@@ -143,13 +158,11 @@ impl Parser {
                         Source::Buffer => &bytes[..consumed],
                         Source::Inline => &self.inline,
                     };
-                    let command = Command::new(bytes, &self.args);
+                    let command = Command { bytes, args: &self.args };
                     return Ok(Parsed::Command { command, consumed: start + consumed });
                 }
                 Step::Empty { consumed } => start += consumed,
-                Step::Incomplete { needed } => {
-                    return Ok(Parsed::Incomplete { consumed: start, needed });
-                }
+                Step::Incomplete => return Ok(Parsed::Incomplete { consumed: start }),
             }
         }
     }
@@ -160,7 +173,7 @@ impl Parser {
         }
         self.forget_args();
         match bytes.first() {
-            None => Ok(Step::Incomplete { needed: 1 }),
+            None => Ok(Step::Incomplete),
             Some(b'*') => self.step_multibulk(bytes),
             Some(_) => self.step_inline(bytes),
         }
@@ -183,7 +196,7 @@ impl Parser {
             Some((count, next)) => (Some(count), next),
             None => match self.find_header_end(bytes, ProtocolError::MultibulkLineSize)? {
                 Some(end) => (multibulk_count(&bytes[1..end])?, end + LINE_END_SIZE),
-                None => return Ok(Step::Incomplete { needed: 1 }),
+                None => return Ok(Step::Incomplete),
             },
         };
         let Some(count) = count.filter(|&count| count > 0) else {
@@ -209,17 +222,15 @@ impl Parser {
 
     fn step_args(&mut self, bytes: &[u8]) -> Result<Step, ProtocolError> {
         while self.progress.args_missing > 0 {
-            let Some(size) = self.bulk_size(bytes)? else {
-                return Ok(Step::Incomplete { needed: 1 });
-            };
+            let Some(size) = self.bulk_size(bytes)? else { return Ok(Step::Incomplete) };
             let start = self.progress.position;
             let end = start + size;
             let next = end + LINE_END_SIZE;
             if bytes.len() < next {
                 self.progress.bulk_size = Some(size);
-                return Ok(Step::Incomplete { needed: next - bytes.len() });
+                return Ok(Step::Incomplete);
             }
-            self.args.push(ArgRange { start, end });
+            self.args.push(start..end);
             self.progress.position = next;
             self.progress.bulk_size = None;
             self.progress.args_missing -= 1;
@@ -296,7 +307,7 @@ impl Parser {
 
     fn step_inline(&mut self, bytes: &[u8]) -> Result<Step, ProtocolError> {
         let Some(end) = self.find_line_end(bytes, b'\n', ProtocolError::InlineSize)? else {
-            return Ok(Step::Incomplete { needed: 1 });
+            return Ok(Step::Incomplete);
         };
         self.progress = Progress::default();
         let consumed = end + 1;

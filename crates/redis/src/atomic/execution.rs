@@ -3,18 +3,21 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Check, Consistency, Operation, Outcome};
+use api::{ANSWER_SIZE_MAX, Call, CallError, Check, Consistency, Outcome};
 use resp::Writer;
 
 use super::command::RunningCommand;
 use super::format::ForwardedCommand;
 use super::running_script::RunningScript;
+use crate::client_info::ClientInfo;
 use crate::command::Flag;
 use crate::hub::{BusyScript, ClientHub, EventClasses};
 use crate::keyspec::Keys;
-use crate::reply::{bound_reply, write_failure};
+use crate::refusal::write_failure;
+use crate::reply::bound_reply;
 use crate::session::{ClientId, Session};
 use crate::users::Guard;
+use crate::whole_value::checked_batch;
 use crate::{ClusterView, Now, Origin, begin, table};
 
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
@@ -59,14 +62,13 @@ impl Execution {
         now: Now,
     ) -> Option<Self> {
         let forwarded = ForwardedCommand::decode(bytes).ok()?;
-        let shared = (Rc::clone(hub), Rc::clone(guard));
-        let anonymous = (ClientId(0), String::new(), String::new());
-        let mut session = Session::with_hub(shared, anonymous, now.instant);
+        let info = ClientInfo::new(ClientId(0), String::new(), String::new(), now.instant);
+        let mut session = Session::with_hub(Rc::clone(hub), Rc::clone(guard), info);
         session.reseed(hub.next_seed());
         session.is_atomic = true;
         session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
         session.only_shard = forwarded.only_shard;
-        session.set_user(forwarded.user);
+        session.set_user(Some(forwarded.user));
         session.set_database(forwarded.database);
         session.set_protocol(forwarded.protocol);
         let [read, write] = forwarded.levels;
@@ -112,7 +114,7 @@ impl Execution {
         }
         loop {
             if let Some(script) = &mut self.script {
-                let reply = script.resume(&mut self.session, (now, view), world)?;
+                let reply = script.resume(&mut self.session, now, view, world)?;
                 self.reply.extend_from_slice(&reply);
                 self.script = None;
                 self.track_declared_keys();
@@ -120,7 +122,7 @@ impl Execution {
                 let mut writer = Writer::new(&mut self.reply, self.session.protocol());
                 self.paused = command.resume(world, &mut writer);
             } else if let Some(words) = self.queued.pop_front() {
-                self.start_command(words, (now, view), world);
+                self.start_command(words, now, view, world);
             } else {
                 return Some(std::mem::take(&mut self.reply));
             }
@@ -136,7 +138,8 @@ impl Execution {
     fn start_command(
         &mut self,
         words: Vec<Vec<u8>>,
-        (now, view): (Now, &ClusterView),
+        now: Now,
+        view: &ClusterView,
         world: &mut dyn World,
     ) {
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -162,9 +165,8 @@ impl Execution {
     fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
         for check in std::mem::take(&mut self.checks) {
             let key = check.key.clone();
-            let batch = Batch { checks: vec![check], parts: Vec::new(), idempotency_key: None };
             let Consistency { read, write, staleness, order, .. } = self.session.consistency();
-            let operation = Operation::Batch(batch);
+            let operation = checked_batch(vec![check], Vec::new());
             let keyspace = self.session.keyspace();
             let call =
                 Call { keyspace, key, read, write, session: None, staleness, order, operation };

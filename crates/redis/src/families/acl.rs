@@ -3,46 +3,47 @@
 //! Users belong to the cluster, not to a node: the driver keeps them, and hashes their passwords.
 //! This module validates the arguments first.
 
-use crate::args::{is_keyword, parse_count};
-use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, Group};
-use crate::families::command_info::help_row;
+use causality::Millis;
+use resp::Writer;
+
+use crate::args::{integer_in, is_keyword, parse_count};
+use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, row};
+use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::users::{Entry, User, is_name, names_of_commands};
 use crate::{Query, Step, UsersChange, table};
 
 /// The default and maximum bits of `ACL GENPASS`.
-const BITS: u64 = 256;
-const BITS_MAX: u64 = 4096;
+const BITS: usize = 256;
+const BITS_MAX: usize = 4096;
 /// The default count of `ACL LOG`.
 const ENTRIES_COUNT: u64 = 10;
 
-const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    Command::new(Group::Server, name, arity, "6.0.0", summary).within("acl").flags(ADMIN)
+const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Command {
+    row(name, arity, "6.0.0", summary).flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] =
-    &[Command::new(Group::Server, "acl", -2, "6.0.0", "A container for access control commands")
-        .subcommands(&[
-            row("cat", -2, "List the categories of commands, or the commands of one")
-                .flags(ANYTIME_NO_SCRIPT)
-                .run(cat),
-            row("deluser", -3, "Delete users and revoke their connections' permissions")
-                .run(deluser),
-            row("dryrun", -4, "Check whether a user may run a command, without running it")
-                .run(dryrun),
-            row("genpass", -2, "Make a random password").flags(ANYTIME_NO_SCRIPT).run(genpass),
-            row("getuser", 3, "Get what a user may do").run(getuser),
-            row("list", 2, "List all users with their rules").run(list),
-            row("log", -2, "List recent denials, or reset the log").run(log),
-            row("setuser", -3, "Make a user, or change what one may do").run(setuser),
-            row("users", 2, "List the names of all users").run(users),
-            row("whoami", 2, "Get the name of the connection's user")
-                .flags(ANYTIME_NO_SCRIPT)
-                .run(whoami),
-            help_row(Group::Server, "acl"),
-        ])];
+    &[row("acl", -2, "6.0.0", "A container for access control commands").subcommands(&[
+        subcommand("cat", -2, "List the categories of commands, or the commands of one")
+            .flags(ANYTIME_NO_SCRIPT)
+            .run(cat),
+        subcommand("deluser", -3, "Delete users and revoke their connections' permissions")
+            .run(deluser),
+        subcommand("dryrun", -4, "Check whether a user may run a command, without running it")
+            .run(dryrun),
+        subcommand("genpass", -2, "Make a random password").flags(ANYTIME_NO_SCRIPT).run(genpass),
+        subcommand("getuser", 3, "Get what a user may do").run(getuser),
+        subcommand("list", 2, "List all users with their rules").run(list),
+        subcommand("log", -2, "List recent denials, or reset the log").run(log),
+        subcommand("setuser", -3, "Make a user, or change what one may do").run(setuser),
+        subcommand("users", 2, "List the names of all users").run(users),
+        subcommand("whoami", 2, "Get the name of the connection's user")
+            .flags(ANYTIME_NO_SCRIPT)
+            .run(whoami),
+        HELP,
+    ])];
 
 fn whoami(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let name = request.session.user().unwrap_or_default().to_owned();
@@ -52,22 +53,18 @@ fn whoami(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn users(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let users = request.session.guard.users();
-    request.writer.array(users.iter().count());
-    users.iter().for_each(|(name, _)| request.writer.bulk(name.as_bytes()));
+    request.writer.bulks(users.iter().map(|(name, _)| name));
     Ok(Step::Reply)
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let users = request.session.guard.users();
-    request.writer.array(users.iter().count());
-    for (name, user) in users.iter() {
-        request.writer.bulk(format!("user {name} {}", user.rules()).as_bytes());
-    }
+    request.writer.bulks(users.iter().map(|(name, user)| format!("user {name} {}", user.rules())));
     Ok(Step::Reply)
 }
 
 fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let name = text(request.only_arg()?)?;
+    let name = text(request.first_arg())?;
     let users = request.session.guard.users();
     let writer = &mut *request.writer;
     let Some(user) = users.get(name) else {
@@ -83,25 +80,16 @@ fn getuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     flags.push("sanitize-payload");
     writer.set(flags.len());
     flags.iter().for_each(|flag| writer.bulk(flag.as_bytes()));
-    writer.bulk(b"passwords");
-    writer.array(user.passwords().len());
-    user.passwords().iter().for_each(|stored| writer.bulk(stored.as_bytes()));
-    let words = [
-        ("commands", user.command_words()),
-        ("keys", user.key_words().join(" ")),
-        ("channels", user.channel_words().join(" ")),
-    ];
-    for (name, words) in words {
-        writer.bulk(name.as_bytes());
-        writer.bulk(words.as_bytes());
-    }
-    writer.bulk(b"selectors");
-    writer.array(0);
+    writer.field("passwords").bulks(user.passwords());
+    writer.field("commands").bulk(user.command_words().as_bytes());
+    writer.field("keys").bulk(user.key_words().join(" ").as_bytes());
+    writer.field("channels").bulk(user.channel_words().join(" ").as_bytes());
+    writer.field("selectors").array(0);
     Ok(Step::Reply)
 }
 
 fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, name, words @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([name], words) = request.split_args();
     let name = text(name)?;
     if !is_name(name) {
         return Err(Refusal::text("ERR Usernames can't contain spaces or null characters"));
@@ -122,7 +110,7 @@ fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names = request.args.get(2..).unwrap_or_default();
+    let names = request.args_after_name();
     let names = names.iter().map(|name| text(name).map(str::to_owned));
     let names = names.collect::<Result<Vec<_>, _>>()?;
     if names.iter().any(|name| name == crate::DEFAULT_USER) {
@@ -132,39 +120,33 @@ fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names: Vec<String> = match request.args.get(2..).unwrap_or_default() {
-        [] => Category::ALL.into_iter().map(|category| category.name().to_owned()).collect(),
+    let names: Vec<String> = match request.args_after_name() {
+        [] => Category::ALL.map(|(name, _)| name.to_owned()).into(),
         [name] => {
-            let found = Category::find(&String::from_utf8_lossy(name).to_ascii_lowercase());
             let unknown = || Refusal::quoting("ERR Unknown category '", name, "'");
-            names_of_commands(found.ok_or_else(unknown)?)
+            names_of_commands(Category::find(name).ok_or_else(unknown)?)
         }
         _ => return Err(Refusal::Arity),
     };
-    request.writer.array(names.len());
-    names.iter().for_each(|name| request.writer.bulk(name.as_bytes()));
+    request.writer.bulks(&names);
     Ok(Step::Reply)
 }
 
 fn genpass(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let range = Refusal::text(
+    let out_of_range = Refusal::text(
         "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
          number up to 4096",
     );
-    let bits = match request.args.get(2..).unwrap_or_default() {
+    let bits = match request.args_after_name() {
         [] => BITS,
-        [bits] => parse_count(bits).map_err(|_| range.clone())?,
+        [bits] => integer_in(bits, 1..=BITS_MAX).ok_or(out_of_range)?,
         _ => return Err(Refusal::Arity),
     };
-    if !(1..=BITS_MAX).contains(&bits) {
-        return Err(range);
-    }
-    let digits = usize::try_from(bits.div_ceil(4)).expect("at most 1024");
-    Ok(Step::Query(Query::Password { digits }))
+    Ok(Step::Query(Query::Password { digits: bits.div_ceil(4) }))
 }
 
 fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, name, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([name], args) = request.split_args();
     let users = request.session.guard.users();
     let name = text(name)?;
     let user = users.get(name);
@@ -184,7 +166,7 @@ fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn log(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let count = match request.args.get(2..).unwrap_or_default() {
+    let count = match request.args_after_name() {
         [] => ENTRIES_COUNT,
         [word] if is_keyword(word, "reset") => {
             request.session.guard.log.borrow_mut().clear();
@@ -196,38 +178,23 @@ fn log(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = usize::try_from(count).unwrap_or(usize::MAX);
     let entries = request.session.guard.log.borrow().newest(count);
     request.writer.array(entries.len());
-    entries.iter().for_each(|entry| write_entry(request, entry));
+    entries.iter().for_each(|entry| write_entry(entry, request.now.date, request.writer));
     Ok(Step::Reply)
 }
 
-fn write_entry(request: &mut Request<'_, '_>, entry: &Entry) {
-    let now = request.now.date.0;
-    let writer = &mut *request.writer;
+fn write_entry(entry: &Entry, now: Millis, writer: &mut Writer<'_>) {
+    let age = now.0.saturating_sub(entry.created.0);
     writer.map(10);
-    writer.bulk(b"count");
-    writer.integer(integer(entry.count));
-    for (name, value) in [
-        ("reason", entry.reason.as_bytes()),
-        ("context", entry.context.as_bytes()),
-        ("object", &entry.object),
-        ("username", entry.user.as_bytes()),
-    ] {
-        writer.bulk(name.as_bytes());
-        writer.bulk(value);
-    }
-    writer.bulk(b"age-seconds");
-    let age = now.saturating_sub(entry.created.0);
-    writer.bulk(format!("{}.{:03}", age / 1000, age % 1000).as_bytes());
-    writer.bulk(b"client-info");
-    writer.bulk(entry.client.as_bytes());
-    for (name, value) in [
-        ("entry-id", entry.id),
-        ("timestamp-created", entry.created.0),
-        ("timestamp-last-updated", entry.updated.0),
-    ] {
-        writer.bulk(name.as_bytes());
-        writer.integer(integer(value));
-    }
+    writer.field("count").count(entry.count);
+    writer.field("reason").bulk(entry.reason.as_bytes());
+    writer.field("context").bulk(entry.context.as_bytes());
+    writer.field("object").bulk(&entry.object);
+    writer.field("username").bulk(entry.user.as_bytes());
+    writer.field("age-seconds").bulk(format!("{}.{:03}", age / 1000, age % 1000).as_bytes());
+    writer.field("client-info").bulk(entry.client.as_bytes());
+    writer.field("entry-id").count(entry.id);
+    writer.field("timestamp-created").count(entry.created.0);
+    writer.field("timestamp-last-updated").count(entry.updated.0);
 }
 
 /// User names and rules must be UTF-8.

@@ -8,19 +8,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, Score, ZsetOperation};
+use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, ZsetOperation};
 use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{counted_keys, is_keyword, parse_float, parse_timeout_ms};
-use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Next, Then, Wait, unexpected_outcome};
+use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
+use crate::command::{Command, Flag, row};
+use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
-use crate::hub::{BlockedKey, ClientAction, ClientHub, Wakes};
+use crate::hub::{BlockedKey, ClientHub, Wakes};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
@@ -29,78 +29,47 @@ const POP_SOME: &[Flag] = &[Flag::Write, Flag::Blocking];
 const MOVE: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking];
 const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 
-const fn row(
-    group: Group,
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(group, name, arity, since, summary).categories(&[Category::Blocking])
-}
+/// The keys of the commands that take keys and then a timeout.
+const KEYS_BEFORE_TIMEOUT: Keys = Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS };
 
-/// A row of the commands that take keys and then a timeout.
-const fn of_keys(command: Command, flags: &'static [Flag]) -> Command {
-    command.flags(flags).keys(Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS })
-}
-
-pub(crate) const COMMANDS: &[Command] = &[
-    of_keys(
-        row(Group::List, "blpop", -3, "2.0.0", "Take the first element of a list, or wait for one"),
-        POP,
-    )
-    .run(blpop),
-    of_keys(
-        row(Group::List, "brpop", -3, "2.0.0", "Take the last element of a list, or wait for one"),
-        POP,
-    )
-    .run(brpop),
-    of_keys(
-        row(
-            Group::SortedSet,
-            "bzpopmin",
-            -3,
-            "5.0.0",
-            "Take the member with the lowest score, or wait for one",
-        ),
-        POP_FAST,
-    )
-    .run(bzpopmin),
-    of_keys(
-        row(
-            Group::SortedSet,
-            "bzpopmax",
-            -3,
-            "5.0.0",
-            "Take the member with the highest score, or wait for one",
-        ),
-        POP_FAST,
-    )
-    .run(bzpopmax),
-    row(Group::List, "blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
+pub(crate) const LIST_COMMANDS: &[Command] = &[
+    row("blpop", -3, "2.0.0", "Take the first element of a list, or wait for one")
+        .flags(POP)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(|request| pop_of_keys(request, PopKind::Element(ListEnd::Front))),
+    row("brpop", -3, "2.0.0", "Take the last element of a list, or wait for one")
+        .flags(POP)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(|request| pop_of_keys(request, PopKind::Element(ListEnd::Back))),
+    row("blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
         .flags(POP_SOME)
         .keys(Keys::counted(2, POP_ACCESS))
         .run(pop_lists),
-    row(Group::SortedSet, "bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
-        .flags(POP_SOME)
-        .keys(Keys::counted(2, POP_ACCESS))
-        .run(pop_zsets),
-    row(Group::List, "blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
+    row("blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
         .flags(MOVE)
         .key(POP_ACCESS)
         .keys(Keys::one(2, &["RW", "insert"]))
         .run(blmove),
-    row(
-        Group::List,
-        "brpoplpush",
-        4,
-        "2.2.0",
-        "Move the last element to another list, or wait for one",
-    )
-    .flags(MOVE)
-    .key(POP_ACCESS)
-    .keys(Keys::one(2, &["RW", "insert"]))
-    .run(brpoplpush),
+    row("brpoplpush", 4, "2.2.0", "Move the last element to another list, or wait for one")
+        .flags(MOVE)
+        .key(POP_ACCESS)
+        .keys(Keys::one(2, &["RW", "insert"]))
+        .run(brpoplpush),
+];
+
+pub(crate) const ZSET_COMMANDS: &[Command] = &[
+    row("bzpopmin", -3, "5.0.0", "Take the member with the lowest score, or wait for one")
+        .flags(POP_FAST)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(|request| pop_of_keys(request, PopKind::Member(Order::Rising))),
+    row("bzpopmax", -3, "5.0.0", "Take the member with the highest score, or wait for one")
+        .flags(POP_FAST)
+        .keys(KEYS_BEFORE_TIMEOUT)
+        .run(|request| pop_of_keys(request, PopKind::Member(Order::Falling))),
+    row("bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
+        .flags(POP_SOME)
+        .keys(Keys::counted(2, POP_ACCESS))
+        .run(pop_zsets),
 ];
 
 /// The kind of pop, which determines the reply.
@@ -137,8 +106,7 @@ impl PopKind {
             (Self::Elements(..), Outcome::Values(values)) if !values.is_empty() => {
                 writer.array(2);
                 writer.bulk(key);
-                writer.array(values.len());
-                values.iter().for_each(|value| writer.bulk(value));
+                writer.bulks(values);
             }
             (Self::Member(_), Outcome::Scored(members)) if !members.is_empty() => {
                 writer.array(1 + 2 * members.len());
@@ -149,7 +117,14 @@ impl PopKind {
                 }
             }
             (Self::Members(..), Outcome::Scored(members)) if !members.is_empty() => {
-                write_key_and_members(key, members, writer);
+                writer.array(2);
+                writer.bulk(key);
+                writer.array(members.len());
+                for (member, score) in members {
+                    writer.array(2);
+                    writer.bulk(member);
+                    writer.double(score.get());
+                }
             }
             _ => return false,
         }
@@ -169,17 +144,13 @@ impl Blocking {
     fn parse(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
         let seconds =
             parse_float(text).ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
-        Self::of(request, millis_of(seconds))
+        Ok(Self::of(request, millis_of(seconds).ok_or(Refusal::text("ERR timeout is negative"))?))
     }
 
-    pub(crate) fn parse_millis(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
-        Self::of(request, Some(parse_timeout_ms(text)?))
-    }
-
-    fn of(request: &Request<'_, '_>, millis: Option<u64>) -> Result<Self, Refusal> {
-        let millis = millis.ok_or(Refusal::text("ERR timeout is negative"))?;
+    /// Starts waiting now; a timeout of 0 means for ever.
+    pub(crate) fn of(request: &Request<'_, '_>, millis: u64) -> Self {
         let until = (millis > 0).then(|| request.now.instant.plus(millis));
-        Ok(Self { since: request.now.time, until, hub: Rc::clone(&request.session.hub) })
+        Self { since: request.now.time, until, hub: Rc::clone(&request.session.hub) }
     }
 
     /// Blocks on `keys`; `retry` builds the retry.
@@ -188,21 +159,14 @@ impl Blocking {
         keys: Vec<BlockedKey>,
         retry: impl FnOnce() -> Next + 'static,
     ) -> Next {
-        let on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null_array());
-        let (since, until) = (self.since, self.until);
-        Next::Wait(Wait {
-            keys,
-            since,
-            until,
-            retry: Box::new(retry),
-            on_timeout,
-            acks_wanted: None,
-        })
+        let on_timeout = |writer: &mut Writer<'_>| writer.null_array();
+        let wait = Wait::new(self.since, self.until, on_timeout);
+        Next::Wait(Wait { keys, retry: Some(Box::new(retry)), ..wait })
     }
 
     /// Wakes the next waiter after a pop, because the key may have more elements.
     pub(crate) fn wake_next(&self, key: BlockedKey) {
-        self.hub.add_action(ClientAction::Feed((key, Wakes::First)));
+        self.hub.wake_later((key, Wakes::First));
     }
 }
 
@@ -249,10 +213,7 @@ impl Pop {
             };
             match outcome {
                 Outcome::Failed(CallError::WrongType) if attempt == Attempt::Retry => {}
-                Outcome::Failed(error) => {
-                    write_failure(error, writer);
-                    return Ok(Next::Answered);
-                }
+                Outcome::Failed(error) => return Err(error.clone().into()),
                 taken if self.kind.write(&key.1, taken, writer) => {
                     if let Some(blocking) = &self.blocking {
                         blocking.wake_next(key.clone());
@@ -276,26 +237,8 @@ impl Pop {
 }
 
 fn pop_of_keys(request: &Request<'_, '_>, kind: PopKind) -> Result<Step, Refusal> {
-    let [_, keys @ .., seconds] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let (seconds, keys) = request.args_after_name().split_last().expect("the arity is checked");
     Pop::start(request, keys, kind, Some(Blocking::parse(request, seconds)?))
-}
-
-fn blpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Element(ListEnd::Front))
-}
-
-fn brpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Element(ListEnd::Back))
-}
-
-fn bzpopmin(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Member(Order::Rising))
-}
-
-fn bzpopmax(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_of_keys(request, PopKind::Member(Order::Falling))
 }
 
 /// `LMPOP` and `BLMPOP`.
@@ -305,23 +248,21 @@ pub(super) fn pop_lists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> 
 
 /// `ZMPOP` and `BZMPOP`.
 pub(super) fn pop_zsets(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop_counted(request, |word, limit| match () {
-        () if is_keyword(word, "min") => Ok(PopKind::Members(Order::Rising, limit)),
-        () if is_keyword(word, "max") => Ok(PopKind::Members(Order::Falling, limit)),
-        () => Err(Refusal::Syntax),
+    pop_counted(request, |word, limit| {
+        let order = keyword(word, &[("min", Order::Rising), ("max", Order::Falling)]);
+        Ok(PopKind::Members(order.ok_or(Refusal::Syntax)?, limit))
     })
 }
 
 fn pop_counted(
     request: &Request<'_, '_>,
-    parse: impl FnOnce(&[u8], u64) -> Result<PopKind, Refusal>,
+    parse: impl Fn(&[u8], u64) -> Result<PopKind, Refusal>,
 ) -> Result<Step, Refusal> {
-    let (blocking, args) = match request.args {
-        [_, seconds, args @ ..] if request.command.flags.contains(&Flag::Blocking) => {
+    let (blocking, args) = match request.args_after_name() {
+        [seconds, args @ ..] if request.command.flags.contains(&Flag::Blocking) => {
             (Some(Blocking::parse(request, seconds)?), args)
         }
-        [_, args @ ..] => (None, args),
-        [] => return Err(Refusal::Arity),
+        args => (None, args),
     };
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let (keys, words) = counted_keys(args, [least.clone(), least, Refusal::Syntax])?;
@@ -330,47 +271,26 @@ fn pop_counted(
     let one = parse(word, 1)?;
     let kind = match words {
         [] => one,
-        [option, count] if is_keyword(option, "count") => match one {
-            PopKind::Elements(end, _) => PopKind::Elements(end, parse_positive(count)?),
-            PopKind::Members(order, _) => PopKind::Members(order, parse_positive(count)?),
-            other => other,
-        },
+        [option, count] if is_keyword(option, "count") => {
+            let limit = integer_in(count, 1..);
+            parse(word, limit.ok_or(Refusal::text("ERR count should be greater than 0"))?)?
+        }
         _ => return Err(Refusal::Syntax),
     };
     Pop::start(request, keys, kind, blocking)
 }
 
 fn blmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, from, to, seconds] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let (from, to) = (parse_end(from)?, parse_end(to)?);
-    let blocking = Blocking::parse(request, seconds)?;
-    moves::start(request, (source, from), (target, to), Some(blocking))
+    let [_, _, from, to, seconds] = request.fixed_args();
+    moves::start(
+        request,
+        parse_end(from)?,
+        parse_end(to)?,
+        Some(Blocking::parse(request, seconds)?),
+    )
 }
 
 fn brpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, seconds] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let blocking = Blocking::parse(request, seconds)?;
-    moves::start(request, (source, ListEnd::Back), (target, ListEnd::Front), Some(blocking))
-}
-
-/// Parses the count of a pop.
-fn parse_positive(text: &[u8]) -> Result<u64, Refusal> {
-    let count = resp::parse_integer(text).and_then(|count| u64::try_from(count).ok());
-    let count = count.filter(|count| *count > 0);
-    count.ok_or(Refusal::text("ERR count should be greater than 0"))
-}
-
-fn write_key_and_members(key: &[u8], members: &[(Vec<u8>, Score)], writer: &mut Writer<'_>) {
-    writer.array(2);
-    writer.bulk(key);
-    writer.array(members.len());
-    for (member, score) in members {
-        writer.array(2);
-        writer.bulk(member);
-        writer.double(score.get());
-    }
+    let [_, _, seconds] = request.fixed_args();
+    moves::start(request, ListEnd::Back, ListEnd::Front, Some(Blocking::parse(request, seconds)?))
 }

@@ -4,74 +4,83 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer, parse_timeout_ms};
+use crate::args::{
+    integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_timeout_ms,
+};
 use crate::client_info::ClientInfo;
-use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, Group};
-use crate::families::command_info::help_row;
+use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, row};
+use crate::families::command_info::HELP;
 use crate::families::tracking;
 use crate::hub::client_list::client_line;
 use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::session::{ClientId, ReplyMode};
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Connection, name, arity, since, summary)
-        .within("client")
-        .flags(ANYTIME_NO_SCRIPT)
+    row(name, arity, since, summary).flags(ANYTIME_NO_SCRIPT)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[Command::new(
-    Group::Connection,
-    "client",
-    -2,
-    "2.4.0",
-    "A container for client connection commands",
-)
-.subcommands(&[
-    row("caching", 3, "6.0.0", "Set whether the keys of the next command are tracked")
-        .run(tracking::caching),
-    row("getname", 2, "2.6.9", "Get the current connection name").run(get_name),
-    row("getredir", 2, "6.0.0", "Get the connection that invalidations are sent to")
-        .run(tracking::get_redirect),
-    row("id", 2, "5.0.0", "Returns the client ID for the current connection").run(id),
-    row("info", 2, "6.2.0", "Returns information about the current client connection.")
-        .tips(&["nondeterministic_output"])
-        .run(info),
-    row("kill", -3, "2.4.0", "Kill the connection of a client").flags(ADMIN).run(kill),
-    row("list", -2, "2.4.0", "Get the list of client connections")
-        .flags(ADMIN)
-        .tips(&["nondeterministic_output"])
-        .run(list),
-    row("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
-        .flags(ADMIN)
+pub(crate) const COMMANDS: &[Command] =
+    &[row("client", -2, "2.4.0", "A container for client connection commands").subcommands(&[
+        subcommand("caching", 3, "6.0.0", "Set whether the keys of the next command are tracked")
+            .run(tracking::caching),
+        subcommand("getname", 2, "2.6.9", "Get the current connection name").run(get_name),
+        subcommand("getredir", 2, "6.0.0", "Get the connection that invalidations are sent to")
+            .run(tracking::get_redirect),
+        subcommand("id", 2, "5.0.0", "Returns the client ID for the current connection").run(id),
+        subcommand("info", 2, "6.2.0", "Returns information about the current client connection.")
+            .tips(&["nondeterministic_output"])
+            .run(info),
+        subcommand("kill", -3, "2.4.0", "Kill the connection of a client").flags(ADMIN).run(kill),
+        subcommand("list", -2, "2.4.0", "Get the list of client connections")
+            .flags(ADMIN)
+            .tips(&["nondeterministic_output"])
+            .run(list),
+        subcommand("no-evict", 3, "7.0.0", "Set client eviction mode for the current connection")
+            .flags(ADMIN)
+            .run(accept_on_or_off),
+        subcommand(
+            "no-touch",
+            3,
+            "7.2.0",
+            "Control whether commands alter the access times of keys",
+        )
         .run(accept_on_or_off),
-    row("no-touch", 3, "7.2.0", "Control whether commands alter the access times of keys")
-        .run(accept_on_or_off),
-    row("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
-        .flags(ADMIN)
-        .run(pause),
-    row("reply", 3, "3.2.0", "Instruct the server whether to reply to commands").run(reply),
-    row("setinfo", 4, "7.2.0", "Set client or connection specific info").run(set_info),
-    row("setname", 3, "2.6.9", "Set the current connection name").run(set_name),
-    row("tracking", -3, "6.0.0", "Enable or disable server assisted client side caching support")
+        subcommand("pause", -3, "3.0.0", "Stop processing commands from clients for some time")
+            .flags(ADMIN)
+            .run(pause),
+        subcommand("reply", 3, "3.2.0", "Instruct the server whether to reply to commands")
+            .run(reply),
+        subcommand("setinfo", 4, "7.2.0", "Set client or connection specific info").run(set_info),
+        subcommand("setname", 3, "2.6.9", "Set the current connection name").run(set_name),
+        subcommand(
+            "tracking",
+            -3,
+            "6.0.0",
+            "Enable or disable server assisted client side caching support",
+        )
         .run(tracking::tracking),
-    row("trackinginfo", 2, "6.2.0", "Return information about server assisted client side caching")
+        subcommand(
+            "trackinginfo",
+            2,
+            "6.2.0",
+            "Return information about server assisted client side caching",
+        )
         .run(tracking::info),
-    row("unblock", -3, "5.0.0", "Unblock a client blocked in a blocking command")
-        .flags(ADMIN)
-        .run(unblock),
-    row("unpause", 2, "6.2.0", "Resume processing of clients that were paused")
-        .flags(ADMIN)
-        .run(unpause),
-    help_row(Group::Connection, "client"),
-])];
+        subcommand("unblock", -3, "5.0.0", "Unblock a client blocked in a blocking command")
+            .flags(ADMIN)
+            .run(unblock),
+        subcommand("unpause", 2, "6.2.0", "Resume processing of clients that were paused")
+            .flags(ADMIN)
+            .run(unpause),
+        HELP,
+    ])];
 
 fn get_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     match request.session.info.name.borrow().as_slice() {
@@ -82,12 +91,12 @@ fn get_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.integer(i64::try_from(request.session.id.0).unwrap_or(i64::MAX));
+    request.writer.count(request.session.id.0);
     Ok(Step::Reply)
 }
 
 fn set_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let name = request.only_arg()?;
+    let name = request.first_arg();
     check_name(name)?;
     request.session.set_name(name);
     request.ok()
@@ -102,10 +111,8 @@ pub(crate) fn check_name(name: &[u8]) -> Result<(), Refusal> {
 }
 
 fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, attribute, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let place = match () {
+    let [attribute, value] = request.fixed_args();
+    let field = match () {
         () if is_keyword(attribute, "lib-name") => &request.session.info.library_name,
         () if is_keyword(attribute, "lib-ver") => &request.session.info.library_version,
         () => return Err(Refusal::quoting("ERR Unrecognized option '", attribute, "'")),
@@ -114,7 +121,7 @@ fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let after = " cannot contain spaces, newlines or special characters.";
         return Err(Refusal::quoting("ERR ", attribute, after));
     }
-    *place.borrow_mut() = value.to_vec();
+    *field.borrow_mut() = value.to_vec();
     request.ok()
 }
 
@@ -124,7 +131,7 @@ fn is_printable(text: &[u8]) -> bool {
 
 /// `NO-EVICT` and `NO-TOUCH` have no effect: clients are not evicted and access times not tracked.
 fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mode = request.only_arg()?;
+    let mode = request.first_arg();
     if !is_keyword(mode, "on") && !is_keyword(mode, "off") {
         return Err(Refusal::Syntax);
     }
@@ -132,24 +139,12 @@ fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn reply(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mode = request.only_arg()?;
-    match () {
-        () if is_keyword(mode, "on") => {
-            request.session.reply_mode = ReplyMode::On;
-            request.ok()
-        }
-        () if is_keyword(mode, "off") => {
-            request.session.reply_mode = ReplyMode::Off;
-            Ok(Step::Reply)
-        }
-        () if is_keyword(mode, "skip") => {
-            if request.session.reply_mode != ReplyMode::Off {
-                request.session.reply_mode = ReplyMode::SkipNext;
-            }
-            Ok(Step::Reply)
-        }
-        () => Err(Refusal::Syntax),
+    let modes = [("on", ReplyMode::On), ("off", ReplyMode::Off), ("skip", ReplyMode::SkipNext)];
+    let mode = keyword(request.first_arg(), &modes).ok_or(Refusal::Syntax)?;
+    if (request.session.reply_mode, mode) != (ReplyMode::Off, ReplyMode::SkipNext) {
+        request.session.reply_mode = mode;
     }
+    if mode == ReplyMode::On { request.ok() } else { Ok(Step::Reply) }
 }
 
 fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -171,18 +166,16 @@ fn is_of_type(info: &ClientInfo, hub: &ClientHub, kind: &[u8]) -> Result<bool, R
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let hub = Rc::clone(&request.session.hub);
     let mut wanted: Vec<Rc<ClientInfo>> = hub.clients.borrow().values().cloned().collect();
-    match request.args.get(2..).unwrap_or_default() {
+    match request.args_after_name() {
         [] => {}
         [word, kind] if is_keyword(word, "type") => {
             is_of_type(&request.session.info, &hub, kind)?;
             wanted.retain(|info| is_of_type(info, &hub, kind) == Ok(true));
         }
         [word, ids @ ..] if is_keyword(word, "id") && !ids.is_empty() => {
-            let mut named_ids = BTreeSet::new();
-            for id in ids {
-                named_ids.insert(parse_id(id).ok_or(Refusal::text("ERR Invalid client ID"))?);
-            }
-            wanted.retain(|info| named_ids.contains(&info.id));
+            let ids: Option<BTreeSet<u64>> = ids.iter().map(|id| integer_in(id, 1..)).collect();
+            let ids = ids.ok_or(Refusal::text("ERR Invalid client ID"))?;
+            wanted.retain(|info| ids.contains(&info.id.0));
         }
         _ => return Err(Refusal::Syntax),
     }
@@ -190,11 +183,6 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         wanted.iter().map(|info| client_line(info, &hub, request.now.instant)).collect();
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
-}
-
-fn parse_id(text: &[u8]) -> Option<ClientId> {
-    let id = resp::parse_integer(text).and_then(|id| u64::try_from(id).ok());
-    id.filter(|id| *id > 0).map(ClientId)
 }
 
 /// The filters of `CLIENT KILL`.
@@ -211,28 +199,23 @@ struct KillFilter<'a> {
 impl<'a> KillFilter<'a> {
     fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut filter = Self { skips_me: true, ..Self::default() };
-        while let [word, value, rest @ ..] = args {
-            match () {
-                () if is_keyword(word, "id") => {
+        while !args.is_empty() {
+            let [word, value] = next_args(&mut args)?;
+            match lowercase(word).as_slice() {
+                b"id" => {
                     let refusal = Refusal::text("ERR client-id should be greater than 0");
-                    filter.id = Some(parse_id(value).ok_or(refusal)?);
+                    filter.id = Some(ClientId(integer_in(value, 1..).ok_or(refusal)?));
                 }
-                () if is_keyword(word, "addr") => filter.peer = Some(value),
-                () if is_keyword(word, "laddr") => filter.local = Some(value),
-                () if is_keyword(word, "type") => filter.kind = Some(value),
-                () if is_keyword(word, "user") => filter.user = Some(value),
-                () if is_keyword(word, "skipme") => {
-                    let is_yes = is_keyword(value, "yes");
-                    if !is_yes && !is_keyword(value, "no") {
-                        return Err(Refusal::Syntax);
-                    }
-                    filter.skips_me = is_yes;
-                }
-                () => return Err(Refusal::Syntax),
+                b"addr" => filter.peer = Some(value),
+                b"laddr" => filter.local = Some(value),
+                b"type" => filter.kind = Some(value),
+                b"user" => filter.user = Some(value),
+                b"skipme" if is_keyword(value, "yes") => filter.skips_me = true,
+                b"skipme" if is_keyword(value, "no") => filter.skips_me = false,
+                _ => return Err(Refusal::Syntax),
             }
-            args = rest;
         }
-        if args.is_empty() { Ok(filter) } else { Err(Refusal::Syntax) }
+        Ok(filter)
     }
 
     fn matches(&self, info: &ClientInfo, hub: &ClientHub) -> Result<bool, Refusal> {
@@ -246,7 +229,7 @@ impl<'a> KillFilter<'a> {
 }
 
 fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     // The old form names an address and may match the caller.
     let (filter, is_old) = match args {
         [address] => (KillFilter { peer: Some(address), ..KillFilter::default() }, true),
@@ -275,14 +258,12 @@ fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if is_old {
         return request.ok();
     }
-    request.writer.integer(integer(matched.len()));
+    request.writer.count(matched.len());
     Ok(Step::Reply)
 }
 
 fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, id, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([id], args) = request.split_args();
     let how = match args {
         [] => UnblockReason::Timeout,
         [word] if is_keyword(word, "timeout") => UnblockReason::Timeout,
@@ -301,9 +282,7 @@ fn unblock(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn pause(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, timeout, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([timeout], args) = request.split_args();
     let is_write_only = match args {
         [] => false,
         [word] if is_keyword(word, "write") => true,

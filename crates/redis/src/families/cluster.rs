@@ -4,59 +4,62 @@
 //! range is reported as its master and the others as replicas. Clients are never redirected, so a
 //! stale map only costs a hop.
 
-use std::fmt::Write as _;
-
 use causality::NodeId;
 use resp::Writer;
 
 use crate::Step;
 use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
-use crate::command::{ANYTIME_FAST, Category, Command, Flag, Group};
-use crate::families::command_info::help_row;
-use crate::families::keyspace::{COUNT_KEYS_IN_SLOT, GET_KEYS_IN_SLOT};
+use crate::command::{ANYTIME_FAST, Category, Command, Flag, row};
+use crate::families::command_info::HELP;
+use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::slot::{SLOT_COUNT, Slot};
 
 const STALE: &[Flag] = &[Flag::Stale];
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Cluster, name, arity, since, summary)
-}
-
-const fn part(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    row(name, arity, since, summary).within("cluster").flags(STALE)
+    row(name, arity, since, summary).flags(STALE)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("cluster", -2, "3.0.0", "A container for cluster commands").subcommands(&[
-        COUNT_KEYS_IN_SLOT,
-        GET_KEYS_IN_SLOT,
-        part("info", 2, "3.0.0", "Provides info about Redis Cluster node state")
+        subcommand(
+            "countkeysinslot",
+            3,
+            "3.0.0",
+            "Return the number of local keys in the specified hash slot",
+        )
+        .run(count_keys_in_slot),
+        subcommand(
+            "getkeysinslot",
+            4,
+            "3.0.0",
+            "Return local key names in the specified hash slot",
+        )
+        .tips(&["nondeterministic_output"])
+        .run(get_keys_in_slot),
+        subcommand("info", 2, "3.0.0", "Provides info about Redis Cluster node state")
             .tips(&["nondeterministic_output"])
             .run(info),
-        part("keyslot", 3, "3.0.0", "Returns the hash slot of the specified key").run(key_slot),
-        part("myid", 2, "3.0.0", "Return the node id").run(my_id),
-        part("nodes", 2, "3.0.0", "Get Cluster config for the node")
+        subcommand("keyslot", 3, "3.0.0", "Returns the hash slot of the specified key")
+            .run(key_slot),
+        subcommand("myid", 2, "3.0.0", "Return the node id").run(my_id),
+        subcommand("nodes", 2, "3.0.0", "Get Cluster config for the node")
             .tips(&["nondeterministic_output"])
             .run(nodes),
-        part("shards", 2, "7.0.0", "Get array of cluster slots to node mappings")
+        subcommand("shards", 2, "7.0.0", "Get array of cluster slots to node mappings")
             .tips(&["nondeterministic_output"])
             .run(shards),
-        part("slots", 2, "3.0.0", "Get array of Cluster slot to node mappings")
+        subcommand("slots", 2, "3.0.0", "Get array of Cluster slot to node mappings")
             .tips(&["nondeterministic_output"])
             .run(slots),
-        help_row(Group::Cluster, "cluster"),
+        HELP,
     ]),
     row("readonly", 1, "3.0.0", "Enables read queries for a connection to a cluster replica node")
         .flags(ANYTIME_FAST)
@@ -94,7 +97,7 @@ fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let slot = Slot::of(request.only_arg()?);
+    let slot = Slot::of(request.first_arg());
     request.writer.integer(i64::from(slot.0));
     Ok(Step::Reply)
 }
@@ -107,49 +110,39 @@ fn my_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let view = request.view;
     let assigned: u32 = view.ranges.iter().map(SlotRange::count).sum();
-    let is_reachable = |range: &&SlotRange| {
-        let mut owners = owners(view, range);
-        owners.any(|node| node.liveness == Liveness::Up)
-    };
+    let is_reachable =
+        |range: &&SlotRange| owners(view, range).any(|node| node.liveness == Liveness::Up);
     let reachable: u32 = view.ranges.iter().filter(is_reachable).map(SlotRange::count).sum();
     let state = if reachable == u32::from(SLOT_COUNT) { "ok" } else { "fail" };
-    let masters = view.nodes.iter().filter(|node| is_first_anywhere(view, node.id)).count();
-    let lines = [
-        ("cluster_state", state.to_owned()),
-        ("cluster_slots_assigned", assigned.to_string()),
-        ("cluster_slots_ok", reachable.to_string()),
-        ("cluster_slots_pfail", "0".to_owned()),
-        ("cluster_slots_fail", assigned.saturating_sub(reachable).to_string()),
-        ("cluster_known_nodes", view.nodes.len().to_string()),
-        ("cluster_size", masters.to_string()),
-        // Redis Cluster's epochs have no equivalent here.
-        ("cluster_current_epoch", "0".to_owned()),
-        ("cluster_my_epoch", "0".to_owned()),
-    ];
-    let mut text = String::new();
-    for (name, value) in lines {
-        write!(text, "{name}:{value}\r\n").expect("writing to memory cannot fail");
-    }
+    let masters =
+        view.nodes.iter().filter(|node| ranges_led_by(view, node.id).next().is_some()).count();
+    let (failed, known) = (assigned.saturating_sub(reachable), view.nodes.len());
+    // Redis Cluster's epochs have no equivalent here.
+    let text = format!(
+        "cluster_state:{state}\r\n\
+         cluster_slots_assigned:{assigned}\r\n\
+         cluster_slots_ok:{reachable}\r\n\
+         cluster_slots_pfail:0\r\n\
+         cluster_slots_fail:{failed}\r\n\
+         cluster_known_nodes:{known}\r\n\
+         cluster_size:{masters}\r\n\
+         cluster_current_epoch:0\r\n\
+         cluster_my_epoch:0\r\n"
+    );
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mut text = String::new();
-    for node in &request.view.nodes {
-        write_node_line(request.view, node, &mut text).expect("writing to memory cannot fail");
-    }
+    let text: String =
+        request.view.nodes.iter().map(|node| node_line(request.view, node)).collect();
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
 /// `id host:port@peer-port flags master ping pong epoch link slots...`: a node that is first for no
 /// slot is shown as a replica of the first owner of slots it holds.
-fn write_node_line(
-    view: &ClusterView,
-    node: &ClusterNode,
-    text: &mut String,
-) -> Result<(), std::fmt::Error> {
+fn node_line(view: &ClusterView, node: &ClusterNode) -> String {
     let myself = if node.id == view.me { "myself," } else { "" };
     let (failed, link) = match node.liveness {
         Liveness::Up => ("", "connected"),
@@ -159,20 +152,14 @@ fn write_node_line(
     let name = NodeName(*id);
     let holds = |range: &&SlotRange| range.owners.contains(id);
     let master = view.ranges.iter().find(holds).and_then(|range| owners(view, range).next());
-    let master = master.filter(|_| !is_first_anywhere(view, *id));
+    let master = master.filter(|_| ranges_led_by(view, *id).next().is_none());
     let role = if master.is_some() { "slave" } else { "master" };
     let of = master.map_or_else(|| "-".to_owned(), |master| NodeName(master.id).to_string());
-    write!(text, "{name} {host}:{port}@{peer_port} {myself}{role}{failed} {of} 0 0 0 {link}")?;
-    let is_first = |range: &&SlotRange| owners(view, range).next().map(|one| one.id) == Some(*id);
-    for range in view.ranges.iter().filter(is_first) {
-        if range.first == range.last {
-            write!(text, " {}", range.first)?;
-        } else {
-            write!(text, " {}-{}", range.first, range.last)?;
-        }
-    }
-    text.push('\n');
-    Ok(())
+    let slots = ranges_led_by(view, *id).map(|SlotRange { first, last, .. }| {
+        if first == last { format!(" {first}") } else { format!(" {first}-{last}") }
+    });
+    let slots: String = slots.collect();
+    format!("{name} {host}:{port}@{peer_port} {myself}{role}{failed} {of} 0 0 0 {link}{slots}\n")
 }
 
 fn slots(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -206,8 +193,7 @@ fn shards(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.writer.array(groups.len());
     for (_, ranges) in groups {
         request.writer.map(2);
-        request.writer.bulk(b"slots");
-        request.writer.array(2 * ranges.len());
+        request.writer.field("slots").array(2 * ranges.len());
         for range in &ranges {
             request.writer.integer(i64::from(range.first));
             request.writer.integer(i64::from(range.last));
@@ -230,20 +216,13 @@ fn write_shard_node(node: &ClusterNode, role: &str, writer: &mut Writer<'_>) {
         Liveness::Down => "fail",
     };
     writer.map(7);
-    writer.bulk(b"id");
-    writer.bulk(NodeName(node.id).to_string().as_bytes());
-    writer.bulk(b"port");
-    writer.integer(i64::from(node.port));
-    writer.bulk(b"ip");
-    writer.bulk(node.host.as_bytes());
-    writer.bulk(b"endpoint");
-    writer.bulk(node.host.as_bytes());
-    writer.bulk(b"role");
-    writer.bulk(role.as_bytes());
-    writer.bulk(b"replication-offset");
-    writer.integer(0);
-    writer.bulk(b"health");
-    writer.bulk(health.as_bytes());
+    writer.field("id").bulk(NodeName(node.id).to_string().as_bytes());
+    writer.field("port").integer(i64::from(node.port));
+    writer.field("ip").bulk(node.host.as_bytes());
+    writer.field("endpoint").bulk(node.host.as_bytes());
+    writer.field("role").bulk(role.as_bytes());
+    writer.field("replication-offset").integer(0);
+    writer.field("health").bulk(health.as_bytes());
 }
 
 /// The owners of a range, reachable ones first, so that clients fail over when the first is down.
@@ -256,6 +235,9 @@ fn owners<'a>(
     known().filter(is_up).chain(known().filter(move |node| !is_up(node)))
 }
 
-fn is_first_anywhere(view: &ClusterView, id: NodeId) -> bool {
-    view.ranges.iter().any(|range| owners(view, range).next().map(|first| first.id) == Some(id))
+/// The ranges of which a node is reported as the master.
+fn ranges_led_by(view: &ClusterView, id: NodeId) -> impl Iterator<Item = &SlotRange> {
+    view.ranges
+        .iter()
+        .filter(move |range| owners(view, range).next().is_some_and(|one| one.id == id))
 }

@@ -1,55 +1,51 @@
 //! `COMMAND` and the `HELP` subcommands: introspection of the command table.
 
-use resp::{Aggregate, Writer};
+use resp::Writer;
 
-use crate::args::is_keyword;
-use crate::command::{ANYTIME, Category, Command, Group};
-use crate::keyspec::{Keys, Legacy, Span, legacy};
+use crate::args::{is_keyword, lowercase};
+use crate::command::{ANYTIME, Category, Command, row};
+use crate::keyspec::{Keys, Span, legacy};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
 use crate::{Step, glob, table};
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary)
-        .within("command")
-        .flags(ANYTIME)
-        .categories(&[Category::Connection])
+    row(name, arity, since, summary).flags(ANYTIME).categories(&[Category::Connection])
 }
 
-/// A container's row for `HELP`.
-pub(crate) const fn help_row(group: Group, container: &'static str) -> Command {
-    Command::new(group, "help", 2, "5.0.0", "Show helpful text about the different subcommands")
-        .within(container)
+/// The `HELP` subcommand of every container.
+pub(crate) const HELP: Command =
+    row("help", 2, "5.0.0", "Show helpful text about the different subcommands")
         .flags(ANYTIME)
-        .run(help)
-}
+        .run(help);
 
 pub(crate) const COMMANDS: &[Command] =
-    &[Command::new(Group::Server, "command", -1, "2.8.13", "Get array of Redis command details")
+    &[row("command", -1, "2.8.13", "Get array of Redis command details")
         .flags(ANYTIME)
         .categories(&[Category::Connection])
         .tips(&["nondeterministic_output_order"])
         .run(info_all)
         .subcommands(&[
-            row("count", 2, "2.8.13", "Get total number of Redis commands").run(count),
-            row("docs", -2, "7.0.0", "Get array of specific Redis command documentation")
+            subcommand("count", 2, "2.8.13", "Get total number of Redis commands").run(count),
+            subcommand("docs", -2, "7.0.0", "Get array of specific Redis command documentation")
                 .tips(&["nondeterministic_output_order"])
                 .run(docs),
-            row("getkeys", -4, "2.8.13", "Extract keys given a full Redis command").run(get_keys),
-            row(
+            subcommand("getkeys", -4, "2.8.13", "Extract keys given a full Redis command")
+                .run(get_keys),
+            subcommand(
                 "getkeysandflags",
                 -4,
                 "7.0.0",
                 "Extract keys and access flags given a full Redis command",
             )
             .run(get_keys_and_flags),
-            row(
+            subcommand(
                 "info",
                 -2,
                 "2.8.13",
@@ -57,10 +53,10 @@ pub(crate) const COMMANDS: &[Command] =
             )
             .tips(&["nondeterministic_output_order"])
             .run(info),
-            row("list", -2, "7.0.0", "Get an array of Redis command names")
+            subcommand("list", -2, "7.0.0", "Get an array of Redis command names")
                 .tips(&["nondeterministic_output_order"])
                 .run(list),
-            help_row(Group::Server, "command").categories(&[Category::Connection]),
+            HELP.categories(&[Category::Connection]),
         ])];
 
 fn info_all(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -85,17 +81,6 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn write_details(command: &Command, writer: &mut Writer<'_>) {
-    write_details_alone(command, writer);
-    writer.set(command.subcommands.len());
-    for subcommand in command.subcommands {
-        write_details_alone(subcommand, writer);
-        writer.set(0);
-    }
-}
-
-/// Writes all of a command but its subcommands.
-fn write_details_alone(command: &Command, writer: &mut Writer<'_>) {
-    let Legacy { first, last, step } = legacy(&command.keys);
     let is_movable = command.key_specs().any(|keys| !keys.is_fixed());
     writer.array(10);
     writer.bulk(command.full_name().as_bytes());
@@ -105,22 +90,21 @@ fn write_details_alone(command: &Command, writer: &mut Writer<'_>) {
     if is_movable {
         writer.simple("movablekeys");
     }
-    writer.integer(first);
-    writer.integer(last);
-    writer.integer(step);
-    let categories = command.all_categories();
-    writer.set(categories.len());
-    categories.iter().for_each(|category| writer.simple(format!("@{}", category.name())));
+    legacy(&command.keys).into_iter().for_each(|number| writer.integer(number));
+    let categories = Category::ALL.iter().filter(|(_, category)| command.is_in(*category));
+    writer.set(categories.clone().count());
+    categories.for_each(|(name, _)| writer.simple(format!("@{name}")));
     writer.set(command.tips.len());
     command.tips.iter().for_each(|tip| writer.bulk(tip.as_bytes()));
     writer.set(command.key_specs().count());
     command.key_specs().for_each(|keys| write_key_specification(keys, writer));
+    writer.set(command.subcommands.len());
+    command.subcommands.iter().for_each(|subcommand| write_details(subcommand, writer));
 }
 
 fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
     writer.map(3);
-    writer.bulk(b"flags");
-    writer.set(keys.access.len());
+    writer.field("flags").set(keys.access.len());
     keys.access.iter().for_each(|access| writer.simple(access));
     writer.bulk(b"begin_search");
     if keys.span == Span::Streams {
@@ -149,37 +133,30 @@ fn write_key_specification(keys: &Keys, writer: &mut Writer<'_>) {
 
 fn write_search_for_word(word: &str, first: i64, writer: &mut Writer<'_>) {
     writer.map(2);
-    writer.bulk(b"type");
-    writer.bulk(b"keyword");
-    writer.bulk(b"spec");
-    writer.map(2);
-    writer.bulk(b"keyword");
-    writer.bulk(word.to_ascii_uppercase().as_bytes());
-    writer.bulk(b"startfrom");
-    writer.integer(first);
+    writer.field("type").bulk(b"keyword");
+    writer.field("spec").map(2);
+    writer.field("keyword").bulk(word.to_ascii_uppercase().as_bytes());
+    writer.field("startfrom").integer(first);
 }
 
 fn write_search(kind: &str, fields: &[(&str, i64)], writer: &mut Writer<'_>) {
     writer.map(2);
-    writer.bulk(b"type");
-    writer.bulk(kind.as_bytes());
-    writer.bulk(b"spec");
-    writer.map(fields.len());
+    writer.field("type").bulk(kind.as_bytes());
+    writer.field("spec").map(fields.len());
     for (name, value) in fields {
-        writer.bulk(name.as_bytes());
-        writer.integer(*value);
+        writer.field(name).integer(*value);
     }
 }
 
 fn count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.integer(integer(table::commands().len()));
+    request.writer.count(table::commands().len());
     Ok(Step::Reply)
 }
 
 fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let names = request.command_names()?;
     let commands: Vec<_> = match names {
-        [] => table::commands().to_vec(),
+        [] => table::commands().iter().collect(),
         names => names.iter().filter_map(|name| table::by_full_name(name)).collect(),
     };
     request.writer.map(commands.len());
@@ -189,88 +166,46 @@ fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn write_document(command: &Command, writer: &mut Writer<'_>) {
     let has_subcommands = !command.subcommands.is_empty();
-    write_document_alone(command, 3 + usize::from(has_subcommands), writer);
+    writer.field(&command.full_name()).map(3 + usize::from(has_subcommands));
+    writer.field("summary").bulk(command.summary.as_bytes());
+    writer.field("since").bulk(command.since.as_bytes());
+    writer.field("group").bulk(command.group.name().as_bytes());
     if has_subcommands {
-        writer.bulk(b"subcommands");
-        writer.map(command.subcommands.len());
-        command.subcommands.iter().for_each(|one| write_document_alone(one, 3, writer));
-    }
-}
-
-/// Writes the name, and the first three entries of a map of `count`.
-fn write_document_alone(command: &Command, count: usize, writer: &mut Writer<'_>) {
-    writer.bulk(command.full_name().as_bytes());
-    writer.map(count);
-    let facts =
-        [("summary", command.summary), ("since", command.since), ("group", command.group.name())];
-    for (name, fact) in facts {
-        writer.bulk(name.as_bytes());
-        writer.bulk(fact.as_bytes());
+        writer.field("subcommands").map(command.subcommands.len());
+        command.subcommands.iter().for_each(|subcommand| write_document(subcommand, writer));
     }
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, words @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let filter = Filter::parse(words)?;
-    let deferred = request.writer.defer(Aggregate::Array);
-    let mut count = 0;
-    let all = table::commands().iter().flat_map(|one| std::iter::once(*one).chain(one.subcommands));
-    for command in all.filter(|command| filter.takes(command)) {
-        request.writer.bulk(command.full_name().as_bytes());
-        count += 1;
+    let mut rows: Vec<_> = table::rows().collect();
+    match request.args_after_name() {
+        [] => {}
+        [word, kind, value] if is_keyword(word, "filterby") => {
+            match lowercase(kind).as_slice() {
+                // There are no modules.
+                b"module" => rows.clear(),
+                b"aclcat" => {
+                    let category = Category::find(value);
+                    rows.retain(|row| category.is_some_and(|category| row.is_in(category)));
+                }
+                b"pattern" => rows.retain(|row| glob::matches(value, row.full_name().as_bytes())),
+                _ => return Err(Refusal::Syntax),
+            }
+        }
+        _ => return Err(Refusal::Syntax),
     }
-    request.writer.finish(deferred, count);
+    request.writer.bulks(rows.into_iter().map(Command::full_name));
     Ok(Step::Reply)
 }
 
-/// The filter of `COMMAND LIST`.
-enum Filter<'a> {
-    All,
-    /// There are no modules.
-    Module,
-    Category(&'a [u8]),
-    Pattern(&'a [u8]),
-}
-
-impl<'a> Filter<'a> {
-    fn parse(words: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let [filter_by, kind, value] = words else {
-            return if words.is_empty() { Ok(Self::All) } else { Err(Refusal::Syntax) };
-        };
-        if !is_keyword(filter_by, "filterby") {
-            return Err(Refusal::Syntax);
-        }
-        match () {
-            () if is_keyword(kind, "module") => Ok(Self::Module),
-            () if is_keyword(kind, "aclcat") => Ok(Self::Category(value)),
-            () if is_keyword(kind, "pattern") => Ok(Self::Pattern(value)),
-            () => Err(Refusal::Syntax),
-        }
-    }
-
-    fn takes(&self, command: &Command) -> bool {
-        match self {
-            Self::All => true,
-            Self::Module => false,
-            Self::Category(wanted) => {
-                command.all_categories().iter().any(|category| is_keyword(wanted, category.name()))
-            }
-            Self::Pattern(pattern) => glob::matches(pattern, command.full_name().as_bytes()),
-        }
-    }
-}
-
 fn get_keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = keys_asked(request)?;
-    request.writer.array(keys.len());
-    keys.iter().for_each(|(key, _)| request.writer.bulk(key));
+    let keys = keys_of_command(request)?;
+    request.writer.bulks(keys.iter().map(|(key, _)| key));
     Ok(Step::Reply)
 }
 
 fn get_keys_and_flags(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = keys_asked(request)?;
+    let keys = keys_of_command(request)?;
     request.writer.array(keys.len());
     for (key, flags) in keys {
         request.writer.array(2);
@@ -285,8 +220,8 @@ fn get_keys_and_flags(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 type Access<'t> = (&'t [u8], &'static [&'static str]);
 
 /// The keys of the command given to `COMMAND GETKEYS`.
-fn keys_asked<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+fn keys_of_command<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
+    let args = request.args_after_name();
     let command = table::find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;
     if command.key_specs().next().is_none() {
         return Err(Refusal::text("ERR The command has no key arguments"));

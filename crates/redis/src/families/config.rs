@@ -3,44 +3,42 @@
 use api::KEYSPACE_COUNT;
 
 use crate::args::is_keyword;
-use crate::command::{ADMIN, Command, Group};
-use crate::families::command_info::help_row;
+use crate::command::{ADMIN, Command, row};
+use crate::families::command_info::HELP;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::{Step, glob};
 
-const fn row(
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within("config").flags(ADMIN)
+    row(name, arity, since, summary).flags(ADMIN)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[Command::new(
-    Group::Server,
-    "config",
-    -2,
-    "2.0.0",
-    "A container for server configuration commands",
-)
-.subcommands(&[
-    row("get", -3, "2.0.0", "Get the values of configuration parameters").run(get),
-    row("resetstat", 2, "2.0.0", "Reset the stats returned by INFO").run(reset_statistics),
-    row("rewrite", 2, "2.8.0", "Rewrite the configuration file with the in memory configuration")
+pub(crate) const COMMANDS: &[Command] =
+    &[row("config", -2, "2.0.0", "A container for server configuration commands").subcommands(&[
+        subcommand("get", -3, "2.0.0", "Get the values of configuration parameters").run(get),
+        subcommand("resetstat", 2, "2.0.0", "Reset the stats returned by INFO")
+            .run(reset_statistics),
+        subcommand(
+            "rewrite",
+            2,
+            "2.8.0",
+            "Rewrite the configuration file with the in memory configuration",
+        )
         .run(rewrite),
-    row("set", -4, "2.0.0", "Set configuration parameters to the given values")
-        .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-        .run(set),
-    help_row(Group::Server, "config"),
-])];
+        subcommand("set", -4, "2.0.0", "Set configuration parameters to the given values")
+            .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
+            .run(set),
+        HELP,
+    ])];
 
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, patterns @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let patterns = request.args_after_name();
     let port = request.view.node(request.view.me).map_or(0, |node| node.port);
     let shown = |name: &'static str| patterns.iter().find_map(|pattern| show(name, pattern));
     let settings = request.session.hub.settings.borrow();
@@ -69,9 +67,7 @@ fn show<'a>(name: &'static str, pattern: &'a [u8]) -> Option<&'a [u8]> {
 
 /// Sets all or nothing.
 fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let args = request.args_after_name();
     let (pairs, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Arity);
     };
@@ -90,7 +86,7 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         match Settings::check(&text(name), &text(value)) {
             Err(SetError::Unknown) => return Err(unknown(name)),
             Err(SetError::Refused(why)) => refused = refused.or(Some(refuse(&why))),
-            Ok(one) if checked.iter().any(|held| held.0 == one.0) => {
+            Ok(one) if checked.iter().any(|other| other.0 == one.0) => {
                 refused = refused.or(Some(refuse("duplicate parameter")));
             }
             Ok(one) => checked.push(one),

@@ -7,19 +7,17 @@
 //! Payloads use Redis's plain RDB encodings where they exist, so Redis can restore them. Its packed
 //! encodings are rejected as bad data. A `HyperLogLog` has a type of its own.
 
-use api::{Batch, Outcome};
-use causality::Millis;
+use api::Outcome;
 
-use super::keys::row;
-use crate::args::{is_keyword, parse_integer};
-use crate::command::{Category, Command, GROW, READ};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::args::{lowercase, next_arg, parse_unsigned};
+use crate::command::{Category, Command, GROW, READ, row};
+use crate::continuation::{Next, Then};
 use crate::expiry::TimeFormat;
-use crate::families::copies::first_failure;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::check_failures;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
-use crate::whole_value::{KeyRef, StoredValue, WholeValue};
+use crate::whole_value::{KeyRef, StoredValue, checked_batch};
 use crate::{Step, dump};
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -46,99 +44,50 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.only_arg()?);
+    let key = request.first_arg();
     let then = Then::write(|outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        match StoredValue::read(outcome) {
-            Ok(None) => writer.null(),
-            Ok(Some(held)) => writer.bulk(&dump::encode(&held.content)),
-            Err(error) => write_failure(&error, writer),
-        }
+        writer.optional(StoredValue::read(outcomes)?.map(|stored| dump::encode(&stored.content)));
         Ok(())
     });
-    request.run_round(vec![(key_ref.key.clone(), key_ref.read_all())], then)
-}
-
-/// The options of `RESTORE`.
-#[derive(Default)]
-struct RestoreOptions {
-    replaces: bool,
-    is_absolute: bool,
-}
-
-impl RestoreOptions {
-    fn parse(mut args: &[&[u8]]) -> Result<Self, Refusal> {
-        let mut options = Self::default();
-        while let [word, rest @ ..] = args {
-            args = match rest {
-                rest if is_keyword(word, "replace") => {
-                    options.replaces = true;
-                    rest
-                }
-                rest if is_keyword(word, "absttl") => {
-                    options.is_absolute = true;
-                    rest
-                }
-                [seconds, rest @ ..] if is_keyword(word, "idletime") => {
-                    if parse_integer(seconds)? < 0 {
-                        return Err(Refusal::text("ERR Invalid IDLETIME value, must be >= 0"));
-                    }
-                    rest
-                }
-                [uses, rest @ ..] if is_keyword(word, "freq") => {
-                    if !(0..=255).contains(&parse_integer(uses)?) {
-                        let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
-                        return Err(Refusal::text(text));
-                    }
-                    rest
-                }
-                _ => return Err(Refusal::Syntax),
-            };
-        }
-        Ok(options)
-    }
+    request.call(key, KeyRef::of(request, key).read_all(), then)
 }
 
 fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, ttl, payload, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let options = RestoreOptions::parse(args)?;
-    let ttl = parse_integer(ttl)?;
-    if ttl < 0 {
-        return Err(Refusal::text("ERR Invalid TTL value, must be >= 0"));
+    let ([key, ttl, payload], mut args) = request.split_args();
+    let (mut replaces, mut form) = (false, TimeFormat::MILLIS);
+    while let Some(word) = args.split_off_first() {
+        match lowercase(word).as_slice() {
+            b"replace" => replaces = true,
+            b"absttl" => form = TimeFormat::UNIX_MILLIS,
+            // These two are only checked: accesses are not tracked.
+            b"idletime" => {
+                let text = "ERR Invalid IDLETIME value, must be >= 0";
+                parse_unsigned::<u64>(next_arg(&mut args)?, text)?;
+            }
+            b"freq" => {
+                let text = "ERR Invalid FREQ value, must be >= 0 and <= 255";
+                parse_unsigned::<u8>(next_arg(&mut args)?, text)?;
+            }
+            _ => return Err(Refusal::Syntax),
+        }
     }
-    let form = if options.is_absolute { TimeFormat::UNIX_MILLIS } else { TimeFormat::MILLIS };
-    let expiry = (ttl > 0).then(|| form.to_cluster_time(ttl, request.now)).transpose()?;
+    let ttl: u64 = parse_unsigned(ttl, "ERR Invalid TTL value, must be >= 0")?;
+    let expiry =
+        (ttl > 0).then(|| form.to_cluster_time(ttl.cast_signed(), request.now)).transpose()?;
     let content = dump::decode(payload).map_err(|error| match error {
         dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
         dump::DumpError::Body => Refusal::text("ERR Bad data format"),
     })?;
-    write(request, &key_ref(request, key), (content, expiry), options.replaces)
-}
-
-fn write(
-    request: &Request<'_, '_>,
-    key_ref: &KeyRef,
-    (content, expiry): (WholeValue, Option<Millis>),
-    replaces: bool,
-) -> Result<Step, Refusal> {
-    let checks = if replaces { Vec::new() } else { vec![key_ref.check(0)] };
-    let batch = Batch { checks, parts: key_ref.write(content, expiry), idempotency_key: None };
-    let then = Then::next(|outcomes, writer| {
-        match outcomes {
-            [Outcome::Nothing] => writer.error("BUSYKEY Target key name already exists."),
-            [Outcome::Batch(done)] => match first_failure(done) {
-                Some(error) => write_failure(error, writer),
-                None => writer.ok(),
-            },
-            _ => return Err(unexpected_outcome()),
+    let target = KeyRef::of(request, key);
+    let checks = if replaces { Vec::new() } else { vec![target.check(0)] };
+    let then = Then::next(|outcomes, writer| match outcomes {
+        [Outcome::Nothing] => Err(Refusal::text("BUSYKEY Target key name already exists.")),
+        [Outcome::Batch(done)] => {
+            check_failures(done)?;
+            writer.ok();
+            Ok(Next::Answered)
         }
-        Ok(crate::continuation::Next::Answered)
+        _ => Err(unexpected_outcome()),
     });
-    request.run_round(vec![(key_ref.key.clone(), api::Operation::Batch(batch))], then)
-}
-
-fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
-    KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() }
+    request.call(key, checked_batch(checks, target.write(content, expiry)), then)
 }

@@ -1,15 +1,15 @@
 //! Hash field expiry: `HEXPIRE` and the related commands of Redis 7.4 and 8.0.
 
-use api::{Comparison, FieldAction, Lifetime, Outcome, Presence, SetCondition};
+use api::{FieldAction, Lifetime, Outcome, SetCondition};
 use causality::Millis;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW_FAST, Group, READ_FAST, Run, WRITE_FAST};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::args::{Conditions, integer_in, is_keyword, owned, parse_unsigned};
+use crate::command::{Command, GROW_FAST, READ_FAST, Run, WRITE_FAST, row};
+use crate::continuation::Then;
 use crate::expiry::{TimeFormat, Unit};
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// The latest expiry of a field that Redis takes.
@@ -19,13 +19,11 @@ const NO_FIELDS: Refusal =
     Refusal::text("ERR Mandatory argument FIELDS is missing or not at the right position");
 
 const fn writing(name: &'static str, arity: i32, summary: &'static str, run: Run) -> Command {
-    let row = Command::new(Group::Hash, name, arity, "7.4.0", summary);
-    row.flags(WRITE_FAST).key(&["RW", "update"]).run(run)
+    row(name, arity, "7.4.0", summary).flags(WRITE_FAST).key(&["RW", "update"]).run(run)
 }
 
 const fn reading(name: &'static str, summary: &'static str, run: Run) -> Command {
-    let row = Command::new(Group::Hash, name, -5, "7.4.0", summary);
-    row.flags(READ_FAST).key(&["RO", "access"]).run(run)
+    row(name, -5, "7.4.0", summary).flags(READ_FAST).key(&["RO", "access"]).run(run)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -42,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         expire(request, TimeFormat::UNIX_MILLIS)
     }),
     writing("hpersist", -5, "Remove the expiry of fields", |request| {
-        call(request, FieldAction::Persist, Then::Reply(ReplyShape::Integers))
+        call(request, FieldAction::Persist, ReplyShape::Integers)
     }),
     reading("httl", "Get the seconds that fields have left", |request| {
         read_expiries(request, TimeFormat::SECONDS)
@@ -58,15 +56,15 @@ pub(crate) const COMMANDS: &[Command] = &[
         "Get the Unix time in milliseconds at which fields expire",
         |request| read_expiries(request, TimeFormat::UNIX_MILLIS),
     ),
-    Command::new(Group::Hash, "hgetdel", -5, "8.0.0", "Get fields and remove them")
+    row("hgetdel", -5, "8.0.0", "Get fields and remove them")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
         .run(hgetdel),
-    Command::new(Group::Hash, "hgetex", -5, "8.0.0", "Get fields and change their expiry")
+    row("hgetex", -5, "8.0.0", "Get fields and change their expiry")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "update"])
         .run(hgetex),
-    Command::new(Group::Hash, "hsetex", -6, "8.0.0", "Set fields with an expiry")
+    row("hsetex", -6, "8.0.0", "Set fields with an expiry")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
         .run(hsetex),
@@ -76,7 +74,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 struct FieldArgs<'a> {
     /// The arguments before and after the block.
     options: Vec<&'a [u8]>,
-    counted: Vec<Vec<u8>>,
+    fields: Vec<Vec<u8>>,
 }
 
 impl<'a> FieldArgs<'a> {
@@ -84,14 +82,12 @@ impl<'a> FieldArgs<'a> {
     fn split(args: &[&'a [u8]], each: usize) -> Result<Self, Refusal> {
         let at = args.iter().position(|word| is_keyword(word, "fields")).ok_or(NO_FIELDS)?;
         let [count, rest @ ..] = &args[at + 1..] else { return Err(Refusal::Arity) };
-        let count = resp::parse_integer(count).and_then(|count| usize::try_from(count).ok());
-        let count = count.filter(|count| *count > 0);
-        let count =
-            count.ok_or(Refusal::text("ERR Number of fields must be a positive integer"))?;
-        let (counted, behind) =
+        let not_positive = Refusal::text("ERR Number of fields must be a positive integer");
+        let count: usize = integer_in(count, 1..).ok_or(not_positive)?;
+        let (fields, after) =
             rest.split_at_checked(count.saturating_mul(each)).ok_or(MISCOUNTED)?;
-        let counted = counted.iter().map(|word| word.to_vec()).collect();
-        Ok(Self { options: [&args[..at], behind].concat(), counted })
+        let fields = owned(fields);
+        Ok(Self { options: [&args[..at], after].concat(), fields })
     }
 }
 
@@ -99,12 +95,16 @@ const MISCOUNTED: Refusal =
     Refusal::text("ERR The `numfields` parameter must match the number of arguments");
 
 /// Runs a command that has no options.
-fn call(request: &Request<'_, '_>, action: FieldAction, then: Then) -> Result<Step, Refusal> {
-    let FieldArgs { options, counted } = FieldArgs::split(&request.args[2..], 1)?;
+fn call(
+    request: &Request<'_, '_>,
+    action: FieldAction,
+    then: impl Into<Then>,
+) -> Result<Step, Refusal> {
+    let FieldArgs { options, fields } = FieldArgs::split(&request.args[2..], 1)?;
     if !options.is_empty() {
         return Err(if is_keyword(request.args[2], "fields") { MISCOUNTED } else { NO_FIELDS });
     }
-    request.call_then(request.args[1], action.on(counted), then)
+    request.call(request.args[1], action.on(fields), then)
 }
 
 fn parse_expiry(
@@ -112,28 +112,22 @@ fn parse_expiry(
     form: TimeFormat,
     amount: &[u8],
 ) -> Result<Millis, Refusal> {
-    let amount = parse_integer(amount)?;
-    if amount < 0 {
-        return Err(Refusal::text("ERR invalid expire time, must be >= 0"));
-    }
-    Some(form.to_cluster_time(amount, request.now)?)
+    let amount: u64 = parse_unsigned(amount, "ERR invalid expire time, must be >= 0")?;
+    Some(form.to_cluster_time(amount.cast_signed(), request.now)?)
         .filter(|at| *at <= EXPIRY_MAX)
         .ok_or(Refusal::InvalidExpire)
 }
 
 fn expire(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let at = parse_expiry(request, form, request.args[2])?;
-    let FieldArgs { options, counted } = FieldArgs::split(&request.args[3..], 1)?;
-    let (presence, comparison) = match options[..] {
-        [] => (Presence::Any, Comparison::Any),
-        [word] if is_keyword(word, "nx") => (Presence::Absent, Comparison::Any),
-        [word] if is_keyword(word, "xx") => (Presence::Present, Comparison::Any),
-        [word] if is_keyword(word, "gt") => (Presence::Any, Comparison::Greater),
-        [word] if is_keyword(word, "lt") => (Presence::Any, Comparison::Less),
-        [.., word] => return Err(Refusal::quoting("ERR unknown argument: ", word, "")),
-    };
+    let FieldArgs { options, fields } = FieldArgs::split(&request.args[3..], 1)?;
+    let mut conditions = Conditions::default();
+    if let Some(word) = options.last().filter(|word| options.len() > 1 || !conditions.set(word)) {
+        return Err(Refusal::quoting("ERR unknown argument: ", word, ""));
+    }
+    let (presence, comparison) = (conditions.presence(), conditions.comparison());
     let action = FieldAction::Expire { at, presence, comparison };
-    request.call(request.args[1], action.on(counted), ReplyShape::Integers)
+    request.call(request.args[1], action.on(fields), ReplyShape::Integers)
 }
 
 fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
@@ -143,9 +137,9 @@ fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Re
         let [Outcome::Integers(numbers)] = outcomes else { return Err(unexpected_outcome()) };
         writer.array(numbers.len());
         for number in numbers {
-            let publication =
+            let time =
                 u64::try_from(*number).map(|at| form.to_reply(Millis(at + rounding_ms), now));
-            writer.integer(publication.unwrap_or(*number));
+            writer.integer(time.unwrap_or(*number));
         }
         Ok(())
     });
@@ -153,11 +147,7 @@ fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Re
 }
 
 fn hgetdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(
-        request,
-        FieldAction::Touch(Lifetime::Until(Millis(0))),
-        Then::Reply(ReplyShape::Optionals),
-    )
+    call(request, FieldAction::Touch(Lifetime::Until(Millis(0))), ReplyShape::Optionals)
 }
 
 /// Parses an `EX`, `PX`, `EXAT` or `PXAT` option.
@@ -168,17 +158,17 @@ fn parse_lifetime(request: &Request<'_, '_>, options: &[&[u8]]) -> Result<Lifeti
 }
 
 fn hgetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let FieldArgs { options, counted } = FieldArgs::split(&request.args[2..], 1)?;
+    let FieldArgs { options, fields } = FieldArgs::split(&request.args[2..], 1)?;
     let lifetime = match options[..] {
         [] => Lifetime::Keep,
         [word] if is_keyword(word, "persist") => Lifetime::Forever,
         _ => parse_lifetime(request, &options)?,
     };
-    request.call(request.args[1], FieldAction::Touch(lifetime).on(counted), ReplyShape::Optionals)
+    request.call(request.args[1], FieldAction::Touch(lifetime).on(fields), ReplyShape::Optionals)
 }
 
 fn hsetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let FieldArgs { mut options, counted } = FieldArgs::split(&request.args[2..], 2)?;
+    let FieldArgs { mut options, fields } = FieldArgs::split(&request.args[2..], 2)?;
     let is_condition = |word: &mut &[u8]| is_keyword(word, "fnx") || is_keyword(word, "fxx");
     let condition = match options.extract_if(.., is_condition).collect::<Vec<_>>()[..] {
         [] => SetCondition::Always,
@@ -191,8 +181,8 @@ fn hsetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [word] if is_keyword(word, "keepttl") => Lifetime::Keep,
         _ => parse_lifetime(request, &options)?,
     };
-    let mut counted = counted.into_iter();
-    let (fields, values) = std::iter::from_fn(|| counted.next().zip(counted.next())).unzip();
+    let mut args = fields.into_iter();
+    let (fields, values) = std::iter::from_fn(|| args.next().zip(args.next())).unzip();
     let action = FieldAction::Set { values, lifetime, condition };
     request.call(request.args[1], action.on(fields), ReplyShape::Integer)
 }

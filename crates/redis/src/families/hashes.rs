@@ -1,46 +1,43 @@
 //! Hashes: fields with a value each, and counters in fields.
 
-use api::{Amount, Operation, Outcome, Pick};
-use resp::{Protocol, Writer};
+use api::{Amount, Operation, Outcome, Paged, Pick};
+use resp::Writer;
 
+use super::collection_scans::{scan, scan_row};
 use crate::Step;
 use crate::args::{
-    check_doubled, distinct, is_keyword, pairs, parse_amount, parse_float, parse_integer,
+    distinct, is_keyword, owned, pairs, parse_amount, parse_amount_of_pairs, parse_float,
+    parse_integer,
 };
-use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
 use crate::request::Request;
 
-const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Hash, name, arity, since, summary)
-}
-
 /// A row of the commands that return a whole hash.
-const fn whole(command: Command) -> Command {
-    command.flags(READ).key(&["RO", "access"]).tips(&["nondeterministic_output_order"])
+const fn reading_all(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 2, since, summary)
+        .flags(READ)
+        .key(&["RO", "access"])
+        .tips(&["nondeterministic_output_order"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("hset", -4, "2.0.0", "Set the string value of a hash field")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
-        .run(hset),
+        .run(|request| write_fields(request, ReplyShape::Integer)),
     row("hget", 3, "2.0.0", "Get the value of a hash field")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(hget),
+        .run(|request| get_fields(request, ReplyShape::FirstOptional)),
     row("hmget", -3, "2.0.0", "Get the values of all the given hash fields")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(hmget),
-    whole(row("hgetall", 2, "2.0.0", "Get all the fields and values in a hash")).run(hgetall),
+        .run(|request| get_fields(request, ReplyShape::Optionals)),
+    reading_all("hgetall", "2.0.0", "Get all the fields and values in a hash")
+        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Pairs)),
     row("hdel", -3, "2.0.0", "Delete one or more hash fields")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
@@ -48,13 +45,15 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("hlen", 2, "2.0.0", "Get the number of fields in a hash")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(hlen),
+        .run(|request| request.call(request.first_arg(), Operation::MapCount, ReplyShape::Integer)),
     row("hexists", 3, "2.0.0", "Determine if a hash field exists")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(hexists),
-    whole(row("hkeys", 2, "2.0.0", "Get all the fields in a hash")).run(hkeys),
-    whole(row("hvals", 2, "2.0.0", "Get all the values in a hash")).run(hvals),
+        .run(|request| get_fields(request, ReplyShape::Presence)),
+    reading_all("hkeys", "2.0.0", "Get all the fields in a hash")
+        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Names)),
+    reading_all("hvals", "2.0.0", "Get all the values in a hash")
+        .run(|request| request.call(request.first_arg(), Operation::MapAll, ReplyShape::Values)),
     row("hincrby", 4, "2.0.0", "Increment the integer value of a hash field by the given number")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
@@ -66,11 +65,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("hmset", -4, "2.0.0", "Set multiple hash fields to multiple values")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
-        .run(hmset),
+        .run(|request| write_fields(request, ReplyShape::OkCounted)),
     row("hstrlen", 3, "3.2.0", "Get the length of the value of a hash field")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(hstrlen),
+        .run(|request| get_fields(request, ReplyShape::FieldSize)),
     row(
         "hincrbyfloat",
         4,
@@ -85,92 +84,41 @@ pub(crate) const COMMANDS: &[Command] = &[
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output"])
         .run(hrandfield),
+    scan_row("hscan", "Incrementally iterate hash fields and associated values")
+        .run(|request| scan(request, Paged::Map)),
 ];
 
-fn hset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    write_fields(request, ReplyShape::Integer)
-}
-
-fn hmset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    write_fields(request, ReplyShape::OkCounted)
-}
-
 fn write_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let fields = pairs(args)?.into_iter();
     let fields = fields.map(|(field, value)| (field.to_vec(), value.to_vec())).collect();
     request.call(key, Operation::MapSet { fields }, shape)
 }
 
-fn hget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::FirstOptional)
-}
-
-fn hmget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::Optionals)
-}
-
-fn hexists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::Presence)
-}
-
 fn get_fields(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let [_, key, fields @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let fields = fields.iter().map(|field| field.to_vec()).collect();
-    request.call(key, Operation::MapGet { fields }, shape)
-}
-
-fn hgetall(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Pairs)
-}
-
-fn hkeys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Names)
-}
-
-fn hvals(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapAll, ReplyShape::Values)
+    let ([key], fields) = request.split_args();
+    request.call(key, Operation::MapGet { fields: owned(fields) }, shape)
 }
 
 fn hdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, fields @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], fields) = request.split_args();
     request.call(key, Operation::MapRemove { fields: distinct(fields) }, ReplyShape::Integer)
 }
 
-fn hlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::MapCount, ReplyShape::Integer)
-}
-
 fn hincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, field, by] = request.fixed_args();
     let operation = Operation::MapIncrement { field: field.to_vec(), by: parse_integer(by)? };
     request.call(key, operation, ReplyShape::FieldInteger)
 }
 
 fn hsetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, field, value] = request.fixed_args();
     let operation = Operation::MapSetAbsent { field: field.to_vec(), value: value.to_vec() };
     request.call(key, operation, ReplyShape::Integer)
 }
 
-fn hstrlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    get_fields(request, ReplyShape::FieldSize)
-}
-
 fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, field, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, field, by] = request.fixed_args();
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
     if value.is_infinite() {
         return Err(Refusal::text("ERR value is NaN or Infinity"));
@@ -182,44 +130,19 @@ fn hincrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn hrandfield(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
     let (key, amount, then) = match request.args {
-        [_, key] => {
-            let pick = Pick { amount: Amount::Distinct(1), seed };
-            return request.call_then(key, Operation::MapPick { pick }, Then::write(write_field));
-        }
-        [_, key, amount] => {
-            (key, parse_amount(amount, i64::MIN + 1)?, Then::Reply(ReplyShape::Names))
-        }
+        [_, key] => (key, Amount::Distinct(1), ReplyShape::First.into()),
+        [_, key, amount] => (key, parse_amount(amount)?, ReplyShape::Names.into()),
         [_, key, amount, word] if is_keyword(word, "withvalues") => {
-            let amount = parse_amount(amount, i64::MIN + 1)?;
-            check_doubled(amount)?;
-            (key, amount, Then::write(write_pairs))
+            (key, parse_amount_of_pairs(amount)?, Then::write(write_picked))
         }
         _ => return Err(Refusal::Syntax),
     };
-    let pick = Pick { amount, seed };
-    request.call_then(key, Operation::MapPick { pick }, then)
+    request.call(key, Operation::MapPick { pick: Pick { amount, seed } }, then)
 }
 
-fn write_field(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+/// Fields may repeat, so the reply is an array and not a map.
+fn write_picked(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let [Outcome::Pairs(pairs)] = outcomes else { return Err(unexpected_outcome()) };
-    match pairs.first() {
-        Some((field, _)) => writer.bulk(field),
-        None => writer.null(),
-    }
-    Ok(())
-}
-
-/// Fields may repeat, so the reply is an array: of pairs in RESP3, flat in RESP2.
-fn write_pairs(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    let [Outcome::Pairs(pairs)] = outcomes else { return Err(unexpected_outcome()) };
-    let is_flat = writer.protocol() == Protocol::Resp2;
-    writer.array(if is_flat { 2 * pairs.len() } else { pairs.len() });
-    for (field, value) in pairs {
-        if !is_flat {
-            writer.array(2);
-        }
-        writer.bulk(field);
-        writer.bulk(value);
-    }
+    write_pairs(pairs, writer, |value, writer| writer.bulk(value));
     Ok(())
 }

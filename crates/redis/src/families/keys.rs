@@ -1,117 +1,100 @@
 //! Keys of any type: existence, type and expiry.
 
-use api::{Comparison, Operation, Presence};
+use api::Operation;
 
 use crate::Step;
-use crate::args::{distinct_slices, is_keyword, parse_integer};
-use crate::command::{Command, Flag, Group, READ_FAST, WRITE, WRITE_FAST};
+use crate::args::{Conditions, distinct_slices, parse_integer};
+use crate::command::{Command, READ_FAST, WRITE, WRITE_FAST, row};
+use crate::continuation::on_each;
 use crate::expiry::TimeFormat;
-use crate::keyspec::{Keys, Span};
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Generic, name, arity, since, summary)
-}
-
 /// A row of the commands that take any number of keys and return a sum.
-const fn sum(command: Command, flags: &'static [Flag], access: &'static [&'static str]) -> Command {
-    command
-        .flags(flags)
-        .keys(Keys { first: 1, span: Span::Rest { step: 1 }, access })
-        .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
+const fn summing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -2, since, summary).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
 }
 
 /// A row of the commands that set an expiry.
-const fn expiring(command: Command) -> Command {
-    command.flags(WRITE_FAST).key(&["RW", "update"])
+const fn expiring(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -3, since, summary).flags(WRITE_FAST).key(&["RW", "update"])
 }
 
 /// A row of the commands that return an expiry.
-const fn reading(command: Command) -> Command {
-    command.flags(READ_FAST).key(&["RO", "access"])
+const fn reading(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 2, since, summary).flags(READ_FAST).key(&["RO", "access"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    sum(row("del", -2, "1.0.0", "Delete a key"), WRITE, &["RM", "delete"]).run(del),
-    sum(row("unlink", -2, "4.0.0", "Delete a key; the same as DEL"), WRITE_FAST, &["RM", "delete"])
+    summing("del", "1.0.0", "Delete a key")
+        .flags(WRITE)
+        .keys(Keys::rest(1, &["RM", "delete"]))
         .run(del),
-    sum(row("exists", -2, "1.0.0", "Determine if a key exists"), READ_FAST, &["RO"]).run(exists),
+    summing("unlink", "4.0.0", "Delete a key; the same as DEL")
+        .flags(WRITE_FAST)
+        .keys(Keys::rest(1, &["RM", "delete"]))
+        .run(del),
+    summing("exists", "1.0.0", "Determine if a key exists")
+        .flags(READ_FAST)
+        .keys(Keys::rest(1, &["RO"]))
+        .run(exists),
+    // It only counts the keys: access times are not tracked.
+    summing(
+        "touch",
+        "3.2.1",
+        "Alters the last access time of a key(s). Returns the number of existing keys specified.",
+    )
+    .flags(READ_FAST)
+    .keys(Keys::rest(1, &["RO"]))
+    .run(exists),
     row("type", 2, "1.0.0", "Determine the type stored at key")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(type_of),
-    expiring(row("expire", -3, "1.0.0", "Set a key's time to live in seconds")).run(expire),
-    expiring(row("pexpire", -3, "2.6.0", "Set a key's time to live in milliseconds")).run(pexpire),
-    expiring(row("expireat", -3, "1.2.0", "Set the expiration for a key as a UNIX timestamp"))
-        .run(expireat),
-    expiring(row(
+        .run(|request| request.call(request.first_arg(), Operation::Type, ReplyShape::Word)),
+    expiring("expire", "1.0.0", "Set a key's time to live in seconds")
+        .run(|request| expire_at(request, TimeFormat::SECONDS)),
+    expiring("pexpire", "2.6.0", "Set a key's time to live in milliseconds")
+        .run(|request| expire_at(request, TimeFormat::MILLIS)),
+    expiring("expireat", "1.2.0", "Set the expiration for a key as a UNIX timestamp")
+        .run(|request| expire_at(request, TimeFormat::UNIX_SECONDS)),
+    expiring(
         "pexpireat",
-        -3,
         "2.6.0",
         "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
-    ))
-    .run(pexpireat),
-    reading(row("ttl", 2, "1.0.0", "Get the time to live for a key in seconds"))
+    )
+    .run(|request| expire_at(request, TimeFormat::UNIX_MILLIS)),
+    reading("ttl", "1.0.0", "Get the time to live for a key in seconds")
         .tips(&["nondeterministic_output"])
-        .run(ttl),
-    reading(row("pttl", 2, "2.6.0", "Get the time to live for a key in milliseconds"))
+        .run(|request| read_expiry(request, TimeFormat::SECONDS)),
+    reading("pttl", "2.6.0", "Get the time to live for a key in milliseconds")
         .tips(&["nondeterministic_output"])
-        .run(pttl),
-    reading(row("expiretime", 2, "7.0.0", "Get the expiration Unix timestamp for a key"))
-        .run(expiretime),
-    reading(row(
-        "pexpiretime",
-        2,
-        "7.0.0",
-        "Get the expiration Unix timestamp for a key in milliseconds",
-    ))
-    .run(pexpiretime),
-    expiring(row("persist", 2, "2.2.0", "Remove the expiration from a key")).run(persist),
+        .run(|request| read_expiry(request, TimeFormat::MILLIS)),
+    reading("expiretime", "7.0.0", "Get the expiration Unix timestamp for a key")
+        .run(|request| read_expiry(request, TimeFormat::UNIX_SECONDS)),
+    reading("pexpiretime", "7.0.0", "Get the expiration Unix timestamp for a key in milliseconds")
+        .run(|request| read_expiry(request, TimeFormat::UNIX_MILLIS)),
+    row("persist", 2, "2.2.0", "Remove the expiration from a key")
+        .flags(WRITE_FAST)
+        .key(&["RW", "update"])
+        .run(|request| request.call(request.first_arg(), Operation::Persist, ReplyShape::Integer)),
 ];
 
 fn del(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = distinct_slices(request.args.get(1..).unwrap_or_default());
-    request.calls(keys.map(|key| (key, Operation::Delete)), ReplyShape::Sum)
+    let keys = distinct_slices(request.args_after_name());
+    request.run_round(keys.map(|key| (key.to_vec(), Operation::Delete)).collect(), ReplyShape::Sum)
 }
 
 /// Counts a key as often as it is named, as Redis does.
 fn exists(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args.iter().skip(1);
-    request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
-}
-
-fn type_of(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Type, ReplyShape::Word)
-}
-
-fn expire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::SECONDS)
-}
-
-fn pexpire(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::MILLIS)
-}
-
-fn expireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::UNIX_SECONDS)
-}
-
-fn pexpireat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    expire_at(request, TimeFormat::UNIX_MILLIS)
+    request.run_round(on_each(request.args_after_name(), &Operation::Exists), ReplyShape::Sum)
 }
 
 fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    let [_, key, amount, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let (presence, comparison) = parse_conditions(args)?;
+    let ([key, amount], args) = request.split_args();
+    let conditions = parse_conditions(args)?;
+    let (presence, comparison) = (conditions.presence(), conditions.comparison());
     let at = form.to_cluster_time(parse_integer(amount)?, request.now)?;
     if args.is_empty() {
         return request.call(key, Operation::ExpireAt { at }, ReplyShape::Integer);
@@ -120,12 +103,12 @@ fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusa
 }
 
 /// Parses the `NX`, `XX`, `GT` and `LT` options.
-fn parse_conditions(args: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
-    let known = ["nx", "xx", "gt", "lt"];
-    if let Some(odd) = args.iter().find(|word| !known.iter().any(|one| is_keyword(word, one))) {
-        return Err(Refusal::quoting("ERR Unsupported option ", odd, ""));
+fn parse_conditions(args: &[&[u8]]) -> Result<Conditions, Refusal> {
+    let mut conditions = Conditions::default();
+    if let Some(unknown) = args.iter().find(|word| !conditions.set(word)) {
+        return Err(Refusal::quoting("ERR Unsupported option ", unknown, ""));
     }
-    let [nx, xx, gt, lt] = known.map(|one| args.iter().any(|word| is_keyword(word, one)));
+    let Conditions { nx, xx, gt, lt } = conditions;
     if nx && (xx || gt || lt) {
         return Err(Refusal::text(
             "ERR NX and XX, GT or LT options at the same time are not compatible",
@@ -134,40 +117,10 @@ fn parse_conditions(args: &[&[u8]]) -> Result<(Presence, Comparison), Refusal> {
     if gt && lt {
         return Err(Refusal::text("ERR GT and LT options at the same time are not compatible"));
     }
-    let presence = match (nx, xx) {
-        (true, _) => Presence::Absent,
-        (_, true) => Presence::Present,
-        _ => Presence::Any,
-    };
-    let comparison = match (gt, lt) {
-        (true, _) => Comparison::Greater,
-        (_, true) => Comparison::Less,
-        _ => Comparison::Any,
-    };
-    Ok((presence, comparison))
-}
-
-fn ttl(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::SECONDS)
-}
-
-fn pttl(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::MILLIS)
-}
-
-fn expiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::UNIX_SECONDS)
-}
-
-fn pexpiretime(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_expiry(request, TimeFormat::UNIX_MILLIS)
+    Ok(conditions)
 }
 
 fn read_expiry(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
     let shape = ReplyShape::Expiry { form, now: request.now };
-    request.call(request.only_arg()?, Operation::ExpiryOf, shape)
-}
-
-fn persist(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Persist, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::ExpiryOf, shape)
 }

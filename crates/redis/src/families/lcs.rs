@@ -1,16 +1,15 @@
 //! `LCS`: the longest common subsequence of two strings.
 
 use api::{CallError, Operation, Outcome};
-use resp::{Aggregate, Writer};
+use resp::Writer;
 
-use super::strings::row;
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, READ};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::args::{lowercase, next_arg, parse_integer};
+use crate::command::{Command, READ, row};
+use crate::continuation::{Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{integer, write_failure};
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// The most pairs of bytes that are compared: the table of their lengths is held in memory.
@@ -33,18 +32,13 @@ struct Options {
 impl Options {
     fn parse(mut args: &[&[u8]]) -> Result<Self, Refusal> {
         let mut options = Self::default();
-        while let [word, rest @ ..] = args {
-            args = rest;
-            match () {
-                () if is_keyword(word, "idx") => options.matches = true,
-                () if is_keyword(word, "len") => options.length = true,
-                () if is_keyword(word, "withmatchlen") => options.match_sizes = true,
-                () if is_keyword(word, "minmatchlen") => {
-                    let [size, rest @ ..] = args else { return Err(Refusal::Syntax) };
-                    options.match_size_min = parse_integer(size)?.max(0);
-                    args = rest;
-                }
-                () => return Err(Refusal::Syntax),
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"idx" => options.matches = true,
+                b"len" => options.length = true,
+                b"withmatchlen" => options.match_sizes = true,
+                b"minmatchlen" => options.match_size_min = parse_integer(next_arg(&mut args)?)?,
+                _ => return Err(Refusal::Syntax),
             }
         }
         if options.matches && options.length {
@@ -56,15 +50,10 @@ impl Options {
 }
 
 fn lcs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, left, right, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([left, right], args) = request.split_args();
     let options = Options::parse(args)?;
-    let operations = [left, right].map(|key| (key.to_vec(), Operation::Get)).to_vec();
-    request.run_round(
-        operations,
-        Then::write_any(move |outcomes, writer| answer(outcomes, options, writer)),
-    )
+    let then = Then::write_any(move |outcomes, writer| answer(outcomes, options, writer));
+    request.run_round(on_each(&[left, right], &Operation::Get), then)
 }
 
 fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Result<(), Refusal> {
@@ -76,10 +65,7 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
             Outcome::Failed(CallError::WrongType) => {
                 return Err(Refusal::text("ERR The specified keys must contain string values"));
             }
-            Outcome::Failed(error) => {
-                write_failure(error, writer);
-                return Ok(());
-            }
+            Outcome::Failed(error) => return Err(error.clone().into()),
             _ => return Err(unexpected_outcome()),
         });
     }
@@ -92,7 +78,7 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
     let found = Common::find(left, right);
     match options {
         Options { matches: true, .. } => found.write_matches(options, writer),
-        Options { length: true, .. } => writer.integer(integer(found.text.len())),
+        Options { length: true, .. } => writer.count(found.text.len()),
         _ => writer.bulk(&found.text),
     }
     Ok(())
@@ -148,27 +134,22 @@ impl Common {
     }
 
     fn write_matches(&self, options: Options, writer: &mut Writer<'_>) {
-        let least = usize::try_from(options.match_size_min).unwrap_or(usize::MAX);
+        let least = usize::try_from(options.match_size_min).unwrap_or(0);
         writer.map(2);
-        writer.bulk(b"matches");
-        let deferred = writer.defer(Aggregate::Array);
         let wanted = self.matches.iter().filter(|one| one.size() >= least);
-        let mut count = 0;
+        writer.field("matches").array(wanted.clone().count());
         for one in wanted {
-            count += 1;
             writer.array(if options.match_sizes { 3 } else { 2 });
             for (start, end) in [one.left, one.right] {
                 writer.array(2);
-                writer.integer(integer(start));
-                writer.integer(integer(end));
+                writer.count(start);
+                writer.count(end);
             }
             if options.match_sizes {
-                writer.integer(integer(one.size()));
+                writer.count(one.size());
             }
         }
-        writer.finish(deferred, count);
-        writer.bulk(b"len");
-        writer.integer(integer(self.text.len()));
+        writer.field("len").count(self.text.len());
     }
 }
 

@@ -3,50 +3,42 @@
 pub(crate) mod moves;
 
 use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
-use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_count, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::args::{
+    is_keyword, keyword, owned, parse_count, parse_integer, parse_limit, parse_symmetric,
+};
+use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::List, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("lpush", -3, "1.0.0", "Prepend one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(lpush),
+        .run(|request| push(request, ListEnd::Front, PushRule::Always)),
     row("rpush", -3, "1.0.0", "Append one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(rpush),
+        .run(|request| push(request, ListEnd::Back, PushRule::Always)),
     row("lpushx", -3, "2.2.0", "Prepend an element to a list, only if the list exists")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(lpushx),
+        .run(|request| push(request, ListEnd::Front, PushRule::IfPresent)),
     row("rpushx", -3, "2.2.0", "Append an element to a list, only if the list exists")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])
-        .run(rpushx),
+        .run(|request| push(request, ListEnd::Back, PushRule::IfPresent)),
     row("lpop", -2, "1.0.0", "Remove and get the first elements in a list")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(lpop),
+        .run(|request| pop(request, ListEnd::Front)),
     row("rpop", -2, "1.0.0", "Remove and get the last elements in a list")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
-        .run(rpop),
+        .run(|request| pop(request, ListEnd::Back)),
     row("llen", 2, "1.0.0", "Get the length of a list").flags(READ_FAST).key(&["RO"]).run(llen),
     row("lrange", 4, "1.0.0", "Get a range of elements from a list")
         .flags(READ)
@@ -78,154 +70,78 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(lpos),
 ];
 
-fn call(
-    request: &Request<'_, '_>,
-    key: &[u8],
-    operation: ListOperation,
-    shape: ReplyShape,
-) -> Result<Step, Refusal> {
-    request.call(key, Operation::List(operation), shape)
-}
-
-fn lpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Front, PushRule::Always)
-}
-
-fn rpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Back, PushRule::Always)
-}
-
-fn lpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Front, PushRule::IfPresent)
-}
-
-fn rpushx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    push(request, ListEnd::Back, PushRule::IfPresent)
-}
-
 fn push(request: &Request<'_, '_>, end: ListEnd, rule: PushRule) -> Result<Step, Refusal> {
-    let [_, key, values @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let values = values.iter().map(|value| value.to_vec()).collect();
-    call(request, key, ListOperation::Push { end, values, rule }, ReplyShape::Integer)
-}
-
-fn lpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop(request, ListEnd::Front)
-}
-
-fn rpop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    pop(request, ListEnd::Back)
+    let ([key], values) = request.split_args();
+    let operation = ListOperation::Push { end, values: owned(values), rule };
+    request.call(key, Operation::List(operation), ReplyShape::Integer)
 }
 
 fn pop(request: &Request<'_, '_>, end: ListEnd) -> Result<Step, Refusal> {
-    let (key, limit, write): (_, _, fn(&[Outcome], &mut Writer<'_>) -> _) = match request.args {
-        [_, key] => (key, 1, write_first),
-        [_, key, limit] => (key, parse_count(limit)?, write_popped),
+    let (key, limit, shape) = match request.args {
+        [_, key] => (key, 1, ReplyShape::First),
+        [_, key, limit] => (key, parse_count(limit)?, ReplyShape::ListOrNull),
         _ => return Err(Refusal::Arity),
     };
-    let operation = Operation::List(ListOperation::Pop { end, limit });
-    request.call_then(key, operation, Then::write(write))
-}
-
-fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Nothing] => writer.null(),
-        [Outcome::Values(values)] => writer.bulk(values.first().ok_or_else(unexpected_outcome)?),
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
-}
-
-fn write_popped(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Nothing] => writer.null_array(),
-        [Outcome::Values(values)] => {
-            writer.array(values.len());
-            values.iter().for_each(|value| writer.bulk(value));
-        }
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
+    request.call(key, Operation::List(ListOperation::Pop { end, limit }), shape)
 }
 
 fn llen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.only_arg()?, ListOperation::Count, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::List(ListOperation::Count), ReplyShape::Integer)
 }
 
 fn lrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, stop] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    call(request, key, ListOperation::Range { start, stop }, ReplyShape::List)
+    request.call(key, Operation::List(ListOperation::Range { start, stop }), ReplyShape::List)
 }
 
 /// Probes whether a list exists.
 const FIRST: Operation = Operation::List(ListOperation::Get { index: 0 });
 
 fn lindex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, index] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, index] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
-        return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, None);
+        return request.refuse_if_present(FIRST, Refusal::NotAnInteger, None);
     };
-    call(request, key, ListOperation::Get { index }, ReplyShape::Value)
+    request.call(key, Operation::List(ListOperation::Get { index }), ReplyShape::Value)
 }
 
 fn lset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, index, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, index, value] = request.fixed_args();
     let Ok(index) = parse_integer(index) else {
         let absent = Some(Refusal::text("ERR no such key"));
-        return request.refuse_if_present((key, FIRST), Refusal::NotAnInteger, absent);
+        return request.refuse_if_present(FIRST, Refusal::NotAnInteger, absent);
     };
-    call(request, key, ListOperation::Set { index, value: value.to_vec() }, ReplyShape::Ok)
+    let operation = ListOperation::Set { index, value: value.to_vec() };
+    request.call(key, Operation::List(operation), ReplyShape::Ok)
 }
 
 fn lrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, count, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, count, value] = request.fixed_args();
     let count = parse_integer(count)?;
     let end = if count < 0 { ListEnd::Back } else { ListEnd::Front };
     let limit = if count == 0 { u64::MAX } else { count.unsigned_abs() };
-    call(
-        request,
-        key,
-        ListOperation::Remove { end, limit, value: value.to_vec() },
-        ReplyShape::Integer,
-    )
+    let operation = ListOperation::Remove { end, limit, value: value.to_vec() };
+    request.call(key, Operation::List(operation), ReplyShape::Integer)
 }
 
 fn linsert(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, word, pivot, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let side = match () {
-        () if is_keyword(word, "before") => ListSide::Before,
-        () if is_keyword(word, "after") => ListSide::Behind,
-        () => return Err(Refusal::Syntax),
-    };
+    let [key, word, pivot, value] = request.fixed_args();
+    let sides = [("before", ListSide::Before), ("after", ListSide::Behind)];
+    let side = keyword(word, &sides).ok_or(Refusal::Syntax)?;
     let (pivot, value) = (pivot.to_vec(), value.to_vec());
-    call(request, key, ListOperation::Insert { side, pivot, value }, ReplyShape::Integer)
+    let operation = ListOperation::Insert { side, pivot, value };
+    request.call(key, Operation::List(operation), ReplyShape::Integer)
 }
 
 fn ltrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, stop] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, start, stop] = request.fixed_args();
     let (start, stop) = (parse_integer(start)?, parse_integer(stop)?);
-    call(request, key, ListOperation::Trim { start, stop }, ReplyShape::Ok)
+    request.call(key, Operation::List(ListOperation::Trim { start, stop }), ReplyShape::Ok)
 }
 
 fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, value], args) = request.split_args();
     let (options, []) = args.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };
@@ -234,11 +150,9 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         if is_keyword(word, "rank") {
             rank = parse_rank(number)?;
         } else if is_keyword(word, "count") {
-            let wanted = parse_natural(number, "ERR COUNT can't be negative")?;
-            count = Some(if wanted == 0 { u64::MAX } else { wanted });
+            count = Some(parse_limit(number, "ERR COUNT can't be negative")?);
         } else if is_keyword(word, "maxlen") {
-            let most = parse_natural(number, "ERR MAXLEN can't be negative")?;
-            looked_at_max = if most == 0 { u64::MAX } else { most };
+            looked_at_max = parse_limit(number, "ERR MAXLEN can't be negative")?;
         } else {
             return Err(Refusal::Syntax);
         }
@@ -247,37 +161,25 @@ fn lpos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (skip, limit) = (rank.unsigned_abs() - 1, count.unwrap_or(1));
     let operation = ListOperation::Find { value: value.to_vec(), end, skip, limit, looked_at_max };
     if count.is_some() {
-        return call(request, key, operation, ReplyShape::Integers);
+        return request.call(key, Operation::List(operation), ReplyShape::Integers);
     }
-    request.call_then(
-        key,
-        Operation::List(operation),
-        Then::write(|outcomes, writer| {
-            let [Outcome::Integers(found)] = outcomes else { return Err(unexpected_outcome()) };
-            match found.first() {
-                Some(index) => writer.integer(*index),
-                None => writer.null(),
-            }
-            Ok(())
-        }),
-    )
+    let then = Then::write(|outcomes, writer| {
+        let [Outcome::Integers(found)] = outcomes else { return Err(unexpected_outcome()) };
+        match found.first() {
+            Some(index) => writer.integer(*index),
+            None => writer.null(),
+        }
+        Ok(())
+    });
+    request.call(key, Operation::List(operation), then)
 }
 
 fn parse_rank(text: &[u8]) -> Result<i64, Refusal> {
-    match parse_integer(text)? {
+    match parse_symmetric(text)? {
         0 => Err(Refusal::text(
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
              or use negative to start from the end of the list",
         )),
-        i64::MIN => Err(Refusal::text(
-            "ERR value is out of range, value must between -9223372036854775807 and \
-             9223372036854775807",
-        )),
         rank => Ok(rank),
     }
-}
-
-fn parse_natural(text: &[u8], refusal: &'static str) -> Result<u64, Refusal> {
-    let number = resp::parse_integer(text).and_then(|number| u64::try_from(number).ok());
-    number.ok_or(Refusal::text(refusal))
 }

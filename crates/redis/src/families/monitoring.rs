@@ -4,15 +4,14 @@
 
 use std::rc::Rc;
 
-use crate::args::is_keyword;
+use crate::args::{integer_in, is_keyword};
 use crate::clock::Now;
-use crate::command::{ADMIN, Command, Group};
+use crate::command::{ADMIN, Command, row};
 use crate::command_timer::has_secret;
 use crate::continuation::Then;
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::hub::{ClientAction, Push};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::session::Session;
 use crate::{Step, table};
@@ -20,41 +19,33 @@ use crate::{Step, table};
 /// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;
 
-const fn row(
-    container: &'static str,
+const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Server, name, arity, since, summary).within(container).flags(ADMIN)
+    row(name, arity, since, summary).flags(ADMIN)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new(Group::Server, "monitor", 1, "1.0.0", "Listen for all requests in real time")
-        .flags(ADMIN)
-        .run(monitor),
-    Command::new(Group::Server, "slowlog", -2, "2.2.12", "A container for slow log commands")
-        .subcommands(&[
-            row("slowlog", "get", -2, "2.2.12", "Get the slow log's entries").run(slow_entries),
-            row("slowlog", "len", 2, "2.2.12", "Get the slow log's length").run(slow_count),
-            row("slowlog", "reset", 2, "2.2.12", "Clear all entries from the slow log")
-                .run(slow_reset),
-            help_row(Group::Server, "slowlog"),
-        ]),
-    Command::new(Group::Server, "latency", -2, "2.8.13", "A container for latency diagnostics")
-        .subcommands(&[
-            row("latency", "doctor", 2, "2.8.13", "Return a human-readable latency report")
-                .run(doctor),
-            row("latency", "histogram", -2, "7.0.0", "Return how long commands took, in buckets")
-                .run(histogram),
-            row("latency", "history", 3, "2.8.13", "Return samples for the event").run(history),
-            row("latency", "latest", 2, "2.8.13", "Return the latest samples for all events")
-                .run(latest),
-            row("latency", "reset", -2, "2.8.13", "Reset latency data for one or more events")
-                .run(reset_events),
-            help_row(Group::Server, "latency"),
-        ]),
+    row("monitor", 1, "1.0.0", "Listen for all requests in real time").flags(ADMIN).run(monitor),
+    row("slowlog", -2, "2.2.12", "A container for slow log commands").subcommands(&[
+        subcommand("get", -2, "2.2.12", "Get the slow log's entries").run(slow_entries),
+        subcommand("len", 2, "2.2.12", "Get the slow log's length").run(slow_count),
+        subcommand("reset", 2, "2.2.12", "Clear all entries from the slow log").run(slow_reset),
+        HELP,
+    ]),
+    row("latency", -2, "2.8.13", "A container for latency diagnostics").subcommands(&[
+        subcommand("doctor", 2, "2.8.13", "Return a human-readable latency report").run(doctor),
+        subcommand("histogram", -2, "7.0.0", "Return how long commands took, in buckets")
+            .run(histogram),
+        subcommand("history", 3, "2.8.13", "Return samples for the event").run(history),
+        subcommand("latest", 2, "2.8.13", "Return the latest samples for all events").run(latest),
+        subcommand("reset", -2, "2.8.13", "Reset latency data for one or more events")
+            .run(reset_events),
+        HELP,
+    ]),
 ];
 
 fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -63,7 +54,7 @@ fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let (hub, id) = (Rc::clone(&request.session.hub), request.session.id);
     let act = move |writer: &mut resp::Writer<'_>| {
-        hub.add_monitor(id);
+        hub.monitors.borrow_mut().insert(id);
         writer.ok();
     };
     request.run_round(Vec::new(), Then::act(act))
@@ -101,7 +92,7 @@ fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let wanted = match request.args {
         [_, _] => Some(SLOW_COUNT_USUAL),
         [_, _, count] => {
-            let count = resp::parse_integer(count).filter(|count| *count >= -1);
+            let count = integer_in(count, -1_i64..);
             let text = "ERR count should be greater than or equal to -1";
             usize::try_from(count.ok_or(Refusal::text(text))?).ok()
         }
@@ -118,10 +109,9 @@ fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     for entry in statistics.slow.iter().take(wanted) {
         writer.array(6);
         writer.integer(entry.id);
-        writer.integer(integer(entry.at.0 / 1000));
-        writer.integer(integer(entry.micros));
-        writer.array(entry.args.len());
-        entry.args.iter().for_each(|arg| writer.bulk(arg));
+        writer.count(entry.at.0 / 1000);
+        writer.count(entry.micros);
+        writer.bulks(&entry.args);
         writer.bulk(entry.peer.as_bytes());
         writer.bulk(&entry.name);
     }
@@ -130,7 +120,7 @@ fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn slow_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = request.session.hub.statistics.borrow().slow.len();
-    request.writer.integer(integer(count));
+    request.writer.count(count);
     Ok(Step::Reply)
 }
 
@@ -149,34 +139,34 @@ fn latest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(4);
         writer.bulk(event.as_bytes());
         for number in [at, took_ms, samples.greatest] {
-            writer.integer(integer(number));
+            writer.count(number);
         }
     }
     Ok(Step::Reply)
 }
 
 fn history(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let event = request.only_arg()?;
+    let event = request.first_arg();
     let statistics = request.session.hub.statistics.borrow();
     let found = statistics.events.iter().find(|(name, _)| is_keyword(event, name));
     let writer = &mut *request.writer;
     writer.array(found.map_or(0, |(_, samples)| samples.all.len()));
     for (at, took_ms) in found.into_iter().flat_map(|(_, samples)| &samples.all) {
         writer.array(2);
-        writer.integer(integer(*at));
-        writer.integer(integer(*took_ms));
+        writer.count(*at);
+        writer.count(*took_ms);
     }
     Ok(Step::Reply)
 }
 
 fn reset_events(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let names = request.args.get(2..).unwrap_or_default();
+    let names = request.args_after_name();
     let mut statistics = request.session.hub.statistics.borrow_mut();
     let before = statistics.events.len();
     statistics
         .events
         .retain(|event, _| !names.is_empty() && !names.iter().any(|name| is_keyword(name, event)));
-    request.writer.integer(integer(before - statistics.events.len()));
+    request.writer.count(before - statistics.events.len());
     Ok(Step::Reply)
 }
 
@@ -212,7 +202,7 @@ fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if !names.is_empty() {
         let found = names.iter().filter_map(|name| table::by_full_name(name));
         // A container's name includes its subcommands.
-        let found = found.flat_map(|command| std::iter::once(command).chain(command.subcommands));
+        let found = found.flat_map(Command::with_subcommands);
         let measured = |command| Some((command, statistics.measured_of(command)?));
         commands = found.filter_map(measured).collect();
     }
@@ -221,16 +211,14 @@ fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     for (command, measured) in commands {
         writer.bulk(command.full_name().as_bytes());
         writer.map(2);
-        writer.bulk(b"calls");
-        writer.integer(integer(measured.count));
-        writer.bulk(b"histogram_usec");
-        let held = measured.buckets.iter().filter(|count| **count > 0);
-        writer.map(held.count());
+        writer.field("calls").count(measured.count);
+        let used = measured.buckets.iter().enumerate().filter(|(_, count)| **count > 0);
+        writer.field("histogram_usec").map(used.clone().count());
         let mut sum = 0;
-        for (power, count) in measured.buckets.iter().enumerate().filter(|(_, count)| **count > 0) {
+        for (power, count) in used {
             sum += count;
             writer.integer(1 << power);
-            writer.integer(integer(sum));
+            writer.count(sum);
         }
     }
     Ok(Step::Reply)

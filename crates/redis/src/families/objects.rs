@@ -1,4 +1,4 @@
-//! `TOUCH`, `OBJECT`, `MEMORY`: how keys are stored.
+//! `OBJECT` and `MEMORY`: how keys are stored.
 //!
 //! Encodings are those that Redis would choose for a key of this type and size, since programs look
 //! at them; they do not reflect Starling's storage. `OBJECT` reports neither idle time nor access
@@ -7,17 +7,18 @@
 use std::rc::Rc;
 
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
-use api::{Batch, CallError, KeyType, ListOperation, Operation, Outcome, Paged, ZsetOperation};
+use api::{CallError, KeyType, ListOperation, Operation, Outcome, Paged, ZsetOperation};
+use resp::Writer;
 
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, Group, READ, READ_FAST};
-use crate::continuation::{Next, Then, unexpected_outcome};
-use crate::families::command_info::help_row;
+use crate::command::{Command, READ, row};
+use crate::continuation::{Next, Then};
+use crate::families::command_info::HELP;
 use crate::hub::ClientHub;
-use crate::keyspec::{Keys, Span};
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer, write_failure};
+use crate::reply::{integer, unexpected_outcome};
 use crate::request::Request;
 use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
@@ -32,134 +33,91 @@ const SAMPLES_COUNT: u64 = 32;
 const SAMPLES_COUNT_MAX: u64 = 1024;
 
 const fn object_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Generic, name, 3, since, summary)
-        .within("object")
+    row(name, 3, since, summary)
         .flags(READ)
         .keys(Keys::one(2, &["RO"]))
         .tips(&["nondeterministic_output"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
-    Command::new(
-        Group::Generic,
-        "touch",
-        -2,
-        "3.2.1",
-        "Alters the last access time of a key(s). Returns the number of existing keys specified.",
-    )
-    .flags(READ_FAST)
-    .keys(Keys { first: 1, span: Span::Rest { step: 1 }, access: &["RO"] })
-    .tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
-    .run(touch),
-    Command::new(Group::Generic, "object", -2, "2.2.3", "A container for object introspection")
-        .subcommands(&[
-            object_row("encoding", "2.2.3", "Inspect the internal encoding of a Redis object")
-                .run(encoding),
-            object_row("freq", "4.0.0", "Get the logarithmic access frequency counter").run(freq),
-            object_row("idletime", "2.2.3", "Get the time since a Redis object was last accessed")
-                .run(idle_time),
-            object_row("refcount", "2.2.3", "Get the number of references to the value of the key")
-                .run(reference_count),
-            help_row(Group::Generic, "object"),
-        ]),
-    Command::new(Group::Server, "memory", -2, "4.0.0", "A container for memory diagnostics")
-        .subcommands(&[
-            Command::new(
-                Group::Server,
-                "malloc-stats",
-                2,
-                "4.0.0",
-                "Report that allocator statistics are unavailable",
-            )
-            .within("memory")
-            .run(allocator_statistics),
-            Command::new(Group::Server, "stats", 2, "4.0.0", "Return details about memory usage")
-                .within("memory")
-                .tips(&["nondeterministic_output", "request_policy:all_shards"])
-                .run(statistics),
-            Command::new(Group::Server, "usage", -3, "4.0.0", "Estimate the memory usage of a key")
-                .within("memory")
-                .flags(READ)
-                .keys(Keys::one(2, &["RO"]))
-                .run(usage),
-            help_row(Group::Server, "memory"),
-        ]),
-];
+pub(crate) const COMMANDS: &[Command] =
+    &[row("object", -2, "2.2.3", "A container for object introspection").subcommands(&[
+        object_row("encoding", "2.2.3", "Inspect the internal encoding of a Redis object")
+            .run(encoding),
+        object_row("freq", "4.0.0", "Get the logarithmic access frequency counter").run(freq),
+        object_row("idletime", "2.2.3", "Get the time since a Redis object was last accessed")
+            .run(idle_time),
+        object_row("refcount", "2.2.3", "Get the number of references to the value of the key")
+            .run(reference_count),
+        HELP,
+    ])];
 
-/// Only counts the keys: access times are not tracked.
-fn touch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args.iter().skip(1);
-    request.calls(keys.map(|key| (*key, Operation::Exists)), ReplyShape::Sum)
-}
+pub(crate) const SERVER_COMMANDS: &[Command] =
+    &[row("memory", -2, "4.0.0", "A container for memory diagnostics").subcommands(&[
+        row("malloc-stats", 2, "4.0.0", "Report that allocator statistics are unavailable")
+            .run(allocator_statistics),
+        row("stats", 2, "4.0.0", "Return details about memory usage")
+            .tips(&["nondeterministic_output", "request_policy:all_shards"])
+            .run(statistics),
+        row("usage", -3, "4.0.0", "Estimate the memory usage of a key")
+            .flags(READ)
+            .keys(Keys::one(2, &["RO"]))
+            .run(usage),
+        HELP,
+    ])];
 
 /// A key's type and size.
-struct KeySummary {
+struct KeySummary<'a> {
     kind: KeyType,
     /// The string, if it is one.
-    string: Option<Vec<u8>>,
+    string: Option<&'a [u8]>,
     count: i64,
 }
 
-impl KeySummary {
-    fn read(outcome: &Outcome) -> Option<Self> {
-        let Outcome::Batch(parts) = outcome else { return None };
-        let [Outcome::Type(kind), string, counts @ ..] = parts.as_slice() else { return None };
-        let string = match string {
-            Outcome::Value(value) => Some(value.clone()),
-            _ => None,
-        };
-        let count = counts.iter().find_map(|count| match count {
-            Outcome::Integer(count) => Some(*count),
-            _ => None,
-        });
-        Some(Self { kind: *kind, string, count: count.unwrap_or(0) })
-    }
-}
-
-fn key_ref(request: &Request<'_, '_>, key: &[u8]) -> KeyRef {
-    KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() }
-}
-
-/// Reads a key's type and size, and passes them to `go`.
+/// Reads a key's type and size, and continues with them if the key exists.
 fn read_summary(
     request: &Request<'_, '_>,
-    go: impl FnOnce(KeySummary, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
+    next: impl FnOnce(KeySummary<'_>, &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
 ) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.only_arg()?);
-    let parts = [
+    let batch = KeyRef::of(request, request.first_arg()).batch([
         Operation::Type,
         Operation::Get,
         Operation::List(ListOperation::Count),
         Operation::SetCount,
         Operation::MapCount,
         Operation::Zset(ZsetOperation::Count),
-    ];
-    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
-    let batch = Batch::of(parts);
+    ]);
     let then = Then::next(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        let found = KeySummary::read(outcome).ok_or_else(unexpected_outcome)?;
-        if found.kind == KeyType::None {
+        let [Outcome::Batch(parts)] = outcomes else { return Err(unexpected_outcome()) };
+        let [Outcome::Type(kind), string, counts @ ..] = parts.as_slice() else {
+            return Err(unexpected_outcome());
+        };
+        if *kind == KeyType::None {
             writer.null();
             return Ok(Next::Answered);
         }
-        go(found, writer)
+        let string = if let Outcome::Value(value) = string { Some(&value[..]) } else { None };
+        let count = counts.iter().find_map(|count| match count {
+            Outcome::Integer(count) => Some(*count),
+            _ => None,
+        });
+        next(KeySummary { kind: *kind, string, count: count.unwrap_or(0) }, writer)
     });
-    request.run_round(vec![(key_ref.key.clone(), Operation::Batch(batch))], then)
+    request.call(request.first_arg(), batch, then)
 }
 
 fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key_ref = key_ref(request, request.only_arg()?);
+    let key_ref = KeyRef::of(request, request.first_arg());
     let hub = Rc::clone(&request.session.hub);
     read_summary(request, move |found, writer| {
-        let name = match (found.kind, &found.string) {
-            (KeyType::String, value) => encoding_of_string(value.as_deref()),
-            (KeyType::List, _) => "quicklist",
-            (KeyType::Stream, _) => "stream",
-            _ => match encoding_of_size(found.kind, found.count, &hub) {
-                Some(name) => name,
-                None => return Ok(read_encoding(&key_ref, hub)),
-            },
+        let exceeds = |name| found.count > hub.settings.borrow().number(name);
+        let name = match found.kind {
+            KeyType::String => encoding_of_string(found.string),
+            KeyType::List => "quicklist",
+            KeyType::Stream => "stream",
+            KeyType::Set if exceeds("set-max-intset-entries") => "hashtable",
+            KeyType::Hash if exceeds("hash-max-listpack-entries") => "hashtable",
+            KeyType::Zset if exceeds("zset-max-listpack-entries") => "skiplist",
+            _ => return Ok(read_encoding(&key_ref, hub)),
         };
         writer.bulk(name.as_bytes());
         Ok(Next::Answered)
@@ -168,17 +126,11 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Reads a small collection, whose encoding depends on its elements.
 fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
-    let operations = vec![(key_ref.key.clone(), key_ref.read_all())];
     let then = Then::write(move |outcomes, writer| {
-        let [outcome] = outcomes else { return Err(unexpected_outcome()) };
-        match StoredValue::read(outcome) {
-            Ok(Some(held)) => writer.bulk(encoding_of(&held.content, &hub).as_bytes()),
-            Ok(None) => writer.null(),
-            Err(error) => write_failure(&error, writer),
-        }
+        writer.optional(StoredValue::read(outcomes)?.map(|one| encoding_of(&one.content, &hub)));
         Ok(())
     });
-    Next::Run(operations, then)
+    Next::one(key_ref.key.clone(), key_ref.read_all(), then)
 }
 
 fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
@@ -191,32 +143,10 @@ fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
     }
 }
 
-/// Returns the encoding if the size alone decides.
-fn encoding_of_size(kind: KeyType, count: i64, hub: &ClientHub) -> Option<&'static str> {
-    let settings = hub.settings.borrow();
-    match kind {
-        KeyType::Set => (count > settings.number("set-max-intset-entries")).then_some("hashtable"),
-        KeyType::Hash => {
-            (count > settings.number("hash-max-listpack-entries")).then_some("hashtable")
-        }
-        KeyType::Zset => {
-            (count > settings.number("zset-max-listpack-entries")).then_some("skiplist")
-        }
-        _ => None,
-    }
-}
-
 /// Names the encoding that Redis would choose.
 pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str {
     let settings = hub.settings.borrow();
     let number = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
-    let fits = |kind: KeyType, count: usize, mut sizes: &mut dyn Iterator<Item = usize>| {
-        let (entries, value) = match kind {
-            KeyType::Hash => ("hash-max-listpack-entries", "hash-max-listpack-value"),
-            _ => ("zset-max-listpack-entries", "zset-max-listpack-value"),
-        };
-        count <= number(entries) && (&mut sizes).all(|size| size <= number(value))
-    };
     match content {
         WholeValue::String(value) => encoding_of_string(Some(value)),
         WholeValue::Sketch(_) => "raw",
@@ -228,12 +158,16 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
             if is_small && all { "intset" } else { "hashtable" }
         }
         WholeValue::Map(pairs, _) => {
-            let mut sizes = pairs.iter().flat_map(|(field, value)| [field.len(), value.len()]);
-            if fits(KeyType::Hash, pairs.len(), &mut sizes) { "listpack" } else { "hashtable" }
+            let size_max = number("hash-max-listpack-value");
+            let is_small = pairs.len() <= number("hash-max-listpack-entries")
+                && pairs.iter().all(|(field, value)| field.len().max(value.len()) <= size_max);
+            if is_small { "listpack" } else { "hashtable" }
         }
         WholeValue::Zset(scored) => {
-            let mut sizes = scored.iter().map(|(member, _)| member.len());
-            if fits(KeyType::Zset, scored.len(), &mut sizes) { "listpack" } else { "skiplist" }
+            let size_max = number("zset-max-listpack-value");
+            let is_small = scored.len() <= number("zset-max-listpack-entries")
+                && scored.iter().all(|(member, _)| member.len() <= size_max);
+            if is_small { "listpack" } else { "skiplist" }
         }
     }
 }
@@ -262,7 +196,7 @@ fn idle_time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn reference_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     read_summary(request, |found, writer| {
-        let number = found.string.as_deref().and_then(resp::parse_integer);
+        let number = found.string.and_then(resp::parse_integer);
         let is_shared = number.is_some_and(|number| (0..SHARED_BELOW).contains(&number));
         writer.integer(if is_shared { SHARED_COUNT } else { 1 });
         Ok(Next::Answered)
@@ -280,24 +214,16 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let usage = &request.session.hub.usage;
     let (count, bytes) =
         (usage.key_counts.iter().map(std::cell::Cell::get).sum::<u64>(), usage.bytes.get());
-    let facts = [
-        ("keys.count", count),
-        ("keys.bytes-per-key", bytes / count.max(1)),
-        ("dataset.bytes", bytes),
-    ];
-    request.writer.map(facts.len());
-    for (name, fact) in facts {
-        request.writer.bulk(name.as_bytes());
-        request.writer.integer(i64::try_from(fact).unwrap_or(i64::MAX));
-    }
+    request.writer.map(3);
+    request.writer.field("keys.count").count(count);
+    request.writer.field("keys.bytes-per-key").count(bytes / count.max(1));
+    request.writer.field("dataset.bytes").count(bytes);
     Ok(Step::Reply)
 }
 
 /// Estimates the size of the key and its elements, without storage overhead.
 fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let limit = match args {
         [] => SAMPLES_COUNT,
         [word, count] if is_keyword(word, "samples") => match parse_integer(count)? {
@@ -315,7 +241,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         };
         match parts.chunks(2).find(|pair| !pair.iter().any(is_other_type)) {
             Some([Outcome::Failed(error), _] | [_, Outcome::Failed(error)]) => {
-                write_failure(error, writer);
+                return Err(error.clone().into());
             }
             Some([_, Outcome::Nothing]) => writer.null(),
             Some([Outcome::Integer(count), sample]) => {
@@ -327,7 +253,7 @@ fn usage(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(key, read_sample(&key_ref(request, key), limit), then)
+    request.call(key, read_sample(&KeyRef::of(request, key), limit), then)
 }
 
 /// Builds a batch with two parts for each type: the number of elements, and the first `limit`.
@@ -344,7 +270,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
         [Operation::Zset(ZsetOperation::Count), page(Paged::Zset)],
         [StreamOperation::Length.into(), entries.into()],
     ];
-    Operation::Batch(Batch::of(pairs.into_iter().flatten().map(|one| key_ref.part(one)).collect()))
+    key_ref.batch(pairs.into_iter().flatten())
 }
 
 fn element_sizes(sample: &Outcome) -> Vec<usize> {

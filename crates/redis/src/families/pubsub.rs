@@ -7,12 +7,12 @@ use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::command::{Category, Command, Flag, Group};
+use crate::args::owned;
+use crate::command::{Command, Flag, row};
 use crate::continuation::Then;
-use crate::families::command_info::help_row;
+use crate::families::command_info::HELP;
 use crate::hub::{ClientAction, Kind, Publication};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 use crate::{Step, glob};
 
@@ -23,197 +23,121 @@ const INSPECTING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale];
 /// The limit on subscriptions per connection.
 const COUNT_MAX: usize = 65_536;
 
-const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::PubSub, name, arity, since, summary)
-}
-
 const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    row(name, arity, since, summary)
-        .within("pubsub")
-        .flags(INSPECTING)
-        .categories(&[Category::PubSub])
+    row(name, arity, since, summary).flags(INSPECTING)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("subscribe", -2, "2.0.0", "Listen for messages published to the given channels")
         .flags(SUBSCRIBING)
-        .run(subscribe),
+        .run(|request| add_subscriptions(request, Kind::Channel)),
     row("unsubscribe", -1, "2.0.0", "Stop listening for messages posted to the given channels")
         .flags(SUBSCRIBING)
-        .run(unsubscribe),
+        .run(|request| remove_subscriptions(request, Kind::Channel)),
     row("psubscribe", -2, "2.0.0", "Listen for messages of channels that match the patterns")
         .flags(SUBSCRIBING)
-        .run(psubscribe),
+        .run(|request| add_subscriptions(request, Kind::Pattern)),
     row("punsubscribe", -1, "2.0.0", "Stop listening for channels that match the patterns")
         .flags(SUBSCRIBING)
-        .run(punsubscribe),
+        .run(|request| remove_subscriptions(request, Kind::Pattern)),
     row("ssubscribe", -2, "7.0.0", "Listen for messages published to the given shard channels")
         .flags(SUBSCRIBING)
-        .run(ssubscribe),
+        .run(|request| add_subscriptions(request, Kind::Shard)),
     row("sunsubscribe", -1, "7.0.0", "Stop listening for messages of the given shard channels")
         .flags(SUBSCRIBING)
-        .run(sunsubscribe),
-    row("publish", 3, "2.0.0", "Post a message to a channel").flags(PUBLISHING).run(publish),
+        .run(|request| remove_subscriptions(request, Kind::Shard)),
+    row("publish", 3, "2.0.0", "Post a message to a channel")
+        .flags(PUBLISHING)
+        .run(|request| publish_to(request, Kind::Channel)),
     row("spublish", 3, "7.0.0", "Post a message to a shard channel")
         .flags(PUBLISHING)
-        .run(spublish),
+        .run(|request| publish_to(request, Kind::Shard)),
     row("pubsub", -2, "2.8.0", "A container for Pub/Sub commands").subcommands(&[
-        subcommand("channels", -2, "2.8.0", "List active channels").run(channels),
+        subcommand("channels", -2, "2.8.0", "List active channels")
+            .run(|request| list(request, Kind::Channel)),
         subcommand("numpat", 2, "2.8.0", "Get the count of unique pattern subscriptions")
             .run(pattern_count),
-        subcommand("numsub", -2, "2.8.0", "Get the count of subscribers for channels").run(counts),
-        subcommand("shardchannels", -2, "7.0.0", "List active shard channels").run(shard_channels),
+        subcommand("numsub", -2, "2.8.0", "Get the count of subscribers for channels")
+            .run(|request| count_each(request, Kind::Channel)),
+        subcommand("shardchannels", -2, "7.0.0", "List active shard channels")
+            .run(|request| list(request, Kind::Shard)),
         subcommand("shardnumsub", -2, "7.0.0", "Get the count of subscribers for shard channels")
-            .run(shard_counts),
-        help_row(Group::PubSub, "pubsub"),
+            .run(|request| count_each(request, Kind::Shard)),
+        HELP,
     ]),
 ];
 
 /// Rejects the commands that a subscribed RESP2 client may not run.
 pub(crate) fn check(request: &Request<'_, '_>) -> Result<(), Refusal> {
-    const ALLOWED: [&str; 9] = [
-        "ping",
-        "subscribe",
-        "ssubscribe",
-        "sunsubscribe",
-        "unsubscribe",
-        "psubscribe",
-        "punsubscribe",
-        "quit",
-        "reset",
-    ];
-    if !request.session.is_in_subscriber_mode() {
+    let command = request.command;
+    if !request.session.is_in_subscriber_mode()
+        || command.is_subscribing()
+        || command.container.is_none() && matches!(command.name, "ping" | "quit" | "reset")
+    {
         return Ok(());
     }
-    if request.command.container.is_none() && ALLOWED.contains(&request.command.name) {
-        return Ok(());
-    }
-    let name = request.command.full_name();
+    let name = command.full_name();
     Err(Refusal::owned(format!(
         "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \
          are allowed in this context"
     )))
 }
 
-/// The subscription count for a confirmation. Shard channels are counted separately.
-fn count(request: &Request<'_, '_>, kind: Kind) -> i64 {
+/// Confirms a change with the count of subscriptions. Shard channels are counted separately.
+fn confirm(request: &mut Request<'_, '_>, channel: Option<&[u8]>, kind: Kind) {
     let kinds: &[Kind] =
         if kind == Kind::Shard { &[Kind::Shard] } else { &[Kind::Channel, Kind::Pattern] };
-    integer(request.session.hub.channels.borrow().count(request.session.id, kinds))
+    request.writer.push(3);
+    request.writer.bulk(request.command.name.as_bytes());
+    request.writer.optional(channel);
+    request.writer.count(request.session.hub.channels.borrow().count(request.session.id, kinds));
 }
 
-fn confirm(request: &mut Request<'_, '_>, word: &str, name: Option<&[u8]>, kind: Kind) {
-    let count = count(request, kind);
-    let writer = &mut *request.writer;
-    writer.push(3);
-    writer.bulk(word.as_bytes());
-    match name {
-        Some(name) => writer.bulk(name),
-        None => writer.null(),
-    }
-    writer.integer(count);
-}
-
-fn add_subscriptions(
-    request: &mut Request<'_, '_>,
-    word: &str,
-    kind: Kind,
-) -> Result<Step, Refusal> {
-    let names = request.args.get(1..).unwrap_or_default();
+fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
+    let names = request.args_after_name();
     if request.session.transaction.is_open() {
         return Err(Refusal::text("ERR SUBSCRIBE isn't allowed in a transaction"));
     }
-    let held = request.session.hub.subscription_count(request.session.id);
-    if held + names.len() > COUNT_MAX {
+    let count = request.session.hub.subscription_count(request.session.id);
+    if count + names.len() > COUNT_MAX {
         return Err(Refusal::text("ERR too many channels for one connection"));
     }
     for name in names {
         request.session.hub.channels.borrow_mut().subscribe(request.session.id, kind, name);
-        confirm(request, word, Some(name), kind);
+        confirm(request, Some(name), kind);
     }
     Ok(Step::Reply)
 }
 
-fn remove_subscriptions(
-    request: &mut Request<'_, '_>,
-    word: &str,
-    kind: Kind,
-) -> Result<Step, Refusal> {
-    let named: Vec<Vec<u8>> = request.args.iter().skip(1).map(|name| name.to_vec()).collect();
-    let held = || request.session.hub.channels.borrow().names(request.session.id, kind);
-    let names = if named.is_empty() { held() } else { named };
+fn remove_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
+    let named = owned(request.args_after_name());
+    let all = || request.session.hub.channels.borrow().names(request.session.id, kind);
+    let names = if named.is_empty() { all() } else { named };
     if names.is_empty() {
-        confirm(request, word, None, kind);
+        confirm(request, None, kind);
     }
     for name in names {
         request.session.hub.channels.borrow_mut().unsubscribe(request.session.id, kind, &name);
-        confirm(request, word, Some(&name), kind);
+        confirm(request, Some(&name), kind);
     }
     Ok(Step::Reply)
-}
-
-fn subscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_subscriptions(request, "subscribe", Kind::Channel)
-}
-
-fn psubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_subscriptions(request, "psubscribe", Kind::Pattern)
-}
-
-fn ssubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    add_subscriptions(request, "ssubscribe", Kind::Shard)
-}
-
-fn unsubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove_subscriptions(request, "unsubscribe", Kind::Channel)
-}
-
-fn punsubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove_subscriptions(request, "punsubscribe", Kind::Pattern)
-}
-
-fn sunsubscribe(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove_subscriptions(request, "sunsubscribe", Kind::Shard)
-}
-
-fn publish(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    publish_to(request, Kind::Channel)
-}
-
-fn spublish(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    publish_to(request, Kind::Shard)
 }
 
 /// Publishes once all earlier commands are answered, so that subscribers see their writes.
 fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
-    let [_, channel, payload] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [channel, payload] = request.fixed_args();
     let publication = Publication { kind, channel: channel.to_vec(), payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
     let act = move |writer: &mut Writer<'_>| {
-        writer.integer(integer(hub.deliver_locally(&publication)));
+        writer.count(hub.deliver_locally(&publication));
         hub.add_action(ClientAction::Publish(publication));
     };
     request.run_round(Vec::new(), Then::act(act))
-}
-
-fn channels(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    list(request, Kind::Channel)
-}
-
-fn shard_channels(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    list(request, Kind::Shard)
 }
 
 fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
@@ -226,33 +150,22 @@ fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let fits = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_exactly(pattern, name));
     let names: Vec<&[u8]> =
         channels.active(kind).map(|(name, _)| name).filter(|name| fits(name)).collect();
-    request.writer.array(names.len());
-    names.iter().for_each(|name| request.writer.bulk(name));
+    request.writer.bulks(&names);
     Ok(Step::Reply)
 }
 
-fn counts(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count_each(request, Kind::Channel)
-}
-
-fn shard_counts(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count_each(request, Kind::Shard)
-}
-
 fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
-    let names = request.args.get(2..).unwrap_or_default();
+    let names = request.args_after_name();
     request.writer.array(2 * names.len());
     for name in names {
         request.writer.bulk(name);
-        request
-            .writer
-            .integer(integer(request.session.hub.channels.borrow().subscribers(kind, name)));
+        request.writer.count(request.session.hub.channels.borrow().subscribers(kind, name));
     }
     Ok(Step::Reply)
 }
 
 fn pattern_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let count = request.session.hub.channels.borrow().active(Kind::Pattern).count();
-    request.writer.integer(integer(count));
+    request.writer.count(count);
     Ok(Step::Reply)
 }

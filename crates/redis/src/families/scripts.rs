@@ -3,44 +3,41 @@
 //! Scripts that were loaded or run are replicated like ordinary data, so every node can use them.
 
 use lua::Sha;
-use resp::Writer;
 
 use crate::args::is_keyword;
 use crate::atomic::{
-    RunOptions, SCRIPTS, ScriptCommand, ScriptRef, ScriptStore, Scripts, send_script,
+    Manage, Management, RunOptions, SCRIPTS, ScriptCommand, ScriptRef, send_script,
 };
-use crate::command::{Category, Command, Flag, Group};
-use crate::families::command_info::help_row;
+use crate::command::{Command, Flag, row};
+use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::{Query, Step};
 
 /// There is no write flag: whether a script writes is not known in advance.
-pub(super) const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
-pub(super) const READING: &[Flag] = &[Flag::Readonly, Flag::NoScript, Flag::Stale];
+const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
+const READING: &[Flag] = &[Flag::Readonly, Flag::NoScript, Flag::Stale];
 
 pub(super) const fn running_row(
     name: &'static str,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Scripting, name, -3, since, summary)
-        .flags(RUNNING)
-        .keys(Keys::counted(2, &["RW", "access", "update"]))
+    row(name, -3, since, summary).flags(RUNNING).keys(Keys::counted(2, &["RW", "access", "update"]))
 }
 
 pub(super) const fn reading_row(name: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Scripting, name, -3, "7.0.0", summary)
-        .flags(READING)
-        .keys(Keys::counted(2, &["RO", "access"]))
+    row(name, -3, "7.0.0", summary).flags(READING).keys(Keys::counted(2, &["RO", "access"]))
 }
 
-const fn row(name: &'static str, arity: i32, since: &'static str, about: &'static str) -> Command {
-    Command::new(Group::Scripting, name, arity, since, about)
-        .within("script")
-        .flags(&[Flag::NoScript])
-        .categories(&[Category::Scripting])
+const fn subcommand(
+    name: &'static str,
+    arity: i32,
+    since: &'static str,
+    about: &'static str,
+) -> Command {
+    row(name, arity, since, about).flags(&[Flag::NoScript])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -52,63 +49,50 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(|request| run(request, ScriptRef::Sha, false)),
     reading_row("evalsha_ro", "Execute a read-only Lua script server side")
         .run(|request| run(request, ScriptRef::Sha, true)),
-    Command::new(
-        Group::Scripting,
-        "script",
-        -2,
-        "2.6.0",
-        "A container for Lua scripts management commands",
-    )
-    .subcommands(&[
-        row("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
-        row("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
+    row("script", -2, "2.6.0", "A container for Lua scripts management commands").subcommands(&[
+        subcommand("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
+        subcommand("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
             .run(|request| manage(request, exists)),
-        row("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
+        subcommand("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .run(flush),
-        help_row(Group::Scripting, "script"),
-        row("kill", 2, "2.6.0", "Kill the script currently in execution.")
+        HELP,
+        subcommand("kill", 2, "2.6.0", "Kill the script currently in execution.")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .run(|_| Ok(Step::Query(Query::KillScript { is_function: false }))),
-        row("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
+        subcommand("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
             .run(|request| manage(request, load)),
     ]),
 ];
 
-fn run(request: &mut Request<'_, '_>, by: ScriptRef, is_readonly: bool) -> Result<Step, Refusal> {
+pub(super) fn run(
+    request: &mut Request<'_, '_>,
+    by: ScriptRef,
+    is_readonly: bool,
+) -> Result<Step, Refusal> {
     send_script(request, ScriptCommand::Run(RunOptions { is_readonly, by }))
 }
 
-fn manage(request: &mut Request<'_, '_>, manage: crate::atomic::Manage) -> Result<Step, Refusal> {
+fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
     send_script(request, ScriptCommand::Manage(SCRIPTS, manage))
 }
 
-fn load(
-    scripts: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let sha = Sha::of(args[2]);
-    scripts.compile(&sha, args[2])?;
-    store.set(sha.as_str().as_bytes(), args[2])?;
-    writer.bulk(sha.as_str().as_bytes());
+fn load(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let sha = Sha::of(call.args[2]);
+    call.scripts.compile(&sha, call.args[2])?;
+    call.store.set(sha.as_str().as_bytes(), call.args[2])?;
+    call.writer.bulk(sha.as_str().as_bytes());
     Ok(())
 }
 
-fn exists(
-    _: &mut Scripts,
-    store: &mut ScriptStore<'_>,
-    args: &[&[u8]],
-    writer: &mut Writer<'_>,
-) -> Result<(), Refusal> {
-    let names = args[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
-    let texts = store.get(names)?;
-    writer.array(texts.len());
-    texts.iter().for_each(|text| writer.integer(i64::from(text.is_some())));
+fn exists(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let names = call.args[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
+    let texts = call.store.get(names)?;
+    call.writer.array(texts.len());
+    texts.iter().for_each(|text| call.writer.integer(i64::from(text.is_some())));
     Ok(())
 }
 
@@ -118,10 +102,10 @@ fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [_, _, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         _ => return Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    manage(request, |scripts, store, _, writer| {
-        store.clear()?;
-        scripts.forget_scripts();
-        writer.ok();
+    manage(request, |mut call| {
+        call.store.clear()?;
+        call.scripts.interpreter.forget_scripts();
+        call.writer.ok();
         Ok(())
     })
 }

@@ -2,42 +2,47 @@
 
 use std::collections::BTreeSet;
 
-use api::{Operation, Outcome};
+use api::{CallError, Operation, Outcome};
 
-use super::sets::row;
 use crate::Step;
-use crate::args::{counted_keys, is_keyword};
-use crate::command::{Command, GROW, READ};
-use crate::continuation::{Next, Operations, Then, unexpected_outcome};
+use crate::args::{counted_keys, is_keyword, parse_limit};
+use crate::command::{Command, GROW, READ, row};
+use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, integer};
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Algebra {
+pub(crate) enum Algebra {
     Union,
     Intersection,
     Difference,
 }
 
 /// A row of the commands that return a set.
-const fn answering(command: Command) -> Command {
-    command
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -2, since, summary)
         .flags(READ)
         .keys(Keys::rest(1, &["RO", "access"]))
         .tips(&["nondeterministic_output_order"])
 }
 
 /// A row of the commands that store a set.
-const fn storing(command: Command) -> Command {
-    command.flags(GROW).key(&["OW", "update"]).keys(Keys::rest(2, &["RO", "access"]))
+const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -3, since, summary)
+        .flags(GROW)
+        .key(&["OW", "update"])
+        .keys(Keys::rest(2, &["RO", "access"]))
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering(row("sinter", -2, "1.0.0", "Intersect multiple sets")).run(sinter),
-    answering(row("sunion", -2, "1.0.0", "Add multiple sets")).run(sunion),
-    answering(row("sdiff", -2, "1.0.0", "Subtract multiple sets")).run(sdiff),
+    answering("sinter", "1.0.0", "Intersect multiple sets")
+        .run(|request| answer(request, Algebra::Intersection)),
+    answering("sunion", "1.0.0", "Add multiple sets")
+        .run(|request| answer(request, Algebra::Union)),
+    answering("sdiff", "1.0.0", "Subtract multiple sets")
+        .run(|request| answer(request, Algebra::Difference)),
     row(
         "sintercard",
         -3,
@@ -47,27 +52,12 @@ pub(crate) const COMMANDS: &[Command] = &[
     .flags(READ)
     .keys(Keys::counted(1, &["RO", "access"]))
     .run(sintercard),
-    storing(row(
-        "sinterstore",
-        -3,
-        "1.0.0",
-        "Intersect multiple sets and store the resulting set in a key",
-    ))
-    .run(sinterstore),
-    storing(row(
-        "sunionstore",
-        -3,
-        "1.0.0",
-        "Add multiple sets and store the resulting set in a key",
-    ))
-    .run(sunionstore),
-    storing(row(
-        "sdiffstore",
-        -3,
-        "1.0.0",
-        "Subtract multiple sets and store the resulting set in a key",
-    ))
-    .run(sdiffstore),
+    storing("sinterstore", "1.0.0", "Intersect multiple sets and store the resulting set in a key")
+        .run(|request| store(request, Algebra::Intersection)),
+    storing("sunionstore", "1.0.0", "Add multiple sets and store the resulting set in a key")
+        .run(|request| store(request, Algebra::Union)),
+    storing("sdiffstore", "1.0.0", "Subtract multiple sets and store the resulting set in a key")
+        .run(|request| store(request, Algebra::Difference)),
 ];
 
 impl Algebra {
@@ -93,34 +83,11 @@ impl Algebra {
     }
 }
 
-fn sinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Intersection)
-}
-
-fn sunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Union)
-}
-
-fn sdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Difference)
-}
-
-fn sinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Intersection)
-}
-
-fn sunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Union)
-}
-
-fn sdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Difference)
-}
-
 /// Reads the inputs of a set operation, and refuses it if they are too large together.
 pub(crate) fn read_inputs(
     request: &Request<'_, '_>,
-    reads: Operations,
+    keys: &[&[u8]],
+    read: &Operation,
     then: Then,
 ) -> Result<Step, Refusal> {
     let count_max = request.view.command_reads_max;
@@ -132,7 +99,7 @@ pub(crate) fn read_inputs(
             _ => 0,
         });
         if counts.sum::<usize>() > count_max {
-            return Err(Refusal::owned(format!("ERR {}", api::CallError::TooManyReads)));
+            return Err(CallError::TooManyReads.into());
         }
         then.run(outcomes, writer)
     };
@@ -140,73 +107,57 @@ pub(crate) fn read_inputs(
         true => Then::write(|outcomes, writer| checked(outcomes, writer).map(drop)),
         false => Then::next(checked),
     };
-    request.run_round(reads, then)
-}
-
-fn gather(keys: &[&[u8]]) -> Operations {
-    keys.iter().map(|key| (key.to_vec(), Operation::SetMembers)).collect()
+    request.run_round(on_each(keys, read), then)
 }
 
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let keys = request.args.get(1..).unwrap_or_default();
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            let result = algebra.combine(outcomes)?;
-            writer.set(result.len());
-            result.iter().for_each(|member| writer.bulk(member));
-            Ok(())
-        }),
-    )
+    let keys = request.args_after_name();
+    let then = Then::write(move |outcomes, writer| {
+        let result = algebra.combine(outcomes)?;
+        writer.set(result.len());
+        result.iter().for_each(|member| writer.bulk(member));
+        Ok(())
+    });
+    read_inputs(request, keys, &Operation::SetMembers, then)
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, keys @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([target], keys) = request.split_args();
     let target = target.to_vec();
-    read_inputs(
-        request,
-        gather(keys),
-        Then::next(move |outcomes, _| {
-            let result = algebra.combine(outcomes)?;
-            let members = result.into_iter().map(<[u8]>::to_vec).collect();
-            let replace = Operation::SetReplace { members };
-            Ok(Next::Run(vec![(target, replace)], Then::Reply(ReplyShape::Integer)))
-        }),
-    )
+    let then = Then::next(move |outcomes, _| {
+        let result = algebra.combine(outcomes)?;
+        let members = result.into_iter().map(<[u8]>::to_vec).collect();
+        let replace = Operation::SetReplace { members };
+        Ok(Next::one(target, replace, ReplyShape::Integer))
+    });
+    read_inputs(request, keys, &Operation::SetMembers, then)
 }
 
 fn sintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let least = Refusal::text("ERR numkeys should be greater than 0");
     let most = Refusal::text("ERR Number of keys can't be greater than number of args");
-    let args = request.args.get(1..).unwrap_or_default();
+    let args = request.args_after_name();
     let (keys, words) = counted_keys(args, [least.clone(), least, most])?;
-    let limit = parse_limit(words)?;
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            let count = Algebra::Intersection.combine(outcomes)?.len();
-            writer.integer(integer(count.min(limit)));
-            Ok(())
-        }),
-    )
+    let limit = parse_limit_option(words)?;
+    let then = Then::write(move |outcomes, writer| {
+        let count = Algebra::Intersection.combine(outcomes)?.len();
+        writer.count(count.min(limit));
+        Ok(())
+    });
+    read_inputs(request, keys, &Operation::SetMembers, then)
 }
 
 /// Parses `LIMIT n`, where 0 means no limit. The last occurrence wins.
-pub(crate) fn parse_limit(words: &[&[u8]]) -> Result<usize, Refusal> {
+pub(crate) fn parse_limit_option(words: &[&[u8]]) -> Result<usize, Refusal> {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(Refusal::Syntax);
     };
-    let mut limit = 0;
+    let mut limit = u64::MAX;
     for [word, value] in pairs {
         if !is_keyword(word, "limit") {
             return Err(Refusal::Syntax);
         }
-        let value = resp::parse_integer(value).and_then(|value| usize::try_from(value).ok());
-        limit = value.ok_or(Refusal::text("ERR LIMIT can't be negative"))?;
+        limit = parse_limit(value, "ERR LIMIT can't be negative")?;
     }
-    Ok(if limit == 0 { usize::MAX } else { limit })
+    Ok(usize::try_from(limit).unwrap_or(usize::MAX))
 }

@@ -1,25 +1,17 @@
 //! Set commands, except for union, intersection and difference.
 
-use api::{Amount, Operation, Outcome, Pick};
+use api::{Amount, Operation, Outcome, Paged, Pick};
 use resp::Writer;
 
+use super::collection_scans::{scan, scan_row};
 use crate::Step;
-use crate::args::{distinct, parse_amount, parse_count};
-use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE_FAST};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::args::{distinct, owned, parse_amount, parse_count};
+use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
+use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::Set, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("sadd", -3, "1.0.0", "Add one or more members to a set")
@@ -34,11 +26,11 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output_order"])
-        .run(smembers),
+        .run(|request| request.call(request.first_arg(), Operation::SetMembers, ReplyShape::Set)),
     row("sismember", 3, "1.0.0", "Determine if a given value is a member of a set")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(sismember),
+        .run(|request| contains(request, ReplyShape::FirstInteger)),
     row(
         "smismember",
         -3,
@@ -47,11 +39,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .flags(READ_FAST)
     .key(&["RO", "access"])
-    .run(smismember),
+    .run(|request| contains(request, ReplyShape::Integers)),
     row("scard", 2, "1.0.0", "Get the number of members in a set")
         .flags(READ_FAST)
         .key(&["RO"])
-        .run(scard),
+        .run(|request| request.call(request.first_arg(), Operation::SetCount, ReplyShape::Integer)),
     row("spop", -2, "1.0.0", "Remove and return one or multiple random members from a set")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
@@ -67,131 +59,82 @@ pub(crate) const COMMANDS: &[Command] = &[
         .key(&["RW", "access", "delete"])
         .keys(Keys::one(2, &["RW", "insert"]))
         .run(smove),
+    scan_row("sscan", "Incrementally iterate Set elements")
+        .run(|request| scan(request, Paged::Set)),
 ];
 
 fn sadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     request.call(key, Operation::SetAdd { members: distinct(members) }, ReplyShape::Integer)
 }
 
 fn srem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     request.call(key, Operation::SetRemove { members: distinct(members) }, ReplyShape::Integer)
 }
 
-fn smembers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::SetMembers, ReplyShape::Set)
-}
-
-fn sismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    contains(request, ReplyShape::FirstInteger)
-}
-
-fn smismember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    contains(request, ReplyShape::Integers)
-}
-
 fn contains(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let members = members.iter().map(|member| member.to_vec()).collect();
-    request.call(key, Operation::SetContains { members }, shape)
-}
-
-fn scard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::SetCount, ReplyShape::Integer)
+    let ([key], members) = request.split_args();
+    request.call(key, Operation::SetContains { members: owned(members) }, shape)
 }
 
 fn spop(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
-    match request.args {
-        [_, key] => {
-            request.call_then(key, Operation::SetPop { limit: 1, seed }, Then::write(write_first))
-        }
-        [_, key, limit] => {
-            let limit = parse_count(limit)?;
-            request.call(key, Operation::SetPop { limit, seed }, ReplyShape::Set)
-        }
-        _ => Err(Refusal::Syntax),
-    }
+    let (key, limit, shape) = match request.args {
+        [_, key] => (key, 1, ReplyShape::First),
+        [_, key, limit] => (key, parse_count(limit)?, ReplyShape::Set),
+        _ => return Err(Refusal::Syntax),
+    };
+    request.call(key, Operation::SetPop { limit, seed }, shape)
 }
 
 fn srandmember(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let seed = request.session.seed();
-    match request.args {
-        [_, key] => {
-            let pick = Pick { amount: Amount::Distinct(1), seed };
-            request.call_then(key, Operation::SetPick { pick }, Then::write(write_first))
-        }
-        [_, key, amount] => {
-            let pick = Pick { amount: parse_amount(amount, i64::MIN + 1)?, seed };
-            request.call(key, Operation::SetPick { pick }, ReplyShape::List)
-        }
-        _ => Err(Refusal::Syntax),
-    }
-}
-
-fn write_first(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Values(members)] => match members.as_slice() {
-            [] => writer.null(),
-            [member, ..] => writer.bulk(member),
-        },
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
+    let (key, amount, shape) = match request.args {
+        [_, key] => (key, Amount::Distinct(1), ReplyShape::First),
+        [_, key, amount] => (key, parse_amount(amount)?, ReplyShape::List),
+        _ => return Err(Refusal::Syntax),
+    };
+    request.call(key, Operation::SetPick { pick: Pick { amount, seed } }, shape)
 }
 
 /// Adds before it removes, so that a failure does not lose the member. Unless the command runs
 /// atomically, two concurrent moves in opposite directions can remove it from both sets.
 fn smove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, member] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let (source, target, member) = (source.to_vec(), target.to_vec(), member.to_vec());
-    let contains = Operation::SetContains { members: vec![member.clone()] };
+    let [source, target, member] = request.fixed_args();
+    let (source, target, members) = (source.to_vec(), target.to_vec(), vec![member.to_vec()]);
+    let contains = Operation::SetContains { members: members.clone() };
     let operations = vec![(source.clone(), Operation::Exists), (source.clone(), contains.clone())];
-    request.run_round(
-        operations,
-        Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Integer(0), _] => Ok(reply_with(0, writer)),
-            [_, Outcome::Integers(found)] if source == target => {
-                Ok(reply_with(found.iter().sum(), writer))
-            }
-            [_, Outcome::Integers(found)] => {
-                let is_member = found == &[1];
-                let operations = target.clone();
-                let then = Then::next(move |outcomes, writer| match (is_member, outcomes) {
-                    (false, _) => Ok(reply_with(0, writer)),
-                    // An existing member is not rewritten, so watches are not triggered.
-                    (true, [Outcome::Integers(found)]) if found == &[1] => {
-                        Ok(remove_from(source, vec![member]))
-                    }
-                    (true, _) => Ok(add_to(target, source, member)),
-                });
-                // The target's type is checked even when there is nothing to move.
-                Ok(Next::Run(vec![(operations, contains)], then))
-            }
-            _ => Err(unexpected_outcome()),
-        }),
-    )
+    let then = Then::next(move |outcomes, writer| match outcomes {
+        [Outcome::Integer(0), _] => Ok(reply_with(0, writer)),
+        [_, Outcome::Integers(found)] if source == target => {
+            Ok(reply_with(found.iter().sum(), writer))
+        }
+        [_, Outcome::Integers(found)] => {
+            let (is_member, checked) = (found == &[1], target.clone());
+            let then = Then::next(move |outcomes, writer| match outcomes {
+                _ if !is_member => Ok(reply_with(0, writer)),
+                // An existing member is not rewritten, so watches are not triggered.
+                [Outcome::Integers(found)] if found == &[1] => Ok(remove_from(source, members)),
+                _ => Ok(add_to(target, source, members)),
+            });
+            // The target's type is checked even when there is nothing to move.
+            Ok(Next::one(checked, contains, then))
+        }
+        _ => Err(unexpected_outcome()),
+    });
+    request.run_round(operations, then)
 }
 
-fn add_to(target: Vec<u8>, source: Vec<u8>, member: Vec<u8>) -> Next {
-    let members = vec![member];
+fn add_to(target: Vec<u8>, source: Vec<u8>, members: Vec<Vec<u8>>) -> Next {
     let add = Operation::SetAdd { members: members.clone() };
     let then = Then::next(move |_, _| Ok(remove_from(source, members)));
-    Next::Run(vec![(target, add)], then)
+    Next::one(target, add, then)
 }
 
 fn remove_from(source: Vec<u8>, members: Vec<Vec<u8>>) -> Next {
     let remove = Operation::SetRemove { members };
-    Next::Run(vec![(source, remove)], Then::Reply(ReplyShape::Integer))
+    Next::one(source, remove, ReplyShape::Integer)
 }
 
 fn reply_with(number: i64, writer: &mut Writer<'_>) -> Next {

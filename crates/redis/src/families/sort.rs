@@ -5,16 +5,19 @@
 
 use std::cmp::Ordering;
 
-use api::{Batch, CallError, KeyType, ListOperation, Operation, Outcome, ZsetOperation};
+use api::{CallError, KeyType, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
+use resp::Writer;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_float, parse_float_leniently, parse_integer};
-use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Next, Operations, Then, unexpected_outcome};
+use crate::args::{
+    lowercase, next_arg, next_args, parse_float, parse_float_leniently, parse_integer,
+};
+use crate::command::{Category, Command, Flag, row};
+use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::integer;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 use crate::whole_value::KeyRef;
 
@@ -27,20 +30,18 @@ const LOOKUP_SIZE: usize = 64;
 const CATEGORIES: &[Category] =
     &[Category::Set, Category::SortedSet, Category::List, Category::Dangerous];
 
-const fn row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
-    Command::new(Group::Generic, name, -2, since, summary)
-        .categories(CATEGORIES)
-        .key(&["RO", "access"])
+const fn sort_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -2, since, summary).categories(CATEGORIES).key(&["RO", "access"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
+    sort_row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
         .flags(&[Flag::Write, Flag::DenyOom])
         .keys(Keys { first: 2, span: Span::AfterKeyword("store"), access: &["OW", "update"] })
-        .run(sort),
-    row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
+        .run(|request| start(request, true)),
+    sort_row("sort_ro", "7.0.0", "Sort the elements in a list, set or sorted set. Read-only.")
         .flags(&[Flag::Readonly])
-        .run(sort_ro),
+        .run(|request| start(request, false)),
 ];
 
 /// A `BY` or `GET` pattern.
@@ -55,10 +56,10 @@ enum Pattern {
 }
 
 /// The options of `SORT`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct SortOptions {
+    /// A pattern that names no key leaves the elements unsorted.
     by: Option<Pattern>,
-    is_sorted: bool,
     gets: Vec<Pattern>,
     skip: i64,
     limit: i64,
@@ -90,7 +91,7 @@ impl Pattern {
     }
 
     /// Builds the lookup for an element.
-    fn ask(&self, element: &[u8]) -> Option<(Vec<u8>, Operation)> {
+    fn operation(&self, element: &[u8]) -> Option<(Vec<u8>, Operation)> {
         let Self::Key { before, after, field } = self else { return None };
         let key = [before.as_slice(), element, after].concat();
         let operation = match field {
@@ -104,90 +105,57 @@ impl Pattern {
 
 impl SortOptions {
     fn parse(mut args: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
-        let mut options = Self {
-            by: None,
-            is_sorted: true,
-            gets: Vec::new(),
-            skip: 0,
-            limit: -1,
-            is_descending: false,
-            is_alpha: false,
-            store: None,
-        };
-        while let [word, rest @ ..] = args {
-            args = match rest {
-                rest if is_keyword(word, "asc") => {
-                    options.is_descending = false;
-                    rest
-                }
-                rest if is_keyword(word, "desc") => {
-                    options.is_descending = true;
-                    rest
-                }
-                rest if is_keyword(word, "alpha") => {
-                    options.is_alpha = true;
-                    rest
-                }
-                [skip, limit, rest @ ..] if is_keyword(word, "limit") => {
+        let mut options = Self { limit: -1, ..Self::default() };
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"asc" => options.is_descending = false,
+                b"desc" => options.is_descending = true,
+                b"alpha" => options.is_alpha = true,
+                b"limit" => {
+                    let [skip, limit] = next_args(&mut args)?;
                     (options.skip, options.limit) = (parse_integer(skip)?, parse_integer(limit)?);
-                    rest
                 }
-                [key, rest @ ..] if may_store && is_keyword(word, "store") => {
-                    options.store = Some(key.to_vec());
-                    rest
-                }
-                [pattern, rest @ ..] if is_keyword(word, "by") => {
-                    options.is_sorted = pattern.contains(&b'*');
-                    options.by = options.is_sorted.then(|| Pattern::parse(pattern));
-                    rest
-                }
-                [pattern, rest @ ..] if is_keyword(word, "get") => {
-                    options.gets.push(Pattern::parse(pattern));
-                    rest
-                }
+                b"store" if may_store => options.store = Some(next_arg(&mut args)?.to_vec()),
+                b"by" => options.by = Some(Pattern::parse(next_arg(&mut args)?)),
+                b"get" => options.gets.push(Pattern::parse(next_arg(&mut args)?)),
                 _ => return Err(Refusal::Syntax),
-            };
+            }
         }
         Ok(options)
     }
 }
 
-fn sort(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    start(request, true)
-}
-
-fn sort_ro(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    start(request, false)
-}
-
 fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let options = SortOptions::parse(args, may_store)?;
-    let key_ref = KeyRef { keyspace: request.session.keyspace(), key: key.to_vec() };
     let all = ListOperation::Range { start: 0, stop: -1 };
-    let parts = [
+    let batch = KeyRef::of(request, key).batch([
         Operation::Type,
         Operation::List(all),
         Operation::SetMembers,
         Operation::Zset(ZsetOperation::All),
-    ];
-    let parts = parts.into_iter().map(|operation| key_ref.part(operation)).collect();
-    let batch = Operation::Batch(Batch::of(parts));
+    ]);
     let then = Then::next(move |outcomes, writer| {
-        let elements = elements(outcomes)?;
+        let mut elements = elements(outcomes)?;
         match options.by.clone() {
-            Some(by) => {
-                look_up(vec![by], elements, Vec::new(), move |elements, weights, writer| {
-                    finish(options, elements, Some(weights), writer)
-                })
-                .go(writer)
+            None => {
+                let weights = elements.iter().cloned().map(Some).collect();
+                finish(order(&options, elements, weights)?, options, writer)
             }
-            None => finish(options, elements, None, writer),
+            Some(by @ Pattern::Key { .. }) => {
+                look_up(vec![by], elements, writer, |elements, weights, writer| {
+                    finish(order(&options, elements, weights)?, options, writer)
+                })
+            }
+            Some(_) => {
+                if options.is_descending {
+                    elements.reverse();
+                }
+                finish(elements, options, writer)
+            }
         }
     });
-    request.run_round(vec![(key_ref.key.clone(), batch)], then)
+    request.call(key, batch, then)
 }
 
 /// Extracts the elements in their stored order.
@@ -205,11 +173,8 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
         }
         (KeyType::List, Outcome::Failed(error), ..)
         | (KeyType::Set, _, Outcome::Failed(error), _)
-        | (KeyType::Zset, _, _, Outcome::Failed(error)) => Err(too_large(error)),
-        _ => {
-            let text = format!("WRONGTYPE {}", CallError::WrongType);
-            Err(Refusal::owned(text))
-        }
+        | (KeyType::Zset, _, _, Outcome::Failed(error)) => Err(Refusal::generic(error)),
+        _ => Err(CallError::WrongType.into()),
     }
 }
 
@@ -217,7 +182,7 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
 type Found = Vec<Option<Vec<u8>>>;
 
 /// The continuation after all lookups.
-type Go = Box<dyn FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal>>;
+type AfterLookUp = Box<dyn FnOnce(Vec<Vec<u8>>, Found, &mut Writer<'_>) -> Result<Next, Refusal>>;
 
 /// The lookups of `BY` or `GET`, in rounds of bounded size.
 struct LookUp {
@@ -225,99 +190,79 @@ struct LookUp {
     elements: Vec<Vec<u8>>,
     found: Found,
     size: AnswerSize,
-    go: Go,
+    then: AfterLookUp,
 }
 
 fn look_up(
     patterns: Vec<Pattern>,
     elements: Vec<Vec<u8>>,
-    found: Found,
-    go: impl FnOnce(Vec<Vec<u8>>, Found, &mut resp::Writer<'_>) -> Result<Next, Refusal> + 'static,
-) -> LookUp {
-    LookUp { patterns, elements, found, size: AnswerSize::default(), go: Box::new(go) }
+    writer: &mut Writer<'_>,
+    then: impl FnOnce(Vec<Vec<u8>>, Found, &mut Writer<'_>) -> Result<Next, Refusal> + 'static,
+) -> Result<Next, Refusal> {
+    let (found, size) = (Vec::new(), AnswerSize::default());
+    LookUp { patterns, elements, found, size, then: Box::new(then) }.next(writer)
 }
 
 impl LookUp {
-    fn go(mut self, writer: &mut resp::Writer<'_>) -> Result<Next, Refusal> {
+    fn next(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
         let total = self.elements.len() * self.patterns.len();
-        let (mut operations, mut places): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
+        let (mut operations, mut indexes): (Operations, Vec<usize>) = (Vec::new(), Vec::new());
         while self.found.len() < total && operations.len() < LOOKUPS_MAX {
             let at = self.found.len();
             let element = &self.elements[at / self.patterns.len()];
             let pattern = &self.patterns[at % self.patterns.len()];
-            self.size.add(LOOKUP_SIZE + pattern.size() + element.len()).map_err(too_large)?;
+            self.size
+                .add(LOOKUP_SIZE + pattern.size() + element.len())
+                .map_err(Refusal::generic)?;
             self.found.push(match pattern {
                 Pattern::Element => Some(element.clone()),
                 _ => None,
             });
-            if let Some(one) = pattern.ask(element) {
+            if let Some(one) = pattern.operation(element) {
                 operations.push(one);
-                places.push(at);
+                indexes.push(at);
             }
         }
         if operations.is_empty() {
-            return (self.go)(self.elements, self.found, writer);
+            return (self.then)(self.elements, self.found, writer);
         }
         let then = Then::next_any(move |outcomes, writer| {
-            for (place, outcome) in places.into_iter().zip(outcomes) {
-                self.size.add(outcome.size()).map_err(too_large)?;
-                self.found[place] = match outcome {
+            for (index, outcome) in indexes.into_iter().zip(outcomes) {
+                self.size.add(outcome.size()).map_err(Refusal::generic)?;
+                self.found[index] = match outcome {
                     Outcome::Value(value) => Some(value.clone()),
                     Outcome::Optionals(values) => values.first().cloned().flatten(),
                     Outcome::Nothing | Outcome::Failed(CallError::WrongType) => None,
-                    Outcome::Failed(error) => {
-                        crate::reply::write_failure(error, writer);
-                        return Ok(Next::Answered);
-                    }
+                    Outcome::Failed(error) => return Err(error.clone().into()),
                     _ => return Err(unexpected_outcome()),
                 };
             }
-            self.go(writer)
+            self.next(writer)
         });
         Ok(Next::Run(operations, then))
     }
 }
 
-fn too_large(error: impl std::fmt::Display) -> Refusal {
-    Refusal::owned(format!("ERR {error}"))
-}
-
-/// Sorts, applies `LIMIT` and `GET`, and returns or stores the result.
+/// Applies `LIMIT` and `GET`, and returns or stores the result.
 fn finish(
-    options: SortOptions,
     elements: Vec<Vec<u8>>,
-    weights: Option<Found>,
-    writer: &mut resp::Writer<'_>,
+    options: SortOptions,
+    writer: &mut Writer<'_>,
 ) -> Result<Next, Refusal> {
-    let mut elements = elements;
-    if options.is_sorted {
-        elements = order(&options, elements, weights)?;
-    } else if options.is_descending {
-        elements.reverse();
+    let SortOptions { skip, limit, gets, store, .. } = options;
+    let (skip, limit) = (usize::try_from(skip).unwrap_or(0), usize::try_from(limit));
+    let elements = elements.into_iter().skip(skip).take(limit.unwrap_or(usize::MAX));
+    if gets.is_empty() {
+        return answer(store, elements.map(Some).collect(), writer);
     }
-    let size = integer(elements.len());
-    let start = options.skip.max(0).min(size);
-    let end = if options.limit < 0 { size } else { start.saturating_add(options.limit).min(size) };
-    let at = |index: i64| usize::try_from(index).unwrap_or(0);
-    let elements = elements.drain(at(start)..at(end)).collect();
-    if options.gets.is_empty() {
-        let found = |elements: Vec<Vec<u8>>| elements.into_iter().map(Some).collect();
-        return answer(options.store, found(elements), writer);
-    }
-    let store = options.store;
-    look_up(options.gets, elements, Vec::new(), |_, found, writer| answer(store, found, writer))
-        .go(writer)
+    look_up(gets, elements.collect(), writer, |_, found, writer| answer(store, found, writer))
 }
 
 fn order(
     options: &SortOptions,
     elements: Vec<Vec<u8>>,
-    weights: Option<Found>,
+    weights: Found,
 ) -> Result<Vec<Vec<u8>>, Refusal> {
-    let weights: Found = match weights {
-        Some(weights) => weights,
-        None => elements.iter().cloned().map(Some).collect(),
-    };
     let direct =
         |ordering: Ordering| if options.is_descending { ordering.reverse() } else { ordering };
     if options.is_alpha {
@@ -339,29 +284,12 @@ fn order(
     Ok(both.into_iter().map(|(_, element)| element).collect())
 }
 
-fn answer(
-    store: Option<Vec<u8>>,
-    found: Found,
-    writer: &mut resp::Writer<'_>,
-) -> Result<Next, Refusal> {
+fn answer(store: Option<Vec<u8>>, found: Found, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
     let Some(key) = store else {
         writer.array(found.len());
-        for value in &found {
-            match value {
-                Some(value) => writer.bulk(value),
-                None => writer.null(),
-            }
-        }
+        found.into_iter().for_each(|value| writer.optional(value));
         return Ok(Next::Answered);
     };
     let values = found.into_iter().map(Option::unwrap_or_default).collect();
-    let operations = vec![(key, Operation::List(ListOperation::Replace { values }))];
-    let then = Then::write(|outcomes, writer| match outcomes {
-        [Outcome::Integer(count)] => {
-            writer.integer(*count);
-            Ok(())
-        }
-        _ => Err(unexpected_outcome()),
-    });
-    Ok(Next::Run(operations, then))
+    Ok(Next::one(key, Operation::List(ListOperation::Replace { values }), ReplyShape::Integer))
 }

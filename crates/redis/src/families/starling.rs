@@ -1,84 +1,110 @@
 //! `STARLING`: commands with no Redis equivalent.
 
 use api::{
-    Consistency, ConsistencyError, Lifetime, Operation, SealedContext, StringOperation, Token,
-    keyspaces, parse_keyspace,
+    Consistency, ConsistencyError, Lifetime, Operation, StringOperation, keyspaces, parse_keyspace,
 };
+use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{ANYTIME_FAST, Command, Flag, Group, READ, WRITE};
-use crate::families::command_info::help_row;
-use crate::keyspec::{Keys, Span};
+use crate::command::{ANYTIME_FAST, Command, Flag, READ, WRITE, row};
+use crate::families::command_info::HELP;
+use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 use crate::{Query, Step};
 
-const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    Command::new(Group::Starling, name, arity, "0.1.0", summary).within("starling")
+const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Command {
+    row(name, arity, "0.1.0", summary)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[Command::new(
-    Group::Starling,
-    "starling",
-    -2,
-    "0.1.0",
-    "A container for Starling-specific commands",
-)
-.subcommands(&[
-    row("await", 4, "Wait until all acknowledged writes have reached every owner, or a timeout")
+pub(crate) const COMMANDS: &[Command] =
+    &[row("starling", -2, "0.1.0", "A container for Starling-specific commands").subcommands(&[
+        subcommand(
+            "await",
+            4,
+            "Wait until all acknowledged writes have reached every owner, or a timeout",
+        )
         .flags(&[Flag::Loading, Flag::Stale])
         .run(wait),
-    row("keyspace", -2, "Get or set the default consistency settings of a keyspace")
-        .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
-        .run(keyspace),
-    row("last", 2, "Get the number of replies that involved fallback nodes since the last call")
+        subcommand("keyspace", -2, "Get or set the default consistency settings of a keyspace")
+            .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
+            .run(keyspace),
+        subcommand(
+            "last",
+            2,
+            "Get the number of replies that involved fallback nodes since the last call",
+        )
         .flags(ANYTIME_FAST)
-        .run(last),
-    row("level", -2, "Get or set how many owners take part in this connection's reads and writes")
+        .run(|_| Ok(Step::Query(Query::Last))),
+        subcommand(
+            "level",
+            -2,
+            "Get or set how many owners take part in this connection's reads and writes",
+        )
         .flags(ANYTIME_FAST)
         .run(level),
-    row("node", -3, "List or change the members of the cluster")
-        .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
-        .run(node),
-    row(
-        "order",
-        -2,
-        "Get or set which owner executes this connection's calls: `primary` or `near`",
-    )
-    .flags(ANYTIME_FAST)
-    .run(setting),
-    row("resolve", -4, "Write over the versions of a string that a context names, or remove them")
+        subcommand("node", -3, "List or change the members of the cluster")
+            .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
+            .run(node),
+        subcommand(
+            "order",
+            -2,
+            "Get or set which owner executes this connection's calls: `primary` or `near`",
+        )
+        .flags(ANYTIME_FAST)
+        .run(setting),
+        subcommand(
+            "resolve",
+            -4,
+            "Write over the versions of a string that a context names, or remove them",
+        )
         .flags(WRITE)
-        .keys(Keys { first: 2, span: Span::One, access: &["RW", "access", "update"] })
+        .keys(Keys::one(2, &["RW", "access", "update"]))
         .run(resolve),
-    row("siblings", 3, "Get a string with every live version, and the context that names them")
+        subcommand(
+            "siblings",
+            3,
+            "Get a string with every live version, and the context that names them",
+        )
         .flags(READ)
-        .keys(Keys { first: 2, span: Span::One, access: &["RO", "access"] })
-        .run(siblings),
-    row("staleness", -2, "Get or set how stale reads of this connection may be: ms, or `off`")
+        .keys(Keys::one(2, &["RO", "access"]))
+        .run(|request| {
+            request.call(request.first_arg(), Operation::Siblings, ReplyShape::Siblings)
+        }),
+        subcommand(
+            "staleness",
+            -2,
+            "Get or set how stale reads of this connection may be: ms, or `off`",
+        )
         .flags(ANYTIME_FAST)
         .run(setting),
-    row("status", 2, "Get the node's status as JSON").flags(ANYTIME_FAST).run(status),
-    row("streams", -2, "Get or set what XREAD gives this connection: `complete` or `fast`")
+        subcommand("status", 2, "Get the node's status as JSON")
+            .flags(ANYTIME_FAST)
+            .run(|_| Ok(Step::Query(Query::Status))),
+        subcommand(
+            "streams",
+            -2,
+            "Get or set what XREAD gives this connection: `complete` or `fast`",
+        )
         .flags(ANYTIME_FAST)
         .run(setting),
-    row("token", -2, "Get this session's token, or adopt that of another session")
-        .flags(ANYTIME_FAST)
-        .run(token),
-    row("trace", 3, "Get every version of a key and the owners that hold it, as JSON")
-        .flags(READ)
-        .keys(Keys { first: 2, span: Span::One, access: &["RO", "access"] })
-        .run(trace),
-    help_row(Group::Starling, "starling"),
-])];
+        subcommand("token", -2, "Get this session's token, or adopt that of another session")
+            .flags(ANYTIME_FAST)
+            .run(token),
+        subcommand("trace", 3, "Get every version of a key and the owners that hold it, as JSON")
+            .flags(READ)
+            .keys(Keys::one(2, &["RO", "access"]))
+            .run(trace),
+        HELP,
+    ])];
 
 fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     let mut consistency = request.session.consistency();
     if args.is_empty() {
         let [read, write, ..] = consistency.describe();
-        write_map(request, &[read, write]);
+        write_map(&[read, write], request.writer);
         return Ok(Step::Reply);
     }
     for (what, value) in pairs(args)? {
@@ -94,7 +120,7 @@ fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Gets or sets the consistency option that has the subcommand's name.
 fn setting(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (mut consistency, name) = (request.session.consistency(), request.command.name);
-    match request.args.get(2..).unwrap_or_default() {
+    match request.args_after_name() {
         [] => {
             let found = consistency.describe().into_iter().find(|(what, _)| *what == name);
             request.writer.bulk(found.ok_or(Refusal::Syntax)?.1.as_bytes());
@@ -113,7 +139,7 @@ fn setting(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 const AWAIT_MS_MAX: u64 = 60_000;
 
 fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, what, ms] = request.args else { return Err(Refusal::Arity) };
+    let [what, ms] = request.fixed_args();
     if !is_keyword(what, "converged") {
         return Err(Refusal::Syntax);
     }
@@ -124,15 +150,14 @@ fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Lists, gets or sets the default consistency of keyspaces.
 fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let args = request.args_after_name();
     let default_consistency = &request.session.hub.default_consistency;
     let [name, args @ ..] = args else {
         let all: Vec<_> =
             keyspaces().map(|(one, name)| (name, default_consistency.of(one))).collect();
         request.writer.map(all.len());
         for (name, consistency) in all {
-            request.writer.bulk(name.as_bytes());
-            write_map(request, &consistency.describe());
+            write_map(&consistency.describe(), request.writer.field(&name));
         }
         return Ok(Step::Reply);
     };
@@ -140,7 +165,7 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let keyspace = parse_keyspace(name).ok_or_else(unknown)?;
     let mut consistency = default_consistency.of(keyspace);
     if args.is_empty() {
-        write_map(request, &consistency.describe());
+        write_map(&consistency.describe(), request.writer);
         return Ok(Step::Reply);
     }
     let changes = pairs(args)?;
@@ -161,34 +186,23 @@ fn pairs(args: &[&[u8]]) -> Result<Vec<(String, String)>, Refusal> {
 fn set(consistency: &mut Consistency, what: &str, value: &str) -> Result<(), Refusal> {
     consistency.set(what, value).map_err(|error| match error {
         ConsistencyError::Unknown => Refusal::Syntax,
-        error => Refusal::owned(format!("ERR {error}")),
+        error => Refusal::generic(error),
     })
 }
 
-fn write_map(request: &mut Request<'_, '_>, pairs: &[(&str, String)]) {
-    request.writer.map(pairs.len());
-    for (what, value) in pairs {
-        request.writer.bulk(what.as_bytes());
-        request.writer.bulk(value.as_bytes());
-    }
+fn write_map(pairs: &[(&str, String)], writer: &mut Writer<'_>) {
+    writer.map(pairs.len());
+    pairs.iter().for_each(|(name, value)| writer.field(name).bulk(value.as_bytes()));
 }
 
 fn node(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let args = request.args.get(2..).unwrap_or_default();
+    let args = request.args_after_name();
     let args = args.iter().map(|word| String::from_utf8_lossy(word).into_owned());
     Ok(Step::Query(Query::Members(args.collect())))
 }
 
-fn last(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    Ok(Step::Query(Query::Last))
-}
-
-fn status(_: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    Ok(Step::Query(Query::Status))
-}
-
 fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key] = request.args else { return Err(Refusal::Arity) };
+    let key = request.first_arg();
     if key.is_empty() {
         return Err(Refusal::EmptyKey);
     }
@@ -197,30 +211,24 @@ fn trace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn token(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    match request.args.get(2..).unwrap_or_default() {
+    match request.args_after_name() {
         [] => Ok(Step::Query(Query::Token)),
         [word] if is_keyword(word, "get") => Ok(Step::Query(Query::Token)),
         [word, token] if is_keyword(word, "set") => {
-            let token: Result<Token, _> = String::from_utf8_lossy(token).parse();
-            let token = token.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
+            let token = String::from_utf8_lossy(token).parse().map_err(Refusal::generic)?;
             Ok(Step::Query(Query::AdoptToken(token)))
         }
         _ => Err(Refusal::Syntax),
     }
 }
 
-fn siblings(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Siblings, ReplyShape::Siblings)
-}
-
 fn resolve(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (key, context, value) = match request.args.get(2..).unwrap_or_default() {
+    let (key, context, value) = match request.args_after_name() {
         [key, context] => (*key, context, None),
         [key, context, value] => (*key, context, Some(value.to_vec())),
         _ => return Err(Refusal::Syntax),
     };
-    let context: Result<SealedContext, _> = String::from_utf8_lossy(context).parse();
-    let context = context.map_err(|error| Refusal::owned(format!("ERR {error}")))?;
+    let context = String::from_utf8_lossy(context).parse().map_err(Refusal::generic)?;
     let lifetime = Lifetime::Forever;
     let resolve = StringOperation::Resolve { value, lifetime, context };
     request.call(key, Operation::String(resolve), ReplyShape::Resolved)

@@ -9,51 +9,52 @@ use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW_FAST, Group, READ, READ_FAST, WRITE, WRITE_FAST};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::args::{is_keyword, owned, parse_integer, parse_unsigned};
+use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
-use format::{
-    of_stream, parse_id, parse_ids, parse_range, parse_unsigned, write_entries, write_id,
-};
+use format::{of_stream, parse_id, parse_ids, parse_range, write_entries, write_id};
 
 /// The default `LIMIT` of an approximate trim, in steps, as in Redis.
 const STEPS_COUNT: u64 = 100;
 /// The step when `stream-node-max-entries` is 0.
 const STEP: u64 = 100;
 
-const fn row(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    Command::new(Group::Stream, name, arity, "5.0.0", summary)
-}
-
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xadd", -5, "Append an entry to a stream")
+    row("xadd", -5, "5.0.0", "Append an entry to a stream")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
         .tips(&["nondeterministic_output"])
         .run(xadd),
-    row("xdel", -3, "Delete entries of a stream")
+    row("xdel", -3, "5.0.0", "Delete entries of a stream")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
         .run(xdel),
-    row("xlen", 2, "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(|request| {
-        request.call(request.only_arg()?, StreamOperation::Length.into(), ReplyShape::Sum)
-    }),
-    row("xrange", -4, "Get the entries of a stream between two ids")
+    row("xlen", 2, "5.0.0", "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(
+        |request| {
+            request.call(request.first_arg(), StreamOperation::Length.into(), ReplyShape::Sum)
+        },
+    ),
+    row("xrange", -4, "5.0.0", "Get the entries of a stream between two ids")
         .flags(READ)
         .key(&["RO", "access"])
         .run(xrange),
-    row("xrevrange", -4, "Get the entries of a stream between two ids, the last one first")
-        .flags(READ)
-        .key(&["RO", "access"])
-        .run(xrange),
-    row("xsetid", -3, "Set the last id of a stream")
+    row(
+        "xrevrange",
+        -4,
+        "5.0.0",
+        "Get the entries of a stream between two ids, the last one first",
+    )
+    .flags(READ)
+    .key(&["RO", "access"])
+    .run(xrange),
+    row("xsetid", -3, "5.0.0", "Set the last id of a stream")
         .flags(GROW_FAST)
         .key(&["RW", "update"])
         .run(xsetid),
-    row("xtrim", -4, "Remove the oldest entries of a stream")
+    row("xtrim", -4, "5.0.0", "Remove the oldest entries of a stream")
         .flags(WRITE)
         .key(&["RW", "delete"])
         .tips(&["nondeterministic_output"])
@@ -143,7 +144,7 @@ fn xadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if id == NewId::Exactly(StreamId::ZERO) {
         return Err(Refusal::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    let fields = fields.iter().map(|field| field.to_vec()).collect();
+    let fields = owned(fields);
     let then = Then::write(|outcomes, writer| {
         match outcomes.first().and_then(of_stream) {
             Some(StreamOutcome::Added { id, .. }) => write_id(*id, writer),
@@ -151,11 +152,8 @@ fn xadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(
-        request.args[1],
-        StreamOperation::Add { id, fields, trim, creates }.into(),
-        then,
-    )
+    let operation = StreamOperation::Add { id, fields, trim, creates };
+    request.call(request.args[1], operation.into(), then)
 }
 
 fn xtrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -174,7 +172,7 @@ fn xdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, from, to, options @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key, from, to], options) = request.split_args();
     let is_reversed = request.command.name == "xrevrange";
     let range = if is_reversed { parse_range(to, from) } else { parse_range(from, to) }?;
     let mut limit = u64::MAX;
@@ -195,11 +193,11 @@ fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         Ok(())
     });
-    request.call_then(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
+    request.call(key, StreamOperation::Range { range, is_reversed, limit }.into(), then)
 }
 
 fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, last, options @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key, last], options) = request.split_args();
     let (last, mut added_count, mut max_deleted) = (parse_id(last)?, None, None);
     for option in options.chunks(2) {
         match option {
@@ -218,5 +216,5 @@ fn xsetid(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         ));
     }
     let operation = StreamOperation::SetLastId { last, added_count, max_deleted };
-    request.call_then(key, operation.into(), Then::write(format::write_plain))
+    request.call(key, operation.into(), ReplyShape::Ok)
 }

@@ -2,10 +2,9 @@
 
 use api::{Lifetime, Operation, SetCondition, StringOperation};
 
-use super::strings::row;
 use crate::Step;
-use crate::args::{is_keyword, pairs, parse_float, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST};
+use crate::args::{is_keyword, pairs, parse_float, parse_integer, parse_unsigned};
+use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
@@ -13,7 +12,7 @@ use crate::reply::ReplyShape;
 use crate::request::Request;
 
 /// The longest string that Redis takes.
-const STRING_SIZE_MAX: i64 = 512 * 1024 * 1024;
+const STRING_SIZE_MAX: u64 = 512 * 1024 * 1024;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("getset", 3, "1.0.0", "Set the string value of a key and return its old value")
@@ -65,99 +64,71 @@ pub(crate) const COMMANDS: &[Command] = &[
     .run(msetnx),
 ];
 
-/// Runs one string operation.
-pub(crate) fn call(
-    request: &Request<'_, '_>,
-    key: &[u8],
-    operation: StringOperation,
-    shape: ReplyShape,
-) -> Result<Step, Refusal> {
-    request.call(key, Operation::String(operation), shape)
-}
-
 fn getset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, value] = request.fixed_args();
     let operation = StringOperation::Exchange {
         value: value.to_vec(),
         lifetime: Lifetime::Forever,
         condition: SetCondition::Always,
     };
-    call(request, key, operation, ReplyShape::FirstOptional)
+    request.call(key, Operation::String(operation), ReplyShape::FirstOptional)
 }
 
 fn getdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.only_arg()?, StringOperation::Take, ReplyShape::Value)
+    request.call(request.first_arg(), Operation::String(StringOperation::Take), ReplyShape::Value)
 }
 
 fn getex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], args) = request.split_args();
     let lifetime = match args {
         [] => return request.call(key, Operation::Get, ReplyShape::Value),
         [word] if is_keyword(word, "persist") => Lifetime::Forever,
         [word, amount] => {
             let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
-            match parse_integer(amount)
-                .and_then(|amount| form.positive_to_cluster_time(amount, request.now))
-            {
-                Ok(moment) => Lifetime::Until(moment),
-                Err(refusal) => {
-                    return request.refuse_if_present((key, Operation::Get), refusal, None);
-                }
+            match form.parse_lifetime(amount, request.now) {
+                Ok(lifetime) => lifetime,
+                Err(refusal) => return request.refuse_if_present(Operation::Get, refusal, None),
             }
         }
         _ => return Err(Refusal::Syntax),
     };
-    call(request, key, StringOperation::Touch { lifetime }, ReplyShape::Value)
+    request.call(key, Operation::String(StringOperation::Touch { lifetime }), ReplyShape::Value)
 }
 
 fn append(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, bytes] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    call(request, key, StringOperation::Append { bytes: bytes.to_vec() }, ReplyShape::Integer)
+    let [key, bytes] = request.fixed_args();
+    let operation = StringOperation::Append { bytes: bytes.to_vec() };
+    request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 fn getrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, start, end] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, start, end] = request.fixed_args();
     let (start, end) = (parse_integer(start)?, parse_integer(end)?);
-    call(request, key, StringOperation::Range { start, end }, ReplyShape::Value)
+    request.call(key, Operation::String(StringOperation::Range { start, end }), ReplyShape::Value)
 }
 
 fn setrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, offset, bytes] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let offset = parse_integer(offset)?;
-    let size = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
-    let Ok(start) = u64::try_from(offset) else {
-        return Err(Refusal::text("ERR offset is out of range"));
-    };
-    if size > 0 && offset.saturating_add(size) > STRING_SIZE_MAX {
+    let [key, offset, bytes] = request.fixed_args();
+    let offset: u64 = parse_unsigned(offset, "ERR offset is out of range")?;
+    if !bytes.is_empty() && offset.saturating_add(bytes.len() as u64) > STRING_SIZE_MAX {
         let text = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
         return Err(Refusal::text(text));
     }
-    let operation = StringOperation::Overwrite { offset: start, bytes: bytes.to_vec() };
-    call(request, key, operation, ReplyShape::Integer)
+    let operation = StringOperation::Overwrite { offset, bytes: bytes.to_vec() };
+    request.call(key, Operation::String(operation), ReplyShape::Integer)
 }
 
 fn incrbyfloat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by] = request.fixed_args();
     let value = parse_float(by).ok_or(Refusal::text("ERR value is not a valid float"))?;
     if value.is_infinite() {
         return Err(Refusal::text("ERR increment would produce NaN or Infinity"));
     }
-    call(request, key, StringOperation::IncrementDecimal { by: by.to_vec() }, ReplyShape::Value)
+    let operation = StringOperation::IncrementDecimal { by: by.to_vec() };
+    request.call(key, Operation::String(operation), ReplyShape::Value)
 }
 
 fn msetnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let pairs = pairs(request.args.get(1..).unwrap_or_default())?;
+    let pairs = pairs(request.args_after_name())?;
     super::strings::set_all(request, &pairs, Lifetime::Forever, SetCondition::IfAbsent)
 }

@@ -1,25 +1,16 @@
 //! Strings: one value per key, and counters in decimal.
 
-use api::{Lifetime, Operation, Outcome, SetCondition, StringOperation};
+use api::{Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation};
 
 use crate::Step;
-use crate::args::{Pair, is_keyword, pairs, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, Group, READ_FAST, WRITE_FAST};
-use crate::continuation::{Next, Then};
+use crate::args::{Conditions, Pair, integer_in, is_keyword, next_arg, pairs, parse_integer};
+use crate::command::{Command, GROW, GROW_FAST, READ_FAST, WRITE_FAST, row};
+use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::String, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("get", 2, "1.0.0", "Get the value of a key")
@@ -37,11 +28,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("setex", 4, "2.0.0", "Set the value and expiration of a key")
         .flags(GROW)
         .key(&["OW", "update"])
-        .run(setex),
+        .run(|request| set_expiring(request, TimeFormat::SECONDS)),
     row("psetex", 4, "2.6.0", "Set the value and expiration in milliseconds of a key")
         .flags(GROW)
         .key(&["OW", "update"])
-        .run(psetex),
+        .run(|request| set_expiring(request, TimeFormat::MILLIS)),
     row("incr", 2, "1.0.0", "Increment the integer value of a key by one")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
@@ -60,7 +51,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(decrby),
     row("mget", -2, "1.0.0", "Get the values of all the given keys")
         .flags(READ_FAST)
-        .keys(Keys { first: 1, span: Span::Rest { step: 1 }, access: &["RO", "access"] })
+        .keys(Keys::rest(1, &["RO", "access"]))
         .tips(&["request_policy:multi_shard"])
         .run(mget),
     row("mset", -3, "1.0.1", "Set multiple keys to multiple values")
@@ -83,32 +74,30 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Get, ReplyShape::Value)
+    request.call(request.first_arg(), Operation::Get, ReplyShape::Value)
 }
 
 fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key, value], args) = request.split_args();
     let options = SetOptions::parse(args)?;
     let (value, lifetime, condition) =
-        (value.to_vec(), options.lifetime(request)?, options.condition);
+        (value.to_vec(), options.lifetime(request)?, options.condition());
     if let Some(expected) = options.expected.map(<[u8]>::to_vec) {
         let then = Some((value, lifetime));
         let operation = StringOperation::IfEqual { expected: expected.clone(), then };
-        let old_value = options.old_value;
+        let returns_old = options.returns_old;
         let then = Then::write(move |outcomes, writer| {
-            match (outcomes, old_value) {
-                ([Outcome::Done], OldValue::Unwanted) => writer.ok(),
-                ([Outcome::Done], OldValue::Wanted) => writer.bulk(&expected),
-                ([Outcome::Value(other)], OldValue::Wanted) => writer.bulk(other),
+            match outcomes {
+                [Outcome::Done] if returns_old => writer.bulk(&expected),
+                [Outcome::Done] => writer.ok(),
+                [Outcome::Value(other)] if returns_old => writer.bulk(other),
                 _ => writer.null(),
             }
             Ok(())
         });
-        return request.call_then(key, Operation::String(operation), then);
+        return request.call(key, Operation::String(operation), then);
     }
-    if options.old_value == OldValue::Wanted {
+    if options.returns_old {
         let exchange = StringOperation::Exchange { value, lifetime, condition };
         return request.call(key, Operation::String(exchange), ReplyShape::FirstOptional);
     }
@@ -117,99 +106,62 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 /// The options of `SET`, as typed.
+#[derive(Default)]
 struct SetOptions<'a> {
-    condition: SetCondition,
+    conditions: Conditions,
     /// The value of `IFEQ`.
     expected: Option<&'a [u8]>,
-    expiry: Expiry<'a>,
-    old_value: OldValue,
-}
-
-/// The expiry option of `SET`.
-enum Expiry<'a> {
-    None,
-    Keep,
-    At(TimeFormat, &'a [u8]),
-}
-
-/// Whether `SET` has the `GET` option.
-#[derive(PartialEq, Eq)]
-enum OldValue {
-    Wanted,
-    Unwanted,
+    expiry: Option<(TimeFormat, &'a [u8])>,
+    keeps_expiry: bool,
+    /// `GET`.
+    returns_old: bool,
 }
 
 impl<'a> SetOptions<'a> {
     /// Parses the options in any order. As in Redis an option may come twice, but not with another
     /// that contradicts it.
-    fn parse(args: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let mut options = Self {
-            condition: SetCondition::Always,
-            expected: None,
-            expiry: Expiry::None,
-            old_value: OldValue::Unwanted,
-        };
-        let mut args = args.iter();
-        while let Some(word) = args.next() {
-            if is_keyword(word, "nx") {
-                options.restrict(SetCondition::IfAbsent)?;
-            } else if is_keyword(word, "xx") {
-                options.restrict(SetCondition::IfPresent)?;
-            } else if is_keyword(word, "ifeq") {
-                options.expected = Some(args.next().ok_or(Refusal::Syntax)?);
+    fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
+        let mut options = Self::default();
+        while let Some(word) = args.split_off_first() {
+            if is_keyword(word, "ifeq") {
+                options.expected = Some(next_arg(&mut args)?);
             } else if is_keyword(word, "get") {
-                options.old_value = OldValue::Wanted;
+                options.returns_old = true;
             } else if is_keyword(word, "keepttl") {
-                options.keep_expiry()?;
-            } else {
-                let form = TimeFormat::named(word).ok_or(Refusal::Syntax)?;
-                let amount = args.next().ok_or(Refusal::Syntax)?;
-                options.expire_at(form, amount)?;
+                options.keeps_expiry = true;
+            } else if !options.conditions.set(word) {
+                let is_same = |form: &_| options.expiry.is_none_or(|(before, _)| before == *form);
+                let form = TimeFormat::named(word).filter(is_same).ok_or(Refusal::Syntax)?;
+                options.expiry = Some((form, next_arg(&mut args)?));
             }
         }
-        if options.expected.is_some() && options.condition != SetCondition::Always {
+        let Conditions { nx, xx, gt, lt } = options.conditions;
+        let conditions_count = u8::from(nx) + u8::from(xx) + u8::from(options.expected.is_some());
+        if gt || lt || conditions_count > 1 || options.keeps_expiry && options.expiry.is_some() {
             return Err(Refusal::Syntax);
         }
         Ok(options)
     }
 
+    const fn condition(&self) -> SetCondition {
+        match self.conditions.presence() {
+            Presence::Any => SetCondition::Always,
+            Presence::Absent => SetCondition::IfAbsent,
+            Presence::Present => SetCondition::IfPresent,
+        }
+    }
+
     fn lifetime(&self, request: &Request<'_, '_>) -> Result<Lifetime, Refusal> {
-        Ok(match self.expiry {
-            Expiry::None => Lifetime::Forever,
-            Expiry::Keep => Lifetime::Keep,
-            Expiry::At(form, amount) => {
-                Lifetime::Until(form.positive_to_cluster_time(parse_integer(amount)?, request.now)?)
-            }
-        })
-    }
-
-    fn restrict(&mut self, condition: SetCondition) -> Result<(), Refusal> {
-        let fits = self.condition == SetCondition::Always || self.condition == condition;
-        self.condition = condition;
-        fits.then_some(()).ok_or(Refusal::Syntax)
-    }
-
-    fn keep_expiry(&mut self) -> Result<(), Refusal> {
-        let fits = matches!(self.expiry, Expiry::None | Expiry::Keep);
-        self.expiry = Expiry::Keep;
-        fits.then_some(()).ok_or(Refusal::Syntax)
-    }
-
-    fn expire_at(&mut self, form: TimeFormat, amount: &'a [u8]) -> Result<(), Refusal> {
-        let fits = match self.expiry {
-            Expiry::None => true,
-            Expiry::Keep => false,
-            Expiry::At(before, _) => before == form,
-        };
-        self.expiry = Expiry::At(form, amount);
-        fits.then_some(()).ok_or(Refusal::Syntax)
+        match self.expiry {
+            Some((form, amount)) => form.parse_lifetime(amount, request.now),
+            None if self.keeps_expiry => Ok(Lifetime::Keep),
+            None => Ok(Lifetime::Forever),
+        }
     }
 }
 
 fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, value] = request.fixed_args();
     let operation = Operation::Set {
         value: value.to_vec(),
         lifetime: Lifetime::Forever,
@@ -218,80 +170,59 @@ fn setnx(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, operation, ReplyShape::DoneOrNot)
 }
 
-fn setex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    set_expiring(request, TimeFormat::SECONDS)
-}
-
-fn psetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    set_expiring(request, TimeFormat::MILLIS)
-}
-
 fn set_expiring(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    let [_, key, amount, value] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let until = form.positive_to_cluster_time(parse_integer(amount)?, request.now)?;
-    let operation = Operation::Set {
-        value: value.to_vec(),
-        lifetime: Lifetime::Until(until),
-        condition: SetCondition::Always,
-    };
+    let [key, amount, value] = request.fixed_args();
+    let lifetime = form.parse_lifetime(amount, request.now)?;
+    let operation =
+        Operation::Set { value: value.to_vec(), lifetime, condition: SetCondition::Always };
     request.call(key, operation, ReplyShape::Ok)
 }
 
 fn incr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Increment { by: 1 }, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::Increment { by: 1 }, ReplyShape::Integer)
 }
 
 fn decr(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Increment { by: -1 }, ReplyShape::Integer)
+    request.call(request.first_arg(), Operation::Increment { by: -1 }, ReplyShape::Integer)
 }
 
 fn incrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by] = request.fixed_args();
     request.call(key, Operation::Increment { by: parse_integer(by)? }, ReplyShape::Integer)
 }
 
 fn decrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, by] = request.fixed_args();
     let by =
         parse_integer(by)?.checked_neg().ok_or(Refusal::text("ERR decrement would overflow"))?;
     request.call(key, Operation::Increment { by }, ReplyShape::Integer)
 }
 
 fn mget(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let keys = request.args.iter().skip(1);
-    request.calls(keys.map(|key| (*key, Operation::Get)), ReplyShape::EachValue)
+    request.run_round(on_each(request.args_after_name(), &Operation::Get), ReplyShape::EachValue)
 }
 
 fn mset(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let pairs = pairs(request.args.get(1..).unwrap_or_default())?;
-    let calls = pairs.into_iter().map(|(key, value)| {
-        let operation = Operation::Set {
-            value: value.to_vec(),
-            lifetime: Lifetime::Forever,
-            condition: SetCondition::Always,
-        };
-        (key, operation)
-    });
-    request.calls(calls, ReplyShape::Ok)
+    let pairs = pairs(request.args_after_name())?;
+    request.run_round(set_each(&pairs, Lifetime::Forever), ReplyShape::Ok)
+}
+
+fn set_each(pairs: &[Pair<'_>], lifetime: Lifetime) -> Operations {
+    let condition = SetCondition::Always;
+    let set = |value: &[u8]| Operation::Set { value: value.to_vec(), lifetime, condition };
+    pairs.iter().map(|(key, value)| (key.to_vec(), set(value))).collect()
 }
 
 fn msetex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let count = resp::parse_integer(request.args[1]).and_then(|count| usize::try_from(count).ok());
-    let count =
-        count.filter(|count| *count > 0).ok_or(Refusal::text("ERR invalid numkeys value"))?;
-    let split = request.args[2..].split_at_checked(count.saturating_mul(2));
+    let ([count], args) = request.split_args();
+    let count: usize = integer_in(count, 1..).ok_or(Refusal::text("ERR invalid numkeys value"))?;
+    let split = args.split_at_checked(count.saturating_mul(2));
     let (written, args) = split.ok_or(Refusal::text("ERR wrong number of key-value pairs"))?;
     let options = SetOptions::parse(args)?;
-    if options.expected.is_some() || options.old_value == OldValue::Wanted {
+    if options.expected.is_some() || options.returns_old {
         return Err(Refusal::Syntax);
     }
-    set_all(request, &pairs(written)?, options.lifetime(request)?, options.condition)
+    set_all(request, &pairs(written)?, options.lifetime(request)?, options.condition())
 }
 
 /// Writes all keys if a condition holds for each, and answers 1 or 0.
@@ -301,15 +232,7 @@ pub(super) fn set_all(
     lifetime: Lifetime,
     condition: SetCondition,
 ) -> Result<Step, Refusal> {
-    let write = |(key, value): &Pair<'_>| {
-        let (value, condition) = (value.to_vec(), SetCondition::Always);
-        (key.to_vec(), Operation::Set { value, lifetime, condition })
-    };
-    let written = Then::write(|_, writer| {
-        writer.integer(1);
-        Ok(())
-    });
-    let writes = Next::Run(pairs.iter().map(write).collect(), written);
+    let writes = Next::Run(set_each(pairs, lifetime), ReplyShape::Constant(1).into());
     if condition == SetCondition::Always {
         return request.start(writes);
     }
@@ -330,9 +253,9 @@ fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.integer(i64::from(outcomes == [Outcome::Done]));
         Ok(())
     });
-    request.call_then(request.args[1], Operation::String(operation), then)
+    request.call(request.args[1], Operation::String(operation), then)
 }
 
 fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.only_arg()?, Operation::Get, ReplyShape::Size)
+    request.call(request.first_arg(), Operation::Get, ReplyShape::Size)
 }

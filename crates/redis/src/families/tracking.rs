@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
+use crate::args::{is_keyword, lowercase, parse_integer};
 use crate::command::{Flag, Group};
 use crate::hub::tracking::{Mode, Options};
 use crate::refusal::Refusal;
@@ -21,7 +21,7 @@ pub(crate) fn track_reads(request: &mut Request<'_, '_>) {
         && request.command.flags.contains(&Flag::Readonly)
         && request.command.group != Group::Scripting
     {
-        let keys = request.command.key_specs().flat_map(|keys| keys.of(request.args));
+        let keys = request.command.keys_in(request.args);
         match &mut session.read_keys {
             Some(read) => read.extend(keys.map(<[u8]>::to_vec)),
             None => keys.for_each(|key| session.hub.track(session.id, key)),
@@ -62,7 +62,7 @@ fn parse_options<'t>(request: &Request<'t, '_>) -> Result<(Options, Vec<&'t [u8]
     let mut args = request.args[3..].iter();
     while let Some(word) = args.next() {
         let before = options.mode;
-        match word.to_ascii_lowercase().as_slice() {
+        match lowercase(word).as_slice() {
             b"bcast" => options.mode = Mode::Broadcast,
             b"optin" => options.mode = Mode::OptIn,
             b"optout" => options.mode = Mode::OptOut,
@@ -105,12 +105,14 @@ fn check_switch(before: Mode, after: Mode) -> Result<(), Refusal> {
 }
 
 /// Adds prefixes, rejecting any that overlap.
-fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refusal> {
+fn add_prefixes(prefixes: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refusal> {
     for (at, prefix) in new.iter().map(|prefix| prefix.to_vec()).enumerate().rev() {
-        let below =
-            held.range::<Vec<u8>, _>(..=&prefix).next_back().filter(|one| prefix.starts_with(one));
+        let below = prefixes
+            .range::<Vec<u8>, _>(..=&prefix)
+            .next_back()
+            .filter(|one| prefix.starts_with(one));
         let above =
-            held.range::<Vec<u8>, _>(&prefix..).next().filter(|one| one.starts_with(&prefix));
+            prefixes.range::<Vec<u8>, _>(&prefix..).next().filter(|one| one.starts_with(&prefix));
         if let Some(other) = below.or(above) {
             let is_new = new[at + 1..].contains(&other.as_slice());
             let which = if is_new { "another provided" } else { "an existing" };
@@ -120,7 +122,7 @@ fn add_prefixes(held: &mut BTreeSet<Vec<u8>>, new: &[&[u8]]) -> Result<(), Refus
                  single client must not overlap."
             )));
         }
-        held.insert(prefix);
+        prefixes.insert(prefix);
     }
     Ok(())
 }
@@ -161,14 +163,10 @@ pub(super) fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     ];
     let flags = flags.iter().filter(|(_, is_set)| *is_set);
     writer.map(3);
-    writer.bulk(b"flags");
-    writer.set(flags.clone().count());
+    writer.field("flags").set(flags.clone().count());
     flags.for_each(|(name, _)| writer.bulk(name.as_bytes()));
-    writer.bulk(b"redirect");
-    writer.integer(redirect_of(session));
-    writer.bulk(b"prefixes");
-    writer.array(prefixes.len());
-    prefixes.iter().for_each(|prefix| writer.bulk(prefix));
+    writer.field("redirect").integer(redirect_of(session));
+    writer.field("prefixes").bulks(&prefixes);
     Ok(Step::Reply)
 }
 

@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 
 use api::{Check, Operation, Outcome};
 
-use crate::command::{Category, Command, Flag, Group};
-use crate::continuation::{Next, Then, unexpected_outcome};
-use crate::families::transaction_batches::{Planned, Run};
+use crate::args::owned;
+use crate::atomic::batches::{BatchedTransaction, Planned};
+use crate::command::{Command, Flag, row};
+use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::bound_reply;
+use crate::reply::{bound_reply, unexpected_outcome};
 use crate::request::Request;
 use crate::{Step, atomic};
 
@@ -23,24 +24,22 @@ const WATCHED_MAX: usize = 1 << 12;
 
 const FLAGS: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy];
 
-const fn row(
+const fn transaction_row(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Transactions, name, arity, since, summary)
-        .flags(FLAGS)
-        .categories(&[Category::Transaction])
+    row(name, arity, since, summary).flags(FLAGS)
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
-    row("exec", 1, "1.2.0", "Execute all commands issued after MULTI")
+    transaction_row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
+    transaction_row("exec", 1, "1.2.0", "Execute all commands issued after MULTI")
         .flags(&[Flag::NoScript, Flag::Loading, Flag::Stale])
         .run(exec),
-    row("discard", 1, "2.0.0", "Discard all commands issued after MULTI").run(discard),
-    row(
+    transaction_row("discard", 1, "2.0.0", "Discard all commands issued after MULTI").run(discard),
+    transaction_row(
         "watch",
         -2,
         "2.2.0",
@@ -48,7 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .keys(Keys::rest(1, &["RO"]))
     .run(watch),
-    row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
+    transaction_row("unwatch", 1, "2.2.0", "Forget about all watched keys").run(unwatch),
 ];
 
 /// Whether a command runs immediately even inside `MULTI`.
@@ -95,7 +94,7 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
     let keyspace = request.session.keyspace();
-    let keys: Vec<Vec<u8>> = request.args.iter().skip(1).map(|key| key.to_vec()).collect();
+    let keys = owned(request.args_after_name());
     let watched = request.session.transaction.watched();
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));
@@ -105,8 +104,8 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let then = Then::next(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();
         let mut new: BTreeSet<&Vec<u8>> = keys.iter().collect();
-        for held in watched.iter().filter(|held| held.keyspace == keyspace) {
-            new.remove(&held.key);
+        for check in watched.iter().filter(|check| check.keyspace == keyspace) {
+            new.remove(&check.key);
         }
         for (key, outcome) in keys.iter().zip(outcomes) {
             let Outcome::Integer(version) = outcome else { return Err(unexpected_outcome()) };
@@ -143,7 +142,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // The calls of each command are checked as that command's.
     request.permissions = None;
     let shard_count = request.view.shard_count;
-    let run = Run::new(planned, watched.take(), shard_count, request.caller());
+    let run = BatchedTransaction::new(planned, watched.take(), shard_count, request.caller());
     let next = run.start(request.writer)?;
     request.start(next)
 }
@@ -156,16 +155,8 @@ fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
     request.session.is_batching = true;
     let step = crate::begin(request.session, &args, request.now, request.view, &mut writer);
     request.session.is_batching = false;
-    match step {
-        Step::Calls { calls, pending } => Planned::Calls(calls, pending),
-        Step::Reply | Step::Close => Planned::Replied(reply),
-        Step::Wait(blocked) => {
-            blocked.skip_wait(&mut writer);
-            Planned::Replied(reply)
-        }
-        Step::Query(_) => {
-            writer.error("ERR this command cannot be part of a transaction");
-            Planned::Replied(reply)
-        }
+    match step.into_calls(&mut writer) {
+        Some((calls, pending)) => Planned::Calls(calls, pending),
+        None => Planned::Replied(reply),
     }
 }

@@ -3,93 +3,77 @@
 //! The owner that accepted a write counts as Redis's master and the others as its replicas. The
 //! node counts the acknowledgements; see [`AcksWanted`].
 
-use std::cell::Cell;
 use std::rc::Rc;
 
-use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::Step;
-use crate::args::{parse_integer, parse_timeout_ms};
-use crate::command::{Category, Command, Flag, Group};
+use crate::args::{parse_integer, parse_timeout_ms, parse_unsigned};
+use crate::command::{Category, Command, Flag, row};
 use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
-use crate::reply::integer;
 use crate::request::Request;
 
-const fn row(
+const fn wait_row(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
 ) -> Command {
-    Command::new(Group::Generic, name, arity, since, summary)
+    row(name, arity, since, summary)
         .flags(&[Flag::NoScript])
         .categories(&[Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("wait", 3, "3.0.0", "Wait until other owners have what this connection has written")
+    wait_row("wait", 3, "3.0.0", "Wait until other owners have what this connection has written")
         .run(wait),
-    row("waitaof", 4, "7.2.0", "Wait until owners have what this connection has written on disk")
-        .run(wait_for_disks),
+    wait_row(
+        "waitaof",
+        4,
+        "7.2.0",
+        "Wait until owners have what this connection has written on disk",
+    )
+    .run(wait_for_disks),
 ];
 
 /// Writes the reply, given the number of owners that acknowledged.
 type Write = fn(u64, &mut Writer<'_>);
 
 fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, others, timeout] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [others, timeout] = request.fixed_args();
     let others = u64::try_from(parse_integer(others)?).unwrap_or(0);
-    let write: Write = |reached, writer| writer.integer(integer(reached.saturating_sub(1)));
-    start(request, (others.saturating_add(1), false), timeout, write)
+    let write: Write = |reached, writer| writer.count(reached.saturating_sub(1));
+    let count = others.saturating_add(1);
+    start(request, AcksWanted { count, is_durable: false, reached: Rc::default() }, timeout, write)
 }
 
 fn wait_for_disks(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, local, others, timeout] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [local, others, timeout] = request.fixed_args();
     let local = u64::try_from(parse_integer(local)?).ok().filter(|local| *local <= 1);
     let text = "ERR value is out of range, value must between 0 and 1";
     let local = local.ok_or(Refusal::text(text))?;
-    let others = u64::try_from(parse_integer(others)?);
-    let text = "ERR value is out of range, must be positive";
-    let others = others.map_err(|_| Refusal::text(text))?;
+    let others: u64 = parse_unsigned(others, "ERR value is out of range, must be positive")?;
     // `numreplicas` excludes the owner that accepted the write.
     let count = if others > 0 { others.saturating_add(1) } else { local };
     let write: Write = |reached, writer| {
         writer.array(2);
-        writer.integer(integer(reached.min(1)));
-        writer.integer(integer(reached.saturating_sub(1)));
+        writer.count(reached.min(1));
+        writer.count(reached.saturating_sub(1));
     };
-    start(request, (count, true), timeout, write)
+    start(request, AcksWanted { count, is_durable: true, reached: Rc::default() }, timeout, write)
 }
 
 fn start(
     request: &Request<'_, '_>,
-    (count, is_durable): (u64, bool),
+    wanted: AcksWanted,
     timeout: &[u8],
     write: Write,
 ) -> Result<Step, Refusal> {
     let timeout = parse_timeout_ms(timeout)?;
     let until = (timeout > 0).then(|| request.now.instant.plus(timeout));
-    let wanted = AcksWanted { count, is_durable, reached: Rc::new(Cell::new(0)) };
-    request.start(block(request.now.time, until, wanted, write))
-}
-
-fn block(since: Millis, until: Option<Instant>, wanted: AcksWanted, write: Write) -> Next {
-    let (retry, reached) = (wanted.clone(), Rc::clone(&wanted.reached));
-    let on_timeout = Box::new(move |writer: &mut Writer<'_>| write(reached.get(), writer));
-    let retry = Box::new(move || block(since, until, retry, write));
-    Next::Wait(Wait {
-        keys: Vec::new(),
-        since,
-        until,
-        retry,
-        on_timeout,
-        acks_wanted: Some(wanted),
-    })
+    let reached = Rc::clone(&wanted.reached);
+    let wait = Wait::new(request.now.time, until, move |writer| write(reached.get(), writer));
+    request.start(Next::Wait(Wait { acks_wanted: Some(wanted), ..wait }))
 }

@@ -4,27 +4,17 @@ pub(crate) mod algebra;
 pub(crate) mod pops;
 pub(crate) mod ranges;
 
-use api::{
-    Comparison, Counted, Operation, Order, Outcome, Presence, Score, ScoreRule, ZsetOperation,
-};
-use resp::{Protocol, Writer};
+use api::{Counted, Operation, Order, Outcome, Paged, Score, ScoreRule, ZsetOperation};
+use resp::Writer;
 
+use super::collection_scans::{scan, scan_row};
 use crate::Step;
-use crate::args::{distinct, is_keyword, parse_float};
-use crate::command::{Command, GROW_FAST, Group, READ_FAST, WRITE_FAST};
-use crate::continuation::{Then, unexpected_outcome};
+use crate::args::{Conditions, distinct, is_keyword, owned, parse_float};
+use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
 use crate::request::Request;
-
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command::new(Group::SortedSet, name, arity, since, summary)
-}
 
 pub(crate) const COMMANDS: &[Command] = &[
     row(
@@ -39,7 +29,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zincrby", 4, "1.2.0", "Increment the score of a member in a sorted set")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])
-        .run(zincrby),
+        .run(|request| increment(request, request.args[2], request.args[3], ScoreRule::default())),
     row("zrem", -3, "1.2.0", "Remove one or more members from a sorted set")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
@@ -47,11 +37,11 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zscore", 3, "1.2.0", "Get the score associated with the given member in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(zscore),
+        .run(|request| scores(request, ReplyShape::Score)),
     row("zmscore", -3, "6.2.0", "Get the score associated with the given members in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(zmscore),
+        .run(|request| scores(request, ReplyShape::Scores)),
     row("zcard", 2, "1.2.0", "Get the number of members in a sorted set")
         .flags(READ_FAST)
         .key(&["RO"])
@@ -59,7 +49,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     row("zrank", -3, "2.0.0", "Determine the index of a member in a sorted set")
         .flags(READ_FAST)
         .key(&["RO", "access"])
-        .run(zrank),
+        .run(|request| rank(request, Order::Rising)),
     row(
         "zrevrank",
         -3,
@@ -68,162 +58,76 @@ pub(crate) const COMMANDS: &[Command] = &[
     )
     .flags(READ_FAST)
     .key(&["RO", "access"])
-    .run(zrevrank),
+    .run(|request| rank(request, Order::Falling)),
+    scan_row("zscan", "Incrementally iterate sorted sets elements and associated scores")
+        .run(|request| scan(request, Paged::Zset)),
 ];
 
-/// Runs one sorted set operation.
-pub(crate) fn call(
-    request: &Request<'_, '_>,
-    key: &[u8],
-    operation: ZsetOperation,
-    then: Then,
-) -> Result<Step, Refusal> {
-    request.call_then(key, Operation::Zset(operation), then)
-}
-
-pub(crate) fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
+fn parse_score(text: &[u8]) -> Result<Score, Refusal> {
     let score = parse_float(text).and_then(Score::new);
     score.ok_or(Refusal::text("ERR value is not a valid float"))
 }
 
-/// The options of `ZADD`.
-struct AddOptions {
-    rule: ScoreRule,
-    counted: Counted,
-    increments: bool,
-}
-
-impl AddOptions {
-    /// Parses the leading options; returns the remaining arguments.
-    fn parse<'a>(mut args: &'a [&'a [u8]]) -> Result<(Self, &'a [&'a [u8]]), Refusal> {
-        let (mut has_nx, mut has_xx, mut has_gt, mut has_lt) = (false, false, false, false);
-        let mut options =
-            Self { rule: ScoreRule::default(), counted: Counted::New, increments: false };
-        while let [word, rest @ ..] = args {
-            match () {
-                () if is_keyword(word, "nx") => has_nx = true,
-                () if is_keyword(word, "xx") => has_xx = true,
-                () if is_keyword(word, "gt") => has_gt = true,
-                () if is_keyword(word, "lt") => has_lt = true,
-                () if is_keyword(word, "ch") => options.counted = Counted::Changed,
-                () if is_keyword(word, "incr") => options.increments = true,
-                () => break,
-            }
-            args = rest;
-        }
-        if args.is_empty() || !args.len().is_multiple_of(2) {
-            return Err(Refusal::Syntax);
-        }
-        if has_nx && has_xx {
-            let text = "ERR XX and NX options at the same time are not compatible";
-            return Err(Refusal::text(text));
-        }
-        if (has_nx && (has_gt || has_lt)) || (has_gt && has_lt) {
-            let text = "ERR GT, LT, and/or NX options at the same time are not compatible";
-            return Err(Refusal::text(text));
-        }
-        if options.increments && args.len() > 2 {
-            let text = "ERR INCR option supports a single increment-element pair";
-            return Err(Refusal::text(text));
-        }
-        options.rule.presence = match (has_nx, has_xx) {
-            (true, _) => Presence::Absent,
-            (_, true) => Presence::Present,
-            _ => Presence::Any,
-        };
-        options.rule.comparison = match (has_gt, has_lt) {
-            (true, _) => Comparison::Greater,
-            (_, true) => Comparison::Less,
-            _ => Comparison::Any,
-        };
-        Ok((options, args))
-    }
-}
-
 fn zadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let (options, args) = AddOptions::parse(args)?;
-    let (pairs, _) = args.as_chunks::<2>();
+    let ([key], mut args) = request.split_args();
+    let (mut conditions, mut counted, mut increments) =
+        (Conditions::default(), Counted::New, false);
+    while let [word, later @ ..] = args {
+        if is_keyword(word, "ch") {
+            counted = Counted::Changed;
+        } else if is_keyword(word, "incr") {
+            increments = true;
+        } else if !conditions.set(word) {
+            break;
+        }
+        args = later;
+    }
+    let (pairs @ [_, ..], []) = args.as_chunks::<2>() else { return Err(Refusal::Syntax) };
+    let Conditions { nx, xx, gt, lt } = conditions;
+    if nx && xx {
+        return Err(Refusal::text("ERR XX and NX options at the same time are not compatible"));
+    }
+    if (nx && (gt || lt)) || (gt && lt) {
+        let text = "ERR GT, LT, and/or NX options at the same time are not compatible";
+        return Err(Refusal::text(text));
+    }
+    let rule = ScoreRule { presence: conditions.presence(), comparison: conditions.comparison() };
+    if increments {
+        let [[by, member]] = pairs else {
+            return Err(Refusal::text("ERR INCR option supports a single increment-element pair"));
+        };
+        return increment(request, by, member, rule);
+    }
     let member = |[score, member]: &[&[u8]; 2]| Ok((parse_score(score)?, member.to_vec()));
     let members = pairs.iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
-    let rule = options.rule;
-    if options.increments {
-        let (by, member) = members.into_iter().next().ok_or(Refusal::Syntax)?;
-        let operation = ZsetOperation::Increment { member, by, rule };
-        return call(request, key, operation, Then::write(write_score));
-    }
-    let operation = ZsetOperation::Add { members, rule, counted: options.counted };
-    call(request, key, operation, Then::Reply(ReplyShape::Integer))
+    let operation = ZsetOperation::Add { members, rule, counted };
+    request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
-fn zincrby(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, by, member] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let (by, rule) = (parse_score(by)?, ScoreRule::default());
-    let operation = ZsetOperation::Increment { member: member.to_vec(), by, rule };
-    call(request, key, operation, Then::write(write_score))
+fn increment(
+    request: &Request<'_, '_>,
+    by: &[u8],
+    member: &[u8],
+    rule: ScoreRule,
+) -> Result<Step, Refusal> {
+    let operation =
+        ZsetOperation::Increment { member: member.to_vec(), by: parse_score(by)?, rule };
+    request.call(request.first_arg(), Operation::Zset(operation), ReplyShape::Score)
 }
 
 fn zrem(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([key], members) = request.split_args();
     let operation = ZsetOperation::Remove { members: distinct(members) };
-    call(request, key, operation, Then::Reply(ReplyShape::Integer))
+    request.call(key, Operation::Zset(operation), ReplyShape::Integer)
 }
 
-fn zscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scores(request, Then::write(write_score))
-}
-
-fn zmscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    scores(
-        request,
-        Then::write(|outcomes, writer| {
-            let [Outcome::Scores(scores)] = outcomes else { return Err(unexpected_outcome()) };
-            writer.array(scores.len());
-            scores.iter().for_each(|score| write_optional(*score, writer));
-            Ok(())
-        }),
-    )
-}
-
-fn scores(request: &Request<'_, '_>, then: Then) -> Result<Step, Refusal> {
-    let [_, key, members @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let members = members.iter().map(|member| member.to_vec()).collect();
-    call(request, key, ZsetOperation::Scores { members }, then)
-}
-
-fn write_score(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Scores(scores)] if scores.len() == 1 => write_optional(scores[0], writer),
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
-}
-
-fn write_optional(score: Option<Score>, writer: &mut Writer<'_>) {
-    match score {
-        Some(score) => writer.double(score.get()),
-        None => writer.null(),
-    }
+fn scores(request: &Request<'_, '_>, shape: ReplyShape) -> Result<Step, Refusal> {
+    let ([key], members) = request.split_args();
+    request.call(key, Operation::Zset(ZsetOperation::Scores { members: owned(members) }), shape)
 }
 
 fn zcard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    call(request, request.only_arg()?, ZsetOperation::Count, Then::Reply(ReplyShape::Integer))
-}
-
-fn zrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    rank(request, Order::Rising)
-}
-
-fn zrevrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    rank(request, Order::Falling)
+    request.call(request.first_arg(), Operation::Zset(ZsetOperation::Count), ReplyShape::Integer)
 }
 
 fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
@@ -234,29 +138,21 @@ fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
         _ => return Err(Refusal::Arity),
     };
     let operation = ZsetOperation::Rank { member: member.to_vec(), order };
-    call(
-        request,
-        key,
-        operation,
-        Then::write(move |outcomes, writer| {
-            match (outcomes, shown) {
-                ([Outcome::Nothing], Shown::Members) => writer.null(),
-                ([Outcome::Nothing], Shown::WithScores) => writer.null_array(),
-                ([Outcome::Rank(before, score)], _) => {
-                    let before = i64::try_from(*before).unwrap_or(i64::MAX);
-                    if shown == Shown::WithScores {
-                        writer.array(2);
-                    }
-                    writer.integer(before);
-                    if shown == Shown::WithScores {
-                        writer.double(score.get());
-                    }
-                }
-                _ => return Err(unexpected_outcome()),
+    let then = Then::write(move |outcomes, writer| {
+        match (outcomes, shown) {
+            ([Outcome::Nothing], Shown::Members) => writer.null(),
+            ([Outcome::Nothing], Shown::WithScores) => writer.null_array(),
+            ([Outcome::Rank(rank, _)], Shown::Members) => writer.count(*rank),
+            ([Outcome::Rank(rank, score)], Shown::WithScores) => {
+                writer.array(2);
+                writer.count(*rank);
+                writer.double(score.get());
             }
-            Ok(())
-        }),
-    )
+            _ => return Err(unexpected_outcome()),
+        }
+        Ok(())
+    });
+    request.call(key, Operation::Zset(operation), then)
 }
 
 /// Whether members are answered alone or with their scores.
@@ -267,30 +163,17 @@ pub(crate) enum Shown {
 }
 
 /// Writes members. With scores, they are pairs in RESP3 and a flat array in RESP2.
-pub(crate) fn write_members<'m>(
-    members: impl ExactSizeIterator<Item = (&'m [u8], Score)>,
-    shown: Shown,
-    writer: &mut Writer<'_>,
-) {
-    let is_flat = writer.protocol() == Protocol::Resp2;
-    let per_member = if shown == Shown::WithScores && is_flat { 2 } else { 1 };
-    writer.array(members.len() * per_member);
-    for (member, score) in members {
-        if shown == Shown::WithScores && !is_flat {
-            writer.array(2);
-        }
-        writer.bulk(member);
-        if shown == Shown::WithScores {
-            writer.double(score.get());
-        }
+pub(crate) fn write_members(members: &[(Vec<u8>, Score)], shown: Shown, writer: &mut Writer<'_>) {
+    if shown == Shown::Members {
+        return writer.bulks(members.iter().map(|(member, _)| member));
     }
+    write_pairs(members, writer, |score, writer| writer.double(score.get()));
 }
 
 /// Writes the members of one outcome.
 pub(crate) fn write_scored(shown: Shown) -> Then {
     Then::write(move |outcomes, writer| {
         let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
-        let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
         write_members(members, shown, writer);
         Ok(())
     })

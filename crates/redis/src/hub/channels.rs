@@ -77,8 +77,7 @@ impl Push {
                 writer.push(head.len() + 1);
                 head.iter().for_each(|word| writer.bulk(word));
                 let Some(keys) = keys else { return writer.null() };
-                writer.array(keys.len());
-                keys.iter().for_each(|key| writer.bulk(key));
+                writer.bulks(keys);
             }
             Self::RedirectBroken(client) => {
                 writer.push(2);
@@ -143,7 +142,7 @@ impl Channels {
 
     /// Returns the active subscriptions with their subscriber counts.
     pub(crate) fn active(&self, kind: Kind) -> impl Iterator<Item = (&[u8], usize)> {
-        let all = self.subscribers.iter().filter(move |((held, _), _)| *held == kind);
+        let all = self.subscribers.iter().filter(move |((other, _), _)| *other == kind);
         all.map(|((_, name), clients)| (name.as_slice(), clients.len()))
     }
 

@@ -16,7 +16,7 @@ pub(crate) struct Login {
 
 impl Login {
     pub(crate) fn accept(self, session: &mut Session, writer: &mut Writer<'_>) {
-        session.set_user(self.user);
+        session.set_user(Some(self.user));
         match self.greeting {
             Some(greeting) => greeting.execute(session, writer),
             None => writer.ok(),
@@ -49,35 +49,26 @@ pub(crate) const WRONG: Refusal =
 
 /// Completes a login after the driver has verified the password, and writes the reply.
 pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: &mut Writer<'_>) {
-    writer.set_protocol(session.protocol);
+    writer.set_protocol(session.protocol());
     let Some(login) = session.login.take() else { return };
     // The user may have been disabled in the meantime.
     if is_accepted && session.guard.active(&login.user).is_some() {
         return login.accept(session, writer);
     }
     let name = if login.greeting.is_some() { "hello" } else { "auth" };
-    Denials::of(session, now).note(("auth", name.as_bytes().to_vec()), login.user);
+    Denials::of(session, now).note("auth", name.into(), login.user);
     WRONG.write(name, writer);
 }
 
 fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
-    let id = i64::try_from(session.id.0).unwrap_or(i64::MAX);
-    let protocol = protocol_number(session.protocol);
     writer.map(7);
-    writer.bulk(b"server");
-    writer.bulk(b"redis");
-    writer.bulk(b"version");
-    writer.bulk(REDIS_VERSION.as_bytes());
-    writer.bulk(b"proto");
-    writer.integer(protocol);
-    writer.bulk(b"id");
-    writer.integer(id);
-    writer.bulk(b"mode");
-    writer.bulk(b"cluster");
-    writer.bulk(b"role");
-    writer.bulk(b"master");
-    writer.bulk(b"modules");
-    writer.array(0);
+    writer.field("server").bulk(b"redis");
+    writer.field("version").bulk(REDIS_VERSION.as_bytes());
+    writer.field("proto").integer(protocol_number(session.protocol()));
+    writer.field("id").count(session.id.0);
+    writer.field("mode").bulk(b"cluster");
+    writer.field("role").bulk(b"master");
+    writer.field("modules").array(0);
 }
 
 /// Returns the protocol version as in `HELLO`.

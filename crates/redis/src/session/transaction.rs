@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use api::Check;
 
+use crate::args::owned;
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
-use crate::continuation::unexpected_outcome;
 use crate::refusal::Refusal;
-use crate::reply::integer;
+use crate::reply::{integer, unexpected_outcome};
 
 /// Commands that one transaction holds at most.
 const COMMANDS_MAX: usize = 1 << 16;
@@ -56,7 +56,7 @@ impl Transaction {
             return Err(Refusal::text("ERR the transaction is too large"));
         }
         queue.may_write |= may_write(command);
-        queue.commands.push(args.iter().map(|arg| arg.to_vec()).collect());
+        queue.commands.push(owned(args));
         self.info.multi.set(integer(queue.commands.len()));
         Ok(())
     }

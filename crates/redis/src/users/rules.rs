@@ -168,7 +168,9 @@ impl User {
                 self.commands = Commands { all: verdict == Verdict::Allow, rules: Vec::new() };
                 return Ok(());
             }
-            Some(category) => Target::Category(Category::find(category).ok_or(RuleError::Unknown)?),
+            Some(category) => {
+                Target::Category(Category::find(category.as_bytes()).ok_or(RuleError::Unknown)?)
+            }
             None => {
                 table::by_full_name(name.as_bytes()).ok_or(RuleError::Unknown)?;
                 Target::Command(name)
@@ -248,14 +250,14 @@ impl fmt::Display for KeyPattern {
     }
 }
 
-fn add_once<T: PartialEq>(held: &mut Vec<T>, added: T) -> Result<(), RuleError> {
-    if held.contains(&added) {
+fn add_once<T: PartialEq>(list: &mut Vec<T>, added: T) -> Result<(), RuleError> {
+    if list.contains(&added) {
         return Ok(());
     }
-    if held.len() >= RULES_COUNT_MAX {
+    if list.len() >= RULES_COUNT_MAX {
         return Err(RuleError::TooMany);
     }
-    held.push(added);
+    list.push(added);
     Ok(())
 }
 
@@ -271,11 +273,8 @@ fn is_stored_form(stored: &str) -> bool {
 
 /// The names of all commands of a category, containers left out.
 pub(crate) fn names_of_commands(category: Category) -> Vec<String> {
-    let all = table::commands().iter().flat_map(|command| {
-        let own = command.run.is_some().then_some(*command);
-        own.into_iter().chain(command.subcommands)
-    });
-    all.filter(|command| command.is_in(category)).map(Command::full_name).collect()
+    let runnable = table::rows().filter(|command| command.run.is_some());
+    runnable.filter(|command| command.is_in(category)).map(Command::full_name).collect()
 }
 
 #[cfg(test)]

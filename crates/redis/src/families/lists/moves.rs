@@ -4,14 +4,13 @@ use api::{CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use cells::Keyspace;
 use resp::Writer;
 
-use super::row;
-use crate::args::is_keyword;
-use crate::command::{Command, GROW, WRITE};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::args::keyword;
+use crate::command::{Command, GROW, WRITE, row};
+use crate::continuation::{Next, Then};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::write_failure;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::{Step, atomic};
 
@@ -37,34 +36,17 @@ pub(crate) const COMMANDS: &[Command] = &[
     .flags(GROW)
     .key(&["RW", "access", "delete"])
     .keys(Keys::one(2, &["RW", "insert"]))
-    .run(rpoplpush),
+    .run(|request| start(request, ListEnd::Back, ListEnd::Front, None)),
 ];
 
 pub(crate) fn parse_end(word: &[u8]) -> Result<ListEnd, Refusal> {
-    match () {
-        () if is_keyword(word, "left") => Ok(ListEnd::Front),
-        () if is_keyword(word, "right") => Ok(ListEnd::Back),
-        () => Err(Refusal::Syntax),
-    }
+    keyword(word, &[("left", ListEnd::Front), ("right", ListEnd::Back)]).ok_or(Refusal::Syntax)
 }
 
 fn lmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target, from, to] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let (from, to) = (parse_end(from)?, parse_end(to)?);
-    start(request, (source, from), (target, to), None)
+    let [_, _, from, to] = request.fixed_args();
+    start(request, parse_end(from)?, parse_end(to)?, None)
 }
-
-fn rpoplpush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, source, target] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    start(request, (source, ListEnd::Back), (target, ListEnd::Front), None)
-}
-
-/// A key and one end of its list.
-pub(crate) type KeyEnd<'a> = (&'a [u8], ListEnd);
 
 /// From where an element is moved, and to where.
 #[derive(Clone)]
@@ -85,10 +67,11 @@ struct Move {
 /// the same element; if its push fails, it puts the element back.
 pub(crate) fn start(
     request: &Request<'_, '_>,
-    (source, from): KeyEnd<'_>,
-    (target, to): KeyEnd<'_>,
+    from: ListEnd,
+    to: ListEnd,
     blocking: Option<Blocking>,
 ) -> Result<Step, Refusal> {
+    let ([source, target], _) = request.split_args();
     if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(request, source, one)) {
         return Ok(step);
     }
@@ -215,17 +198,14 @@ impl Move {
     /// Returns an element to the source, and replies with `error`.
     fn put_back(self, value: Vec<u8>, error: CallError, tries_left: u32) -> Next {
         let operations = vec![(self.source.clone(), push(self.from, value.clone()))];
-        let then = Then::next_any(move |outcomes, writer| match outcomes {
+        let then = Then::next_any(move |outcomes, _| match outcomes {
             [Outcome::Failed(_)] if tries_left > 1 => {
                 Ok(self.put_back(value, error, tries_left - 1))
             }
             [Outcome::Failed(_)] => Err(Refusal::owned(format!(
                 "ERR the element could not be put back and may be lost: {error}"
             ))),
-            _ => {
-                write_failure(&error, writer);
-                Ok(Next::Answered)
-            }
+            _ => Err(error.into()),
         });
         Next::Run(operations, then)
     }

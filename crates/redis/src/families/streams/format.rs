@@ -4,8 +4,7 @@ use api::streams::{Entry, IdRange, StreamError, StreamId, StreamOutcome};
 use api::{CallError, Outcome};
 use resp::Writer;
 
-use crate::args::parse_integer;
-use crate::continuation::{Then, unexpected_outcome};
+use crate::continuation::Then;
 use crate::refusal::Refusal;
 
 /// Parses an id; the sequence number is optional.
@@ -47,10 +46,6 @@ pub(super) fn parse_range(first: &[u8], last: &[u8]) -> Result<IdRange, Refusal>
         None => Some(parse_bound(last, u64::MAX)?),
     };
     Ok(IdRange { first, last: last.ok_or(Refusal::text("ERR invalid end ID for the interval"))? })
-}
-
-pub(super) fn parse_unsigned(text: &[u8], if_negative: &'static str) -> Result<u64, Refusal> {
-    u64::try_from(parse_integer(text)?).map_err(|_| Refusal::text(if_negative))
 }
 
 pub(super) fn of_stream(outcome: &Outcome) -> Option<&StreamOutcome> {
@@ -103,20 +98,6 @@ impl Missing {
     }
 }
 
-/// Writes `OK` or a number.
-pub(super) fn write_plain(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
-    match outcomes {
-        [Outcome::Done] => writer.ok(),
-        [Outcome::Integer(count)] => writer.integer(*count),
-        _ => return Err(unexpected_outcome()),
-    }
-    Ok(())
-}
-
-pub(super) fn write_count(count: u64, writer: &mut Writer<'_>) {
-    writer.integer(i64::try_from(count).unwrap_or(i64::MAX));
-}
-
 pub(super) fn write_id(id: StreamId, writer: &mut Writer<'_>) {
     writer.bulk(id.to_string().as_bytes());
 }
@@ -127,8 +108,7 @@ pub(super) fn write_entry(entry: &Entry, writer: &mut Writer<'_>) {
     if entry.fields.is_empty() {
         return writer.null_array();
     }
-    writer.array(entry.fields.len());
-    entry.fields.iter().for_each(|field| writer.bulk(field));
+    writer.bulks(&entry.fields);
 }
 
 pub(super) fn write_entries(entries: &[Entry], writer: &mut Writer<'_>) {

@@ -1,5 +1,6 @@
 //! Consumer groups: `XGROUP`, `XACK`, `XCLAIM`, `XAUTOCLAIM`.
 
+use api::Outcome;
 use api::streams::{
     Claim, Claimed, Consumer, Deliveries, GroupStart, StreamId, StreamOperation, StreamOutcome,
 };
@@ -8,63 +9,60 @@ use resp::Writer;
 
 use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
-    write_plain,
 };
-use super::row;
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, Flag, GROW, Group, WRITE, WRITE_FAST};
-use crate::continuation::unexpected_outcome;
-use crate::families::command_info::help_row;
+use crate::args::{integer_in, is_keyword, lowercase, parse_integer};
+use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
+use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// The default and maximum `COUNT` of `XAUTOCLAIM`.
 const CLAIMED_COUNT: u64 = 100;
 const CLAIMED_COUNT_MAX: i64 = i64::MAX / 16;
 
-const fn of_group(
-    row: Command,
-    flags: &'static [Flag],
-    access: &'static [&'static str],
-) -> Command {
-    row.within("xgroup").flags(flags).keys(Keys::one(2, access))
-}
-
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xgroup", -2, "A container for consumer group commands").subcommands(&[
-        of_group(row("create", -5, "Create a consumer group"), GROW, &["RW", "insert"]).run(create),
-        of_group(row("createconsumer", 5, "Add a consumer to a group"), GROW, &["RW", "insert"])
+    row("xgroup", -2, "5.0.0", "A container for consumer group commands").subcommands(&[
+        row("create", -5, "5.0.0", "Create a consumer group")
+            .flags(GROW)
+            .keys(Keys::one(2, &["RW", "insert"]))
+            .run(create),
+        row("createconsumer", 5, "5.0.0", "Add a consumer to a group")
+            .flags(GROW)
+            .keys(Keys::one(2, &["RW", "insert"]))
             .run(|request| {
                 manage(request, StreamOperation::CreateConsumer(consumer(&request.args[3..])))
             }),
-        of_group(row("delconsumer", 5, "Remove a consumer of a group"), WRITE, &["RW", "delete"])
+        row("delconsumer", 5, "5.0.0", "Remove a consumer of a group")
+            .flags(WRITE)
+            .keys(Keys::one(2, &["RW", "delete"]))
             .run(|request| {
                 manage(request, StreamOperation::RemoveConsumer(consumer(&request.args[3..])))
             }),
-        of_group(row("destroy", 4, "Remove a consumer group"), WRITE, &["RW", "delete"]).run(
-            |request| manage(request, StreamOperation::DestroyGroup(request.args[3].to_vec())),
-        ),
-        help_row(Group::Stream, "xgroup"),
-        of_group(
-            row("setid", -5, "Set the last delivered id of a consumer group"),
-            WRITE,
-            &["RW", "update"],
-        )
-        .run(create),
+        row("destroy", 4, "5.0.0", "Remove a consumer group")
+            .flags(WRITE)
+            .keys(Keys::one(2, &["RW", "delete"]))
+            .run(|request| {
+                manage(request, StreamOperation::DestroyGroup(request.args[3].to_vec()))
+            }),
+        HELP,
+        row("setid", -5, "5.0.0", "Set the last delivered id of a consumer group")
+            .flags(WRITE)
+            .keys(Keys::one(2, &["RW", "update"]))
+            .run(create),
     ]),
-    row("xack", -4, "Acknowledge pending entries")
+    row("xack", -4, "5.0.0", "Acknowledge pending entries")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
         .run(xack),
-    row("xclaim", -6, "Give pending entries to another consumer")
+    row("xclaim", -6, "5.0.0", "Give pending entries to another consumer")
         .flags(WRITE_FAST)
         .key(&["RW", "update"])
         .tips(&["nondeterministic_output"])
         .run(xclaim),
-    Command::new(Group::Stream, "xautoclaim", -6, "6.2.0", "Claim the entries that have been idle")
+    row("xautoclaim", -6, "6.2.0", "Claim the entries that have been idle")
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
         .tips(&["nondeterministic_output"])
@@ -79,7 +77,16 @@ fn manage(request: &Request<'_, '_>, operation: StreamOperation) -> Result<Step,
     let no_stream = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you \
                      may want to use the MKSTREAM option to create an empty stream automatically.";
     let missing = Missing::each(no_stream, request.args[2], request.args[3]);
-    request.call_then(request.args[2], operation.into(), missing.or(write_plain))
+    request.call(request.args[2], operation.into(), missing.or(write_ok_or_count))
+}
+
+fn write_ok_or_count(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    match outcomes {
+        [Outcome::Done] => writer.ok(),
+        [Outcome::Integer(count)] => writer.integer(*count),
+        _ => return Err(unexpected_outcome()),
+    }
+    Ok(())
 }
 
 /// `XGROUP CREATE` and `XGROUP SETID`.
@@ -116,11 +123,8 @@ fn create(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn xack(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (group, ids) = (request.args[2].to_vec(), parse_ids(&request.args[3..])?);
-    request.call(
-        request.args[1],
-        StreamOperation::Acknowledge { group, ids }.into(),
-        ReplyShape::Sum,
-    )
+    let operation = StreamOperation::Acknowledge { group, ids };
+    request.call(request.args[1], operation.into(), ReplyShape::Sum)
 }
 
 /// Parses a numeric option of `XCLAIM` or `XAUTOCLAIM`; `None` if it is negative.
@@ -155,7 +159,7 @@ fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     while let Some(word) = args.next() {
         let unknown = || Refusal::quoting("ERR Unrecognized XCLAIM option '", word, "'");
         let mut value = || args.next().ok_or_else(unknown);
-        match word.to_ascii_lowercase().as_slice() {
+        match lowercase(word).as_slice() {
             b"force" => claim.is_forced = true,
             b"justid" => (shown, claim.deliveries) = (Shown::Ids, Deliveries::Add(0)),
             b"idle" => {
@@ -172,7 +176,7 @@ fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
     }
     claim.deliveries = count.map_or(claim.deliveries, Deliveries::Set);
-    ask_claim(request, StreamOperation::Claim { claim, ids }, move |one, writer| {
+    run_claim(request, StreamOperation::Claim { claim, ids }, move |one, writer| {
         shown.write(one, writer);
     })
 }
@@ -187,23 +191,19 @@ fn xautoclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             continue;
         }
         let count = args.next().filter(|_| is_keyword(word, "count")).ok_or(Refusal::Syntax)?;
-        let count = resp::parse_integer(count).filter(|one| (1..=CLAIMED_COUNT_MAX).contains(one));
+        let count = integer_in(count, 1..=CLAIMED_COUNT_MAX);
         limit = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?.unsigned_abs();
     }
-    ask_claim(
-        request,
-        StreamOperation::ClaimIdle { claim, first, limit },
-        move |claimed, writer| {
-            writer.array(3);
-            write_id(claimed.next, writer);
-            shown.write(claimed, writer);
-            writer.array(claimed.deleted.len());
-            claimed.deleted.iter().for_each(|id| write_id(*id, writer));
-        },
-    )
+    let operation = StreamOperation::ClaimIdle { claim, first, limit };
+    run_claim(request, operation, move |claimed, writer| {
+        writer.array(3);
+        write_id(claimed.next, writer);
+        shown.write(claimed, writer);
+        writer.bulks(claimed.deleted.iter().map(StreamId::to_string));
+    })
 }
 
-fn ask_claim(
+fn run_claim(
     request: &Request<'_, '_>,
     operation: StreamOperation,
     write: impl FnOnce(&Claimed, &mut Writer<'_>) + 'static,
@@ -215,7 +215,7 @@ fn ask_claim(
         write(claimed, writer);
         Ok(())
     });
-    request.call_then(request.args[1], operation.into(), then)
+    request.call(request.args[1], operation.into(), then)
 }
 
 /// What is returned for claimed entries.
@@ -229,10 +229,7 @@ impl Shown {
     fn write(self, Claimed { entries, .. }: &Claimed, writer: &mut Writer<'_>) {
         match self {
             Self::Entries => write_entries(entries, writer),
-            Self::Ids => {
-                writer.array(entries.len());
-                entries.iter().for_each(|entry| write_id(entry.id, writer));
-            }
+            Self::Ids => writer.bulks(entries.iter().map(|entry| entry.id.to_string())),
         }
     }
 }

@@ -6,45 +6,37 @@ use api::streams::{
 };
 use resp::Writer;
 
-use super::format::{
-    Missing, of_stream, parse_range, write_count, write_entries, write_entry, write_id,
-};
-use super::row;
+use super::format::{Missing, of_stream, parse_range, write_entries, write_entry, write_id};
 use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, Group, READ};
-use crate::continuation::{Then, unexpected_outcome};
-use crate::families::command_info::help_row;
+use crate::command::{Command, READ, row};
+use crate::continuation::Then;
+use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// The default `COUNT` of `XINFO STREAM FULL`.
 const LISTED_COUNT: u64 = 10;
 
 const fn of_info(name: &'static str, arity: i32, summary: &'static str) -> Command {
-    row(name, arity, summary).within("xinfo").flags(READ).keys(Keys::one(2, &["RO", "access"]))
+    row(name, arity, "5.0.0", summary).flags(READ).keys(Keys::one(2, &["RO", "access"]))
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xinfo", -2, "A container for stream introspection commands").subcommands(&[
+    row("xinfo", -2, "5.0.0", "A container for stream introspection commands").subcommands(&[
         of_info("consumers", 4, "List the consumers of a group").run(consumers),
         of_info("groups", 3, "List the consumer groups of a stream").run(groups),
-        help_row(Group::Stream, "xinfo"),
+        HELP,
         of_info("stream", -3, "Describe a stream").run(stream),
     ]),
-    row("xpending", -3, "List the entries that were delivered and not acknowledged")
+    row("xpending", -3, "5.0.0", "List the entries that were delivered and not acknowledged")
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output"])
         .run(xpending),
 ];
-
-/// Writes the name of a field; its value follows.
-fn field<'a, 'w>(name: &str, writer: &'a mut Writer<'w>) -> &'a mut Writer<'w> {
-    writer.bulk(name.as_bytes());
-    writer
-}
 
 fn groups_of(outcomes: &[Outcome]) -> Result<&[GroupInfo], Refusal> {
     match outcomes.last().and_then(of_stream) {
@@ -54,12 +46,12 @@ fn groups_of(outcomes: &[Outcome]) -> Result<&[GroupInfo], Refusal> {
 }
 
 fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, key, group, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key, group], args) = request.split_args();
     let (missing, group, now) = (Missing::either(key, group, ""), group.to_vec(), request.now.time);
     let (idle_ms, args) = match args {
         [] => {
             let operation = StreamOperation::Groups { only: Some(group), limit: 0 };
-            return request.call_then(key, operation.into(), missing.or(write_summary));
+            return request.call(key, operation.into(), missing.or(write_summary));
         }
         [word, idle, rest @ ..] if is_keyword(word, "idle") => (parse_integer(idle)?, rest),
         _ => (0, args),
@@ -82,18 +74,18 @@ fn xpending(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             writer.array(4);
             write_id(pending.id, writer);
             writer.bulk(&pending.consumer);
-            write_count(now.minus(pending.delivered.0).0, writer);
-            write_count(pending.count, writer);
+            writer.count(now.minus(pending.delivered.0).0);
+            writer.count(pending.count);
         }
         Ok(())
     });
-    request.call_then(key, StreamOperation::Pending { group, filter }.into(), then)
+    request.call(key, StreamOperation::Pending { group, filter }.into(), then)
 }
 
 fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let [group] = groups_of(outcomes)? else { return Err(unexpected_outcome()) };
     writer.array(4);
-    write_count(group.pending_count(), writer);
+    writer.count(group.pending_count());
     let Some(IdRange { first, last }) = group.pending_range else {
         writer.null();
         writer.null();
@@ -105,9 +97,7 @@ fn write_summary(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Re
     let busy = group.consumers.iter().filter(|(_, consumer)| consumer.pending_count > 0);
     writer.array(busy.clone().count());
     for (name, consumer) in busy {
-        writer.array(2);
-        writer.bulk(name);
-        writer.bulk(consumer.pending_count.to_string().as_bytes());
+        writer.bulks([name, consumer.pending_count.to_string().as_bytes()]);
     }
     Ok(())
 }
@@ -119,17 +109,14 @@ fn consumers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(group.consumers.len());
         for (name, consumer) in &group.consumers {
             writer.map(3);
-            field("name", writer).bulk(name);
-            write_count(consumer.pending_count, field("pending", writer));
-            write_count(now.minus(consumer.seen.0).0, field("idle", writer));
+            writer.field("name").bulk(name);
+            writer.field("pending").count(consumer.pending_count);
+            writer.field("idle").count(now.minus(consumer.seen.0).0);
         }
         Ok(())
     });
-    request.call_then(
-        key,
-        StreamOperation::Groups { only: Some(group.to_vec()), limit: 0 }.into(),
-        then,
-    )
+    let operation = StreamOperation::Groups { only: Some(group.to_vec()), limit: 0 };
+    request.call(key, operation.into(), then)
 }
 
 fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -138,35 +125,32 @@ fn groups(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.array(groups.len());
         for group in groups {
             writer.map(6);
-            field("name", writer).bulk(&group.name);
-            write_count(group.consumers.len() as u64, field("consumers", writer));
-            write_count(group.pending_count(), field("pending", writer));
+            writer.field("name").bulk(&group.name);
+            writer.field("consumers").count(group.consumers.len());
+            writer.field("pending").count(group.pending_count());
             write_position(group, writer);
         }
         Ok(())
     });
-    request.call_then(
-        request.only_arg()?,
-        StreamOperation::Groups { only: None, limit: 0 }.into(),
-        then,
-    )
+    let operation = StreamOperation::Groups { only: None, limit: 0 };
+    request.call(request.first_arg(), operation.into(), then)
 }
 
 fn write_position(group: &GroupInfo, writer: &mut Writer<'_>) {
-    write_id(group.last, field("last-delivered-id", writer));
+    write_id(group.last, writer.field("last-delivered-id"));
     for (name, count) in [("entries-read", group.read_count), ("lag", group.lag)] {
         match count {
-            Some(count) => write_count(count, field(name, writer)),
-            None => field(name, writer).null(),
+            Some(count) => writer.field(name).count(count),
+            None => writer.field(name).null(),
         }
     }
 }
 
 fn stream(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, _, key, args @ ..] = request.args else { return Err(Refusal::Arity) };
+    let ([key], args) = request.split_args();
     let limit = match args {
         [] => {
-            return request.call_then(key, StreamOperation::Info.into(), Then::write(write_stream));
+            return request.call(key, StreamOperation::Info.into(), Then::write(write_stream));
         }
         [full] if is_keyword(full, "full") => LISTED_COUNT,
         [full, word, count] if is_keyword(full, "full") && is_keyword(word, "count") => {
@@ -190,13 +174,13 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
     match outcomes.iter().filter_map(of_stream).collect::<Vec<_>>()[..] {
         [StreamOutcome::Info(info)] => {
             writer.map(10);
-            write_figures(info, writer);
-            write_count(info.group_count, field("groups", writer));
+            write_counts(info, writer);
+            writer.field("groups").count(info.group_count);
             let (first, last) = info.ends.as_ref().map(|(first, last)| (first, last)).unzip();
             for (name, entry) in [("first-entry", first), ("last-entry", last)] {
                 match entry {
-                    Some(entry) => write_entry(entry, field(name, writer)),
-                    None => field(name, writer).null(),
+                    Some(entry) => write_entry(entry, writer.field(name)),
+                    None => writer.field(name).null(),
                 }
             }
         }
@@ -206,54 +190,54 @@ fn write_stream(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Ref
             StreamOutcome::Groups(all),
         ] => {
             writer.map(9);
-            write_figures(info, writer);
-            write_entries(entries, field("entries", writer));
-            field("groups", writer).array(all.len());
-            all.iter().for_each(|group| write_whole_group(group, writer));
+            write_counts(info, writer);
+            write_entries(entries, writer.field("entries"));
+            writer.field("groups").array(all.len());
+            all.iter().for_each(|group| write_full_group(group, writer));
         }
         _ => return Err(unexpected_outcome()),
     }
     Ok(())
 }
 
-fn write_figures(info: &StreamInfo, writer: &mut Writer<'_>) {
-    write_count(info.length, field("length", writer));
+fn write_counts(info: &StreamInfo, writer: &mut Writer<'_>) {
+    writer.field("length").count(info.length);
     // There is no radix tree here; these numbers estimate what Redis would report.
     let blocks_count = info.length.div_ceil(super::STEP);
-    write_count(blocks_count, field("radix-tree-keys", writer));
-    write_count(blocks_count + 1, field("radix-tree-nodes", writer));
-    write_id(info.last, field("last-generated-id", writer));
-    write_id(info.max_deleted, field("max-deleted-entry-id", writer));
-    write_count(info.added_count, field("entries-added", writer));
+    writer.field("radix-tree-keys").count(blocks_count);
+    writer.field("radix-tree-nodes").count(blocks_count + 1);
+    write_id(info.last, writer.field("last-generated-id"));
+    write_id(info.max_deleted, writer.field("max-deleted-entry-id"));
+    writer.field("entries-added").count(info.added_count);
     let first = info.ends.as_ref().map_or(StreamId::ZERO, |(first, _)| first.id);
-    write_id(first, field("recorded-first-entry-id", writer));
+    write_id(first, writer.field("recorded-first-entry-id"));
 }
 
-fn write_whole_group(group: &GroupInfo, writer: &mut Writer<'_>) {
+fn write_full_group(group: &GroupInfo, writer: &mut Writer<'_>) {
     writer.map(7);
-    field("name", writer).bulk(&group.name);
+    writer.field("name").bulk(&group.name);
     write_position(group, writer);
-    write_count(group.pending_count(), field("pel-count", writer));
-    field("pending", writer).array(group.pending.len());
+    writer.field("pel-count").count(group.pending_count());
+    writer.field("pending").array(group.pending.len());
     for pending in &group.pending {
         writer.array(4);
         write_id(pending.id, writer);
         writer.bulk(&pending.consumer);
-        write_count(pending.delivered.0, writer);
-        write_count(pending.count, writer);
+        writer.count(pending.delivered.0);
+        writer.count(pending.count);
     }
-    field("consumers", writer).array(group.consumers.len());
+    writer.field("consumers").array(group.consumers.len());
     for (name, consumer) in &group.consumers {
         writer.map(4);
-        field("name", writer).bulk(name);
-        write_count(consumer.seen.0, field("seen-time", writer));
-        write_count(consumer.pending_count, field("pel-count", writer));
-        field("pending", writer).array(consumer.pending.len());
+        writer.field("name").bulk(name);
+        writer.field("seen-time").count(consumer.seen.0);
+        writer.field("pel-count").count(consumer.pending_count);
+        writer.field("pending").array(consumer.pending.len());
         for pending in &consumer.pending {
             writer.array(3);
             write_id(pending.id, writer);
-            write_count(pending.delivered.0, writer);
-            write_count(pending.count, writer);
+            writer.count(pending.delivered.0);
+            writer.count(pending.count);
         }
     }
 }

@@ -19,10 +19,9 @@ use api::{Call, CallError, CallOrder, Level, Outcome};
 use resp::{Protocol, Writer};
 
 use super::format::{Missing, of_stream, parse_id, write_entries};
-use super::row;
 use crate::Step;
-use crate::args::{is_keyword, parse_integer};
-use crate::command::{Category, Command, Flag};
+use crate::args::{lowercase, next_arg, next_args, parse_integer, parse_timeout_ms};
+use crate::command::{Command, Flag, row};
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
@@ -33,16 +32,19 @@ use crate::request::Request;
 const LIMIT_MAX: u64 = 100_000;
 
 pub(crate) const COMMANDS: &[Command] = &[
-    row("xread", -4, "Get the entries of streams after given ids, or wait for some")
+    row("xread", -4, "5.0.0", "Get the entries of streams after given ids, or wait for some")
         .flags(&[Flag::Readonly, Flag::Blocking])
-        .categories(&[Category::Blocking])
         .keys(Keys { first: 1, span: Span::Streams, access: &["RO", "access"] })
         .run(read),
-    row("xreadgroup", -7, "Get entries of streams as a consumer of a group, or wait for some")
-        .flags(&[Flag::Write, Flag::Blocking])
-        .categories(&[Category::Blocking])
-        .keys(Keys { first: 4, span: Span::Streams, access: &["RW", "access", "update"] })
-        .run(read),
+    row(
+        "xreadgroup",
+        -7,
+        "5.0.0",
+        "Get entries of streams as a consumer of a group, or wait for some",
+    )
+    .flags(&[Flag::Write, Flag::Blocking])
+    .keys(Keys { first: 4, span: Span::Streams, access: &["RW", "access", "update"] })
+    .run(read),
 ];
 
 /// The state of a read across its rounds and retries.
@@ -112,30 +114,27 @@ impl Reading {
         };
         let mut args = &request.args[1..];
         loop {
-            args = match args {
-                [word, _, ..] if is_keyword(word, "streams") => return Ok(&args[1..]),
-                [word, millis, rest @ ..] if is_keyword(word, "block") => {
-                    self.blocking = Some(Blocking::parse_millis(request, millis)?);
-                    rest
+            match lowercase(next_arg(&mut args)?).as_slice() {
+                b"streams" if !args.is_empty() => return Ok(args),
+                b"block" => {
+                    let millis = parse_timeout_ms(next_arg(&mut args)?)?;
+                    self.blocking = Some(Blocking::of(request, millis));
                 }
-                [word, count, rest @ ..] if is_keyword(word, "count") => {
-                    let count = u64::try_from(parse_integer(count)?).ok();
-                    self.limit =
-                        count.filter(|one| (1..LIMIT_MAX).contains(one)).unwrap_or(LIMIT_MAX);
-                    rest
+                b"count" => {
+                    let count = u64::try_from(parse_integer(next_arg(&mut args)?)?).unwrap_or(0);
+                    self.limit = if count == 0 { LIMIT_MAX } else { count.min(LIMIT_MAX) };
                 }
-                [word, group, name, rest @ ..] if is_keyword(word, "group") => {
+                b"group" => {
+                    let [group, name] = next_args(&mut args)?.map(<[u8]>::to_vec);
                     for_groups("GROUP")?;
-                    self.consumer = Some(Consumer { group: group.to_vec(), name: name.to_vec() });
-                    rest
+                    self.consumer = Some(Consumer { group, name });
                 }
-                [word, rest @ ..] if is_keyword(word, "noack") => {
+                b"noack" => {
                     for_groups("NOACK")?;
                     self.needs_acknowledgement = false;
-                    rest
                 }
                 _ => return Err(Refusal::Syntax),
-            };
+            }
         }
     }
 
@@ -164,10 +163,8 @@ impl Reading {
         let expected = || StreamOperation::ExpectGroup(by.group.clone()).into();
         let operations =
             self.sources.iter().map(|source| (source.key.clone(), expected())).collect();
-        Next::Run(
-            operations,
-            Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read())),
-        )
+        let then = Then::next_any(|outcomes, _| self.check(outcomes).map(|()| self.read()));
+        Next::Run(operations, then)
     }
 
     fn read(mut self) -> Next {
@@ -240,14 +237,14 @@ impl Reading {
         mut fenced: &[Outcome],
         writer: &mut Writer<'_>,
     ) -> Next {
-        let (mut places, mut calls) = (Vec::new(), Vec::new());
-        for (place, source) in self.sources.iter().enumerate() {
+        let (mut indexes, mut calls) = (Vec::new(), Vec::new());
+        for (index, source) in self.sources.iter().enumerate() {
             let count = source.fences.as_ref().map_or(0, |fences| fences.beside.len());
             let watermark = fenced.split_off(..count).and_then(watermark_of);
             if let (Some(watermark), ReadFrom::After(after)) = (watermark, source.from) {
                 let read = StreamOperation::ReadTo { after, limit: self.limit, watermark };
                 calls.push(self.bookkeeping(source, Level::LocalOne, read));
-                places.push(place);
+                indexes.push(index);
             }
         }
         if calls.is_empty() {
@@ -255,7 +252,7 @@ impl Reading {
         }
         let then = Then::next_any(move |outcomes, writer| {
             let mut found: Found<'_> = found;
-            for (at, outcome) in places.into_iter().zip(outcomes) {
+            for (at, outcome) in indexes.into_iter().zip(outcomes) {
                 if !matches!(outcome, Outcome::Failed(_)) {
                     found[at] = self.sources[at].take(outcome);
                 }

@@ -6,67 +6,62 @@ use std::collections::BTreeMap;
 use api::{Operation, Outcome, Score, ZsetOperation};
 
 use super::ranges::replace;
-use super::{Shown, row, write_members};
+use super::{Shown, write_members};
 use crate::Step;
-use crate::args::{KeysAndRest, counted_keys, is_keyword, parse_float};
-use crate::command::{Command, GROW, READ};
-use crate::continuation::{Operations, Then, unexpected_outcome};
-use crate::families::set_algebra::{parse_limit, read_inputs};
+use crate::args::{KeysAndRest, counted_keys, keyword, lowercase, next_arg, parse_float};
+use crate::command::{Command, Flag, GROW, READ, row};
+use crate::continuation::Then;
+use crate::families::set_algebra::{Algebra, parse_limit_option, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::integer;
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
 /// A row of the commands that return their result.
-const fn answering(command: Command) -> Command {
-    command.flags(READ).keys(Keys::counted(1, &["RO", "access"]))
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -3, since, summary).flags(READ).keys(Keys::counted(1, &["RO", "access"]))
 }
 
 /// A row of the commands that store their result.
-const fn storing(command: Command) -> Command {
-    command.flags(GROW).key(&["OW", "update"]).keys(Keys::counted(2, &["RO", "access"]))
+const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -4, since, summary)
+        .flags(GROW)
+        .key(&["OW", "update"])
+        .keys(Keys::counted(2, &["RO", "access"]))
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering(row("zunion", -3, "6.2.0", "Add multiple sorted sets")).run(zunion),
-    answering(row("zinter", -3, "6.2.0", "Intersect multiple sorted sets")).run(zinter),
-    answering(row("zdiff", -3, "6.2.0", "Subtract multiple sorted sets")).run(zdiff),
-    answering(row(
+    answering("zunion", "6.2.0", "Add multiple sorted sets")
+        .run(|request| answer(request, Algebra::Union)),
+    answering("zinter", "6.2.0", "Intersect multiple sorted sets")
+        .run(|request| answer(request, Algebra::Intersection)),
+    answering("zdiff", "6.2.0", "Subtract multiple sorted sets")
+        .run(|request| answer(request, Algebra::Difference)),
+    answering(
         "zintercard",
-        -3,
         "7.0.0",
         "Intersect multiple sorted sets and return the cardinality of the result",
-    ))
+    )
     .run(zintercard),
-    storing(row(
+    storing(
         "zunionstore",
-        -4,
         "2.0.0",
         "Add multiple sorted sets and store the resulting sorted set in a new key",
-    ))
-    .run(zunionstore),
-    storing(row(
+    )
+    .run(|request| store(request, Algebra::Union)),
+    storing(
         "zinterstore",
-        -4,
         "2.0.0",
         "Intersect multiple sorted sets and store the resulting sorted set in a new key",
-    ))
-    .run(zinterstore),
-    storing(row(
+    )
+    .run(|request| store(request, Algebra::Intersection)),
+    storing(
         "zdiffstore",
-        -4,
         "6.2.0",
         "Subtract multiple sorted sets and store the resulting sorted set in a new key",
-    ))
-    .run(zdiffstore),
+    )
+    .run(|request| store(request, Algebra::Difference)),
 ];
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Algebra {
-    Union,
-    Intersection,
-    Difference,
-}
 
 /// The `AGGREGATE` option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +78,8 @@ struct Plan {
     aggregate: Aggregate,
     shown: Shown,
 }
+
+const READ_ALL: Operation = Operation::Zset(ZsetOperation::All);
 
 /// Members and scores.
 type Members = Vec<(Vec<u8>, Score)>;
@@ -105,37 +102,31 @@ const fn number(value: f64) -> f64 {
 impl Plan {
     /// Parses the options after the keys.
     fn parse(
+        request: &Request<'_, '_>,
         algebra: Algebra,
         keys_count: usize,
-        mut words: &[&[u8]],
-        stores: Stores,
+        mut args: &[&[u8]],
     ) -> Result<Self, Refusal> {
-        let mut plan = Self {
-            algebra,
-            weights: vec![1.0; keys_count],
-            aggregate: Aggregate::Sum,
-            shown: Shown::Members,
-        };
-        while let [word, rest @ ..] = words {
-            let weighs = algebra != Algebra::Difference;
-            if weighs && is_keyword(word, "weights") && rest.len() >= keys_count {
-                let (weights, rest) = rest.split_at(keys_count);
-                let weight = |text: &&[u8]| {
-                    parse_float(text).ok_or(Refusal::text("ERR weight value is not a float"))
-                };
-                plan.weights = weights.iter().map(weight).collect::<Result<_, _>>()?;
-                words = rest;
-            } else if weighs
-                && is_keyword(word, "aggregate")
-                && let [aggregate, rest @ ..] = rest
-            {
-                plan.aggregate = parse_aggregate(aggregate)?;
-                words = rest;
-            } else if stores == Stores::No && is_keyword(word, "withscores") {
-                plan.shown = Shown::WithScores;
-                words = rest;
-            } else {
-                return Err(Refusal::Syntax);
+        let (weights, aggregate) = (vec![1.0; keys_count], Aggregate::Sum);
+        let mut plan = Self { algebra, weights, aggregate, shown: Shown::Members };
+        let weighs = algebra != Algebra::Difference;
+        while let Some(word) = args.split_off_first() {
+            match lowercase(word).as_slice() {
+                b"weights" if weighs => {
+                    let weights = args.split_off(..keys_count).ok_or(Refusal::Syntax)?;
+                    let weights: Option<_> = weights.iter().copied().map(parse_float).collect();
+                    plan.weights =
+                        weights.ok_or(Refusal::text("ERR weight value is not a float"))?;
+                }
+                b"aggregate" if weighs => {
+                    let all =
+                        [("sum", Aggregate::Sum), ("min", Aggregate::Min), ("max", Aggregate::Max)];
+                    plan.aggregate = keyword(next_arg(&mut args)?, &all).ok_or(Refusal::Syntax)?;
+                }
+                b"withscores" if !request.command.flags.contains(&Flag::Write) => {
+                    plan.shown = Shown::WithScores;
+                }
+                _ => return Err(Refusal::Syntax),
             }
         }
         Ok(plan)
@@ -199,22 +190,6 @@ impl Plan {
     }
 }
 
-/// Whether the result is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stores {
-    Yes,
-    No,
-}
-
-fn parse_aggregate(word: &[u8]) -> Result<Aggregate, Refusal> {
-    match () {
-        () if is_keyword(word, "sum") => Ok(Aggregate::Sum),
-        () if is_keyword(word, "min") => Ok(Aggregate::Min),
-        () if is_keyword(word, "max") => Ok(Aggregate::Max),
-        () => Err(Refusal::Syntax),
-    }
-}
-
 /// Splits the keys from the remaining arguments.
 fn keys_of<'a>(
     request: &Request<'_, '_>,
@@ -225,76 +200,35 @@ fn keys_of<'a>(
     counted_keys(args, [Refusal::NotAnInteger, Refusal::owned(least), Refusal::Syntax])
 }
 
-fn gather(keys: &[&[u8]]) -> Operations {
-    keys.iter().map(|key| (key.to_vec(), Operation::Zset(ZsetOperation::All))).collect()
-}
-
-fn zunion(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Union)
-}
-
-fn zinter(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Intersection)
-}
-
-fn zdiff(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, Algebra::Difference)
-}
-
-fn zunionstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Union)
-}
-
-fn zinterstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Intersection)
-}
-
-fn zdiffstore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    store(request, Algebra::Difference)
-}
-
 fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
-    let plan = Plan::parse(algebra, keys.len(), words, Stores::No)?;
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            let members = plan.combine(outcomes)?;
-            let members = members.iter().map(|(member, score)| (member.as_slice(), *score));
-            write_members(members, plan.shown, writer);
-            Ok(())
-        }),
-    )
+    let (keys, words) = keys_of(request, request.args_after_name())?;
+    let plan = Plan::parse(request, algebra, keys.len(), words)?;
+    let then = Then::write(move |outcomes, writer| {
+        write_members(&plan.combine(outcomes)?, plan.shown, writer);
+        Ok(())
+    });
+    read_inputs(request, keys, &READ_ALL, then)
 }
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
-    let [_, target, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let ([target], args) = request.split_args();
     let (keys, words) = keys_of(request, args)?;
-    let plan = Plan::parse(algebra, keys.len(), words, Stores::Yes)?;
+    let plan = Plan::parse(request, algebra, keys.len(), words)?;
     let target = target.to_vec();
-    read_inputs(
-        request,
-        gather(keys),
-        Then::next(move |outcomes, _| {
-            let members = plan.combine(outcomes)?;
-            Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
-        }),
-    )
+    let then = Then::next(move |outcomes, _| {
+        let members = plan.combine(outcomes)?;
+        Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
+    });
+    read_inputs(request, keys, &READ_ALL, then)
 }
 
 fn zintercard(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (keys, words) = keys_of(request, request.args.get(1..).unwrap_or_default())?;
-    let limit = parse_limit(words)?;
-    let plan = Plan::parse(Algebra::Intersection, keys.len(), &[], Stores::No)?;
-    read_inputs(
-        request,
-        gather(keys),
-        Then::write(move |outcomes, writer| {
-            writer.integer(integer(plan.combine(outcomes)?.len().min(limit)));
-            Ok(())
-        }),
-    )
+    let (keys, words) = keys_of(request, request.args_after_name())?;
+    let limit = parse_limit_option(words)?;
+    let plan = Plan::parse(request, Algebra::Intersection, keys.len(), &[])?;
+    let then = Then::write(move |outcomes, writer| {
+        writer.count(plan.combine(outcomes)?.len().min(limit));
+        Ok(())
+    });
+    read_inputs(request, keys, &READ_ALL, then)
 }

@@ -2,103 +2,90 @@
 
 use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
 
-use super::{Shown, call, row, write_scored};
+use super::{Shown, write_scored};
 use crate::Step;
-use crate::args::{is_keyword, parse_float_leniently, parse_integer};
-use crate::command::{Command, GROW, READ, READ_FAST, WRITE};
-use crate::continuation::{Next, Then, unexpected_outcome};
+use crate::args::{is_keyword, next_args, parse_float_leniently, parse_integer};
+use crate::command::{Command, Flag, GROW, READ, READ_FAST, WRITE, row};
+use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
 /// A row of the commands that return a range.
-const fn answering(command: Command) -> Command {
-    command.flags(READ).key(&["RO", "access"])
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, -4, since, summary).flags(READ).key(&["RO", "access"])
 }
 
 /// A row of the commands that count a range.
-const fn counting(command: Command) -> Command {
-    command.flags(READ_FAST).key(&["RO", "access"])
+const fn counting(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 4, since, summary).flags(READ_FAST).key(&["RO", "access"])
 }
 
 /// A row of the commands that remove a range.
-const fn removing(command: Command) -> Command {
-    command.flags(WRITE).key(&["RW", "delete"])
+const fn removing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+    row(name, 4, since, summary).flags(WRITE).key(&["RW", "delete"])
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    answering(row("zrange", -4, "1.2.0", "Return a range of members in a sorted set")).run(zrange),
-    answering(row(
+    answering("zrange", "1.2.0", "Return a range of members in a sorted set")
+        .run(|request| answer(request, OPEN)),
+    answering(
         "zrevrange",
-        -4,
         "1.2.0",
         "Return a range of members in a sorted set, by index, with scores ordered from high to low",
-    ))
-    .run(zrevrange),
-    answering(row(
-        "zrangebyscore",
-        -4,
-        "1.0.5",
-        "Return a range of members in a sorted set, by score",
-    ))
-    .run(zrangebyscore),
-    answering(row(
+    )
+    .run(|request| answer(request, fixed(By::Rank, Order::Falling))),
+    answering("zrangebyscore", "1.0.5", "Return a range of members in a sorted set, by score")
+        .run(|request| answer(request, fixed(By::Score, Order::Rising))),
+    answering(
         "zrevrangebyscore",
-        -4,
         "2.2.0",
         "Return a range of members in a sorted set, by score, with scores ordered from high to low",
-    ))
-    .run(zrevrangebyscore),
-    answering(row(
+    )
+    .run(|request| answer(request, fixed(By::Score, Order::Falling))),
+    answering(
         "zrangebylex",
-        -4,
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range",
-    ))
-    .run(zrangebylex),
-    answering(row(
+    )
+    .run(|request| answer(request, fixed(By::Lex, Order::Rising))),
+    answering(
         "zrevrangebylex",
-        -4,
         "2.8.9",
         "Return a range of members in a sorted set, by lexicographical range, from higher to lower",
-    ))
-    .run(zrevrangebylex),
-    counting(row(
+    )
+    .run(|request| answer(request, fixed(By::Lex, Order::Falling))),
+    counting(
         "zcount",
-        4,
         "2.0.0",
         "Count the members in a sorted set with scores within the given values",
-    ))
-    .run(zcount),
-    counting(row(
+    )
+    .run(|request| count(request, By::Score)),
+    counting(
         "zlexcount",
-        4,
         "2.8.9",
         "Count the members in a sorted set between a given lexicographical range",
-    ))
-    .run(zlexcount),
-    removing(row(
+    )
+    .run(|request| count(request, By::Lex)),
+    removing(
         "zremrangebyrank",
-        4,
         "2.0.0",
         "Remove all members in a sorted set within the given indexes",
-    ))
-    .run(zremrangebyrank),
-    removing(row(
+    )
+    .run(|request| remove(request, By::Rank)),
+    removing(
         "zremrangebyscore",
-        4,
         "1.2.0",
         "Remove all members in a sorted set within the given scores",
-    ))
-    .run(zremrangebyscore),
-    removing(row(
+    )
+    .run(|request| remove(request, By::Score)),
+    removing(
         "zremrangebylex",
-        4,
         "2.8.9",
         "Remove all members in a sorted set between the given lexicographical range",
-    ))
-    .run(zremrangebylex),
+    )
+    .run(|request| remove(request, By::Lex)),
     row("zrangestore", -5, "6.2.0", "Store a range of members from sorted set into another key")
         .flags(GROW)
         .key(&["OW", "update"])
@@ -130,16 +117,13 @@ const OPEN: Options =
 
 impl Options {
     /// Parses the options. `WITHSCORES` is invalid when the result is stored.
-    fn parse(mut self, mut args: &[&[u8]], to_be: Use) -> Result<Self, Refusal> {
-        while let [word, rest @ ..] = args {
-            args = rest;
-            if is_keyword(word, "withscores") && to_be == Use::Answered {
+    fn parse(mut self, mut args: &[&[u8]], command: &Command) -> Result<Self, Refusal> {
+        while let Some(word) = args.split_off_first() {
+            if is_keyword(word, "withscores") && !command.flags.contains(&Flag::Write) {
                 self.shown = Shown::WithScores;
-            } else if is_keyword(word, "limit")
-                && let [offset, limit, rest @ ..] = rest
-            {
+            } else if is_keyword(word, "limit") {
+                let [offset, limit] = next_args(&mut args)?;
                 (self.offset, self.limit) = (parse_integer(offset)?, parse_integer(limit)?);
-                args = rest;
             } else if is_keyword(word, "rev") && self.order.is_none() {
                 self.order = Some(Order::Falling);
             } else if is_keyword(word, "bylex") && self.by.is_none() {
@@ -187,13 +171,6 @@ impl Options {
     }
 }
 
-/// Whether a range is answered or stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Use {
-    Answered,
-    Stored,
-}
-
 fn parse_range(by: By, least: &[u8], greatest: &[u8]) -> Result<ZsetRange, Refusal> {
     Ok(match by {
         By::Rank => {
@@ -227,53 +204,25 @@ fn parse_lex_bound(text: &[u8]) -> Result<LexBound, Refusal> {
     }
 }
 
-fn zrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, OPEN)
-}
-
-fn zrevrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Rank, Order::Falling))
-}
-
-fn zrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Score, Order::Rising))
-}
-
-fn zrevrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Score, Order::Falling))
-}
-
-fn zrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Lex, Order::Rising))
-}
-
-fn zrevrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    answer(request, fixed(By::Lex, Order::Falling))
-}
-
 const fn fixed(by: By, order: Order) -> Options {
     Options { by: Some(by), order: Some(order), ..OPEN }
 }
 
 fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
-    let [_, key, first, last, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let options = open.parse(args, Use::Answered)?;
-    call(request, key, options.range(first, last)?, write_scored(options.shown))
+    let ([key, first, last], args) = request.split_args();
+    let options = open.parse(args, request.command)?;
+    request.call(key, Operation::Zset(options.range(first, last)?), write_scored(options.shown))
 }
 
 fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let [_, target, source, first, last, args @ ..] = request.args else {
-        return Err(Refusal::Arity);
-    };
-    let options = OPEN.parse(args, Use::Stored)?;
+    let ([target, source, first, last], args) = request.split_args();
+    let options = OPEN.parse(args, request.command)?;
     let target = target.to_vec();
     let then = Then::next(move |outcomes, _| {
         let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
         Ok(replace(target, members.iter().map(|(member, score)| (*score, member.clone()))))
     });
-    call(request, source, options.range(first, last)?, then)
+    request.call(source, Operation::Zset(options.range(first, last)?), then)
 }
 
 /// Overwrites `target` with the members, and replies with their count.
@@ -282,41 +231,17 @@ pub(crate) fn replace(
     members: impl IntoIterator<Item = (Score, Vec<u8>)>,
 ) -> Next {
     let replace = ZsetOperation::Replace { members: members.into_iter().collect() };
-    Next::Run(vec![(target, Operation::Zset(replace))], Then::Reply(ReplyShape::Integer))
-}
-
-fn zcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count(request, By::Score)
-}
-
-fn zlexcount(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    count(request, By::Lex)
+    Next::one(target, Operation::Zset(replace), ReplyShape::Integer)
 }
 
 fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
-    call(request, key, ZsetOperation::CountIn { range }, Then::Reply(ReplyShape::Integer))
-}
-
-fn zremrangebyrank(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove(request, By::Rank)
-}
-
-fn zremrangebyscore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove(request, By::Score)
-}
-
-fn zremrangebylex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    remove(request, By::Lex)
+    request.call(key, Operation::Zset(ZsetOperation::CountIn { range }), ReplyShape::Integer)
 }
 
 fn remove(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {
-    let [_, key, least, greatest] = request.args else {
-        return Err(Refusal::Arity);
-    };
+    let [key, least, greatest] = request.fixed_args();
     let range = parse_range(by, least, greatest)?;
-    call(request, key, ZsetOperation::RemoveIn { range }, Then::Reply(ReplyShape::Integer))
+    request.call(key, Operation::Zset(ZsetOperation::RemoveIn { range }), ReplyShape::Integer)
 }

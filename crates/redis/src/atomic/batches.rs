@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
-use crate::continuation::{Caller, Next, Then, unexpected_outcome};
+use crate::continuation::{Caller, Next, Then};
 use crate::refusal::Refusal;
-use crate::reply::{bound_reply, write_failure};
+use crate::reply::{bound_reply, unexpected_outcome};
 use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step};
 
@@ -42,17 +42,17 @@ fn is_batchable(calls: &[Call], pending: &Pending) -> bool {
 }
 
 /// Joins the calls of a command on one shard, so that no other call runs between them.
-pub(crate) fn batch_command(step: Step, shard_count: u16) -> Step {
+pub(super) fn batch_command(step: Step, shard_count: u16) -> Step {
     let Step::Calls { calls, pending } = step else { return step };
     let shard = common_shard(calls.iter().map(|call| shard_of(&call.key, shard_count)));
     if calls.len() < 2 || shard.is_none() || !is_batchable(&calls, &pending) {
         return Step::Calls { calls, pending };
     }
     let mut batches = Batches::new(Vec::new(), shard_count);
-    let places = batches.add(calls);
+    let indexes = batches.add(calls);
     let (calls, reply) = (batches.into_calls(&pending.caller), pending.then);
     let then = Then::write_any(move |outcomes, writer| {
-        reply.run(&outcomes_at(outcomes, &places), writer).map(drop)
+        reply.run(&outcomes_at(outcomes, &indexes), writer).map(drop)
     });
     Step::Calls { calls, pending: Pending { then, ..pending } }
 }
@@ -106,7 +106,7 @@ impl Batches {
 }
 
 /// A transaction in progress.
-pub(crate) struct Run {
+pub(crate) struct BatchedTransaction {
     remaining: VecDeque<Planned>,
     count: usize,
     checks: Vec<Check>,
@@ -116,7 +116,7 @@ pub(crate) struct Run {
     replies: Vec<u8>,
 }
 
-impl Run {
+impl BatchedTransaction {
     pub(crate) fn new(
         planned: VecDeque<Planned>,
         checks: Vec<Check>,
@@ -133,9 +133,15 @@ impl Run {
             return self.next(writer);
         }
         let calls = self.take_checks().into_calls(&self.caller);
-        let then = Then::next_any(move |outcomes, writer| match verdict(outcomes) {
-            Verdict::Done => self.next(writer),
-            other => other.write(writer),
+        let then = Then::next_any(move |outcomes, writer| {
+            for outcome in outcomes {
+                match outcome {
+                    Outcome::Failed(error) => return Err(error.clone().into()),
+                    Outcome::Nothing => return Ok(abort(writer)),
+                    _ => {}
+                }
+            }
+            self.next(writer)
         });
         Ok(Next::Call(calls, then))
     }
@@ -165,18 +171,12 @@ impl Run {
             let protocol = writer.protocol();
             let start = self.replies.len();
             let mut own = Writer::new(&mut self.replies, protocol);
-            match crate::finish(pending, outcomes, &mut own) {
-                Step::Calls { calls, pending } => Ok(self.rounds(calls, pending)),
-                Step::Wait(blocked) => {
-                    // Commands do not block inside a transaction.
-                    blocked.skip_wait(&mut own);
-                    self.next(writer)
-                }
-                _ => {
-                    bound_reply(&mut self.replies, start, start);
-                    self.next(writer)
-                }
+            let step = crate::finish(pending, outcomes, &mut own);
+            if let Some((calls, pending)) = step.into_calls(&mut own) {
+                return Ok(self.rounds(calls, pending));
             }
+            bound_reply(&mut self.replies, start, start);
+            self.next(writer)
         });
         Next::Call(calls, then)
     }
@@ -184,9 +184,9 @@ impl Run {
     /// Batches all commands up to the next one that cannot be batched.
     fn run_batched(mut self) -> Next {
         let mut batches = self.take_checks();
-        let mut together = Vec::new();
+        let mut batched = Vec::new();
         while let Some(planned) = self.remaining.pop_front_if(|planned| planned.is_batchable()) {
-            together.push(match planned {
+            batched.push(match planned {
                 Planned::Replied(reply) => (reply, None),
                 Planned::Calls(calls, pending) => (Vec::new(), Some((pending, batches.add(calls)))),
             });
@@ -194,13 +194,13 @@ impl Run {
         let calls = batches.into_calls(&self.caller);
         let then = Then::next_any(move |outcomes, writer| {
             if outcomes.contains(&Outcome::Nothing) {
-                return Verdict::Changed.write(writer);
+                return Ok(abort(writer));
             }
             let protocol = writer.protocol();
-            for (reply, called) in together {
+            for (reply, called) in batched {
                 self.replies.extend_from_slice(&reply);
-                if let Some((pending, places)) = called {
-                    self.answer(pending, &outcomes_at(outcomes, &places), protocol)?;
+                if let Some((pending, indexes)) = called {
+                    self.answer(pending, &outcomes_at(outcomes, &indexes), protocol)?;
                 }
             }
             self.next(writer)
@@ -247,50 +247,28 @@ fn has_no_calls(planned: &Planned) -> bool {
     }
 }
 
-/// The result of checking the watched keys.
-enum Verdict {
-    Done,
-    Changed,
-    Failed(CallError),
-}
-
-fn verdict(outcomes: &[Outcome]) -> Verdict {
-    for outcome in outcomes {
-        match outcome {
-            Outcome::Failed(error) => return Verdict::Failed(error.clone()),
-            Outcome::Nothing => return Verdict::Changed,
-            _ => {}
-        }
-    }
-    Verdict::Done
-}
-
-impl Verdict {
-    fn write(self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
-        match self {
-            Self::Failed(error) => write_failure(&error, writer),
-            Self::Changed | Self::Done => writer.null_array(),
-        }
-        Ok(Next::Answered)
-    }
+/// Answers that a watched key has changed.
+fn abort(writer: &mut Writer<'_>) -> Next {
+    writer.null_array();
+    Next::Answered
 }
 
 /// Extracts the outcomes of one command. They are copied only if they are in several batches.
-fn outcomes_at<'a>(batches: &'a [Outcome], places: &[PartIndex]) -> Cow<'a, [Outcome]> {
-    if let Some(&(batch, first)) = places.first()
-        && places.iter().all(|place| place.0 == batch)
+fn outcomes_at<'a>(batches: &'a [Outcome], indexes: &[PartIndex]) -> Cow<'a, [Outcome]> {
+    if let Some(&(batch, first)) = indexes.first()
+        && indexes.iter().all(|index| index.0 == batch)
         && let Some(Outcome::Batch(outcomes)) = batches.get(batch)
-        && let Some(outcomes) = outcomes.get(first..first + places.len())
+        && let Some(outcomes) = outcomes.get(first..first + indexes.len())
     {
         return Cow::Borrowed(outcomes);
     }
-    places.iter().map(|place| outcome_at(batches, *place)).collect()
+    indexes.iter().map(|index| outcome_at(batches, *index)).collect()
 }
 
 /// Extracts one call's outcome. If the batch failed, each of its calls gets that error.
-fn outcome_at(batches: &[Outcome], (batch, place): PartIndex) -> Outcome {
+fn outcome_at(batches: &[Outcome], (batch, index): PartIndex) -> Outcome {
     let found = match batches.get(batch) {
-        Some(Outcome::Batch(outcomes)) => outcomes.get(place).cloned(),
+        Some(Outcome::Batch(outcomes)) => outcomes.get(index).cloned(),
         Some(Outcome::Failed(error)) => Some(Outcome::Failed(error.clone())),
         _ => None,
     };
