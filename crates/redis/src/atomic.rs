@@ -14,6 +14,7 @@ mod script_store;
 mod scripts;
 
 use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome};
+use codec::Coded;
 
 use crate::command::{Command, Flag, Group};
 use crate::continuation::{Caller, Next, Then};
@@ -192,7 +193,7 @@ fn send(
 /// Builds the call that carries a forwarded command. The receiver checks the user's permissions.
 fn call_of(caller: &Caller, key: Vec<u8>, forwarded: &ForwardedCommand, is_write: bool) -> Call {
     let spans_all = forwarded.only_shard.is_none();
-    let operation = Operation::Atomic { command: forwarded.encode(), is_write, spans_all };
+    let operation = Operation::Atomic { command: forwarded.to_bytes(), is_write, spans_all };
     caller.make(key, operation)
 }
 

@@ -78,6 +78,7 @@ pub struct BusyScript {
     /// Whether it is a function.
     pub is_function: bool,
 }
+codec::coded_struct!(BusyScript { name, command, is_function });
 
 /// How long a report of a busy script stays valid.
 const BUSY_MS: u64 = 1_000;

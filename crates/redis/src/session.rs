@@ -78,6 +78,7 @@ pub struct Session {
 /// A database number, as in `SELECT`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Database(pub(crate) u32);
+codec::coded_struct!(Database { 0 });
 
 impl Database {
     /// Returns the keyspace. Keyspace 0 is reserved for the system.

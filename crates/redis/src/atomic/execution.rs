@@ -4,7 +4,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use api::{ANSWER_SIZE_MAX, Call, CallError, Check, Consistency, Outcome};
-use resp::Writer;
+use codec::Coded;
+use resp::{Protocol, Writer};
 
 use super::command::RunningCommand;
 use super::format::ForwardedCommand;
@@ -61,7 +62,7 @@ impl Execution {
         (hub, guard): (&Rc<ClientHub>, &Rc<Guard>),
         now: Now,
     ) -> Option<Self> {
-        let forwarded = ForwardedCommand::decode(bytes).ok()?;
+        let forwarded = ForwardedCommand::from_bytes(bytes).ok()?;
         let info = ClientInfo::new(ClientId(0), String::new(), String::new(), now.instant);
         let mut session = Session::with_hub(Rc::clone(hub), Rc::clone(guard), info);
         session.reseed(hub.next_seed());
@@ -70,8 +71,8 @@ impl Execution {
         session.only_shard = forwarded.only_shard;
         session.set_user(Some(forwarded.user));
         session.set_database(forwarded.database);
-        session.set_protocol(forwarded.protocol);
-        let [read, write] = forwarded.levels;
+        session.set_protocol(if forwarded.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
+        let (read, write) = forwarded.levels;
         session.consistency = Some(Consistency { read, write, ..Consistency::default() });
 
         let mut reply = Vec::new();

@@ -1,16 +1,7 @@
-//! The encoding of a command forwarded to another node.
-//!
-//! ```text
-//! 1 B: + 1 in RESP3, + 2 a transaction, + 4 its reads are tracked | read level 1 B
-//! | write level 1 B | database | the only shard, if any | its client, if tracking | user
-//! | classes of keyspace events, if given
-//! | libraries | checks, each: keyspace, key, version | commands, each a list of arguments
-//! ```
-//!
-//! Everything after the levels is laid out by [`Coded`].
+//! A command as it is forwarded to another node.
 
 use api::{Check, Consistency, Level};
-use codec::{Coded, DecodeError, Reader, put_slice};
+use codec::coded_struct;
 use resp::Protocol;
 
 use crate::Origin;
@@ -27,8 +18,9 @@ pub(super) type Commands = Vec<Vec<Vec<u8>>>;
 pub(super) struct ForwardedCommand {
     pub(super) user: String,
     pub(super) database: Database,
-    pub(super) protocol: Protocol,
-    pub(super) levels: [Level; 2],
+    pub(super) is_resp3: bool,
+    /// For reads and for writes.
+    pub(super) levels: (Level, Level),
     pub(super) only_shard: Option<u16>,
     pub(super) is_transaction: bool,
     /// The client, if it has tracking enabled.
@@ -41,6 +33,20 @@ pub(super) struct ForwardedCommand {
     pub(super) checks: Vec<Check>,
     pub(super) commands: Commands,
 }
+coded_struct!(ForwardedCommand {
+    is_resp3,
+    is_transaction,
+    tracks_reads,
+    levels,
+    database,
+    only_shard,
+    origin,
+    user,
+    event_classes,
+    libraries,
+    checks,
+    commands,
+});
 
 impl ForwardedCommand {
     /// Captures the current command and its session's settings.
@@ -49,8 +55,8 @@ impl ForwardedCommand {
         Self {
             user: request.session.user().unwrap_or_default().to_owned(),
             database: request.session.database(),
-            protocol: request.session.protocol(),
-            levels: [read, write],
+            is_resp3: request.session.protocol() == Protocol::Resp3,
+            levels: (read, write),
             only_shard: None,
             is_transaction: false,
             origin: request.session.is_caching().then_some((request.view.me, request.session.id)),
@@ -61,56 +67,12 @@ impl ForwardedCommand {
             commands: vec![owned(request.args)],
         }
     }
-
-    pub(super) fn encode(&self) -> Vec<u8> {
-        let words = self.commands.iter().flatten();
-        let mut out = Vec::with_capacity(64 + words.map(|word| word.len() + 5).sum::<usize>());
-        let level = |wanted: &Level| {
-            let index = Level::all().position(|level| level == *wanted);
-            u8::try_from(index.unwrap_or_default()).expect("there are few levels")
-        };
-        let is_resp3 = u8::from(self.protocol == Protocol::Resp3);
-        out.push(is_resp3 | u8::from(self.is_transaction) << 1 | u8::from(self.tracks_reads) << 2);
-        out.extend(self.levels.iter().map(level));
-        self.database.0.put(&mut out);
-        self.only_shard.put(&mut out);
-        self.origin.put(&mut out);
-        put_slice(&mut out, self.user.as_bytes());
-        self.event_classes.put(&mut out);
-        self.libraries.put(&mut out);
-        self.checks.put(&mut out);
-        self.commands.put(&mut out);
-        out
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let flags = reader.byte()?;
-        let mut level = || {
-            let found = Level::all().nth(usize::from(reader.byte()?));
-            found.ok_or(DecodeError::Unknown("level"))
-        };
-        let levels = [level()?, level()?];
-        let forwarded = Self {
-            protocol: if flags & 1 > 0 { Protocol::Resp3 } else { Protocol::Resp2 },
-            is_transaction: flags & 2 > 0,
-            tracks_reads: flags & 4 > 0,
-            levels,
-            database: Database(Coded::read(&mut reader)?),
-            only_shard: Coded::read(&mut reader)?,
-            origin: Coded::read(&mut reader)?,
-            user: String::from_utf8_lossy(reader.slice("user", usize::MAX)?).into_owned(),
-            event_classes: Coded::read(&mut reader)?,
-            libraries: Coded::read(&mut reader)?,
-            checks: Coded::read(&mut reader)?,
-            commands: Coded::read(&mut reader)?,
-        };
-        reader.finish().map(|()| forwarded)
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use codec::Coded;
+
     use super::*;
 
     #[test]
@@ -119,8 +81,8 @@ mod tests {
         let mut forwarded = ForwardedCommand {
             user: "ann".into(),
             database: Database(3),
-            protocol: Protocol::Resp3,
-            levels: [Level::One, Level::All],
+            is_resp3: true,
+            levels: (Level::One, Level::All),
             only_shard: Some(7),
             is_transaction: true,
             origin: Some((causality::NodeId(2), crate::ClientId(9))),
@@ -131,12 +93,12 @@ mod tests {
             commands: vec![words("get k"), words("set k v")],
         };
         for _ in 0..2 {
-            let bytes = forwarded.encode();
+            let bytes = forwarded.to_bytes();
             for size in 0..bytes.len() {
-                assert!(ForwardedCommand::decode(&bytes[..size]).is_err());
+                assert!(ForwardedCommand::from_bytes(&bytes[..size]).is_err());
             }
-            assert_eq!(ForwardedCommand::decode(&bytes), Ok(forwarded));
-            forwarded = ForwardedCommand::decode(&bytes).unwrap();
+            assert_eq!(ForwardedCommand::from_bytes(&bytes), Ok(forwarded));
+            forwarded = ForwardedCommand::from_bytes(&bytes).unwrap();
             forwarded.only_shard = None;
         }
     }

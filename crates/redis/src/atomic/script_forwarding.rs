@@ -6,8 +6,8 @@
 use std::rc::Rc;
 
 use api::{Level, Operation, Outcome};
+use codec::Coded;
 use lua::Sha;
-use resp::Protocol;
 
 use super::format::ForwardedCommand;
 use super::script_store::{self, FUNCTIONS, SCRIPTS};
@@ -91,8 +91,8 @@ pub fn script_operation(
     let forwarded = ForwardedCommand {
         user: DEFAULT_USER.into(),
         database: Database(database),
-        protocol: Protocol::Resp2,
-        levels,
+        is_resp3: false,
+        levels: levels.into(),
         only_shard,
         is_transaction: false,
         origin: None,
@@ -103,7 +103,7 @@ pub fn script_operation(
         commands: vec![words],
     };
     let spans_all = only_shard.is_none();
-    Operation::Atomic { command: forwarded.encode(), is_write: true, spans_all }
+    Operation::Atomic { command: forwarded.to_bytes(), is_write: true, spans_all }
 }
 
 /// Looks up the source of a script or function, then forwards it with the command.

@@ -20,6 +20,7 @@ pub enum Kind {
     /// A shard channel; these have their own namespace.
     Shard,
 }
+codec::coded_enum!(Kind { 0 => Channel, 1 => Shard, 2 => Pattern });
 
 /// A published message, as sent between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +32,7 @@ pub struct Publication {
     /// The message body.
     pub payload: Vec<u8>,
 }
+codec::coded_struct!(Publication { kind, channel, payload });
 
 /// An out-of-band message to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,6 +31,7 @@ pub enum Wakes {
     /// All waiters on this node; the other nodes have been notified.
     AllHere,
 }
+codec::coded_enum!(Wakes { 0 => First, 1 => All, 2 => AllHere });
 
 /// Returns the keys on which a call may unblock clients.
 #[must_use]

@@ -1,17 +1,12 @@
 //! Messages between nodes on behalf of clients: published messages, blocked keys, wake-ups and
 //! invalidations.
 //!
-//! ```text
-//! 1 | kind 1 B | keyspace 4 B LE | moment 8 B LE | size of the name 4 B LE | name | payload
-//! ```
-//!
 //! They are sent as requests that expect no reply. A lost message is covered by a retry, or is
 //! missed by subscribers; malformed ones are ignored.
 
 use causality::Millis;
-use cells::Keyspace;
-use codec::Coded;
-use redis::{BlockedKey, BusyScript, Kind, Publication, ReadyKey, Wakes};
+use codec::{Coded, coded_enum};
+use redis::{BlockedKey, BusyScript, Publication, ReadyKey};
 use wire::{Message, RequestId};
 
 use super::invalidations::Invalidation;
@@ -19,7 +14,7 @@ use super::invalidations::Invalidation;
 /// The first byte of these messages; requests that expect a reply are JSON and never begin with it.
 pub(crate) const PEER_MESSAGE_TAG: u8 = 1;
 
-const SUBSCRIBED: u8 = 6;
+const SUBSCRIBED: u8 = 12;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PeerMessage {
@@ -37,6 +32,14 @@ pub(crate) enum PeerMessage {
     /// Keys have changed at the sender.
     Changed(Invalidation),
 }
+coded_enum!(PeerMessage {
+    8 => Publication(publication),
+    9 => BlockedKey(key, since),
+    10 => ReadyKey(key),
+    11 => Busy(script, took),
+    12 => Subscribed { is_renewal },
+    13 => Changed(invalidation),
+});
 
 impl PeerMessage {
     /// Wraps it in a peer message.
@@ -46,36 +49,8 @@ impl PeerMessage {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let none: &[u8] = &[];
-        let coded;
-        let (kind, keyspace, moment, name, payload) = match self {
-            Self::Publication(Publication { kind: Kind::Shard, channel, payload }) => {
-                (1, 0, 0, channel, payload.as_slice())
-            }
-            Self::Publication(Publication { channel, payload, .. }) => {
-                (0, 0, 0, channel, payload.as_slice())
-            }
-            Self::Subscribed { is_renewal } => {
-                (SUBSCRIBED, 0, u64::from(*is_renewal), &Vec::new(), none)
-            }
-            Self::Changed(notice) => {
-                coded = notice.to_bytes();
-                (7, 0, 0, &coded, none)
-            }
-            Self::BlockedKey((keyspace, key), since) => (2, keyspace.0, since.0, key, none),
-            Self::ReadyKey(((keyspace, key), Wakes::First)) => (3, keyspace.0, 0, key, none),
-            Self::ReadyKey(((keyspace, key), _)) => (5, keyspace.0, 0, key, none),
-            Self::Busy(BusyScript { name, command, is_function }, took) => {
-                (4, u32::from(*is_function), took.0, name, command.as_slice())
-            }
-        };
-        let size = u32::try_from(name.len()).expect("names are bounded by requests");
-        let mut out = vec![PEER_MESSAGE_TAG, kind];
-        out.extend_from_slice(&keyspace.to_le_bytes());
-        out.extend_from_slice(&moment.to_le_bytes());
-        out.extend_from_slice(&size.to_le_bytes());
-        out.extend_from_slice(name);
-        out.extend_from_slice(payload);
+        let mut out = vec![PEER_MESSAGE_TAG];
+        self.put(&mut out);
         out
     }
 
@@ -87,36 +62,15 @@ impl PeerMessage {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (&[PEER_MESSAGE_TAG, kind], rest) = bytes.split_first_chunk()? else { return None };
-        let (keyspace, rest) = rest.split_first_chunk()?;
-        let (moment, rest) = rest.split_first_chunk()?;
-        let (size, rest) = rest.split_first_chunk()?;
-        let size = usize::try_from(u32::from_le_bytes(*size)).ok()?;
-        let (name, payload) = rest.split_at_checked(size)?;
-        let (name, payload) = (name.to_vec(), payload.to_vec());
-        let key = (Keyspace(u32::from_le_bytes(*keyspace)), name.clone());
-        match kind {
-            0 => {
-                Some(Self::Publication(Publication { kind: Kind::Channel, channel: name, payload }))
-            }
-            1 => Some(Self::Publication(Publication { kind: Kind::Shard, channel: name, payload })),
-            2 => Some(Self::BlockedKey(key, Millis(u64::from_le_bytes(*moment)))),
-            3 => Some(Self::ReadyKey((key, Wakes::First))),
-            5 => Some(Self::ReadyKey((key, Wakes::AllHere))),
-            4 => {
-                let is_function = key.0.0 > 0;
-                let script = BusyScript { name, command: payload, is_function };
-                Some(Self::Busy(script, Millis(u64::from_le_bytes(*moment))))
-            }
-            SUBSCRIBED => Some(Self::Subscribed { is_renewal: u64::from_le_bytes(*moment) > 0 }),
-            7 => Invalidation::from_bytes(&name).ok().map(Self::Changed),
-            _ => None,
-        }
+        Self::from_bytes(bytes.strip_prefix(&[PEER_MESSAGE_TAG])?).ok()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use cells::Keyspace;
+    use redis::{Kind, Wakes};
+
     use super::*;
 
     #[test]
@@ -145,12 +99,14 @@ mod tests {
         for peer_message in all {
             let bytes = peer_message.encode();
             assert_eq!(PeerMessage::decode(&bytes), Some(peer_message));
-            for size in 0..18 {
+            for size in 0..bytes.len() {
                 assert_eq!(PeerMessage::decode(&bytes[..size]), None);
             }
         }
+        let renewal = PeerMessage::Subscribed { is_renewal: true }.encode();
+        assert_eq!(PeerMessage::subscription(&renewal), Some(true));
         let mut unknown = [0; 18];
-        unknown[..2].copy_from_slice(&[PEER_MESSAGE_TAG, 9]);
+        unknown[..2].copy_from_slice(&[PEER_MESSAGE_TAG, 99]);
         assert_eq!(PeerMessage::decode(&unknown), None);
     }
 }
