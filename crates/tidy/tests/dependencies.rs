@@ -51,7 +51,7 @@ const TABLE: &[(&str, May)] = &[
     // Surfaces: translation only. Values are causality's and cells' own types.
     ("resp", Use(&[])),
     ("lua", Use(&["resp"])),
-    ("redis", Use(&["api", "resp", "causality", "cells", "lua"])),
+    ("redis", Use(&["api", "resp", "causality", "cells", "placement", "lua"])),
     ("http", Use(&["api", "causality", "cells"])),
     // Drivers and tools.
     ("server", AllBut("sim")),

@@ -5,6 +5,7 @@
 //! stale map only costs a hop.
 
 use causality::NodeId;
+use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
 use crate::Step;
@@ -14,7 +15,6 @@ use crate::families::command_info::HELP;
 use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::slot::{SLOT_COUNT, Slot};
 
 const STALE: &[Flag] = &[Flag::Stale];
 
@@ -98,7 +98,7 @@ fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let slot = Slot::of(request.first_arg());
-    request.writer.integer(i64::from(slot.0));
+    request.writer.integer(i64::from(slot.number()));
     Ok(Step::Reply)
 }
 

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 
 use api::{Outcome, Position, ShardOperation};
 use cells::Keyspace;
+use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer, parse_unsigned};
@@ -19,7 +20,6 @@ use crate::families::scan_positions::{
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
-use crate::slot::{SLOT_COUNT, Slot};
 use crate::{Step, glob};
 
 /// The page size for commands that read all keys.
@@ -251,7 +251,7 @@ fn in_slot(request: &Request<'_, '_>, count_max: usize, write: WriteKeys) -> Res
         remaining: [ScanPosition::start_of(shard)].into(),
         found: Vec::new(),
         count_max,
-        fits: Box::new(move |key| Slot::of(key).0 == slot),
+        fits: Box::new(move |key| Slot::of(key).number() == slot),
         write,
     };
     request.start(collector.next())

@@ -17,7 +17,6 @@ use crate::tls::{ClientsTls, TlsConfig};
 const NODES_COUNT_MAX: usize = 1024;
 /// A store with less would write tables without pause.
 const STORE_MEMORY_MIN: usize = 16 << 20;
-const SLOTS_COUNT: u16 = 16_384;
 
 impl Settings {
     /// Parses the settings, with defaults for unset keys.
@@ -346,7 +345,7 @@ fn agree(key: &str, given: Option<&String>, listed: &str) -> Result<(), ConfigEr
 
 fn check_numbers(config: &Config) -> Result<(), ConfigError> {
     let Config { shard_count, replication, .. } = *config;
-    if !shard_count.is_power_of_two() || shard_count > SLOTS_COUNT {
+    if !shard_count.is_power_of_two() || shard_count > placement::SLOT_COUNT {
         let expected = "a power of two from 1 to 16384";
         return Err(invalid("shard_count", shard_count, expected));
     }
