@@ -15,11 +15,11 @@ use crate::hub::command_stats::{decode_slow_args, encode_slow_args, shown};
 
 /// A row of the command table.
 #[derive(Clone, Copy, Debug)]
-pub struct Named(pub(crate) &'static Command);
+pub struct CommandRow(pub(crate) &'static Command);
 
 /// Times the commands of one connection.
 #[derive(Clone, Debug)]
-pub struct Meter {
+pub struct CommandTimer {
     pub(crate) info: Rc<ClientInfo>,
     pub(crate) hub: Rc<ClientHub>,
 }
@@ -29,49 +29,56 @@ const DROPPED_SIZE_MAX: usize = 4096;
 
 /// A queue of the truncated arguments of in-flight commands, for the slow log.
 #[derive(Debug, Default)]
-pub struct Notes {
+pub struct SlowLogArgs {
     bytes: Vec<u8>,
     /// The offset of the oldest entry.
     first: usize,
 }
 
-impl Meter {
+impl CommandTimer {
     /// Returns the most recently started command; `None` if its name was unknown.
     #[must_use]
-    pub fn last(&self) -> Option<Named> {
-        self.info.command.get().map(Named)
+    pub fn last(&self) -> Option<CommandRow> {
+        self.info.command.get().map(CommandRow)
     }
 
     /// Records the duration of a command that was answered immediately.
     pub fn answered(
         &self,
-        command: Named,
-        (micros, now): (u64, impl Fn() -> Millis),
-        (args, reply): (&[&[u8]], &[u8]),
+        command: CommandRow,
+        micros: u64,
+        now: impl Fn() -> Millis,
+        args: &[&[u8]],
+        reply: &[u8],
     ) {
-        self.settled(command, (micros, now), reply, || shown(without_secrets(args)));
+        self.record(command, micros, now, reply, || shown(without_secrets(args)));
     }
 
     /// Records the duration of the oldest in-flight command, and drops its queue entry.
     pub fn answered_later(
         &self,
-        command: Named,
-        (micros, now): (u64, impl Fn() -> Millis),
-        (notes, size): (&mut Notes, usize),
+        command: CommandRow,
+        micros: u64,
+        now: impl Fn() -> Millis,
+        (slow_log_args, size): (&mut SlowLogArgs, usize),
         reply: &[u8],
     ) {
-        self.settled(command, (micros, now), reply, || {
+        self.record(command, micros, now, reply, || {
             // A command that blocked has no entry any more, so only its name is logged.
-            let note = notes.bytes.get(notes.first..notes.first + size).filter(|_| size > 0);
-            note.map_or_else(|| vec![command.0.name.into()], decode_slow_args)
+            let entry = slow_log_args
+                .bytes
+                .get(slow_log_args.first..slow_log_args.first + size)
+                .filter(|_| size > 0);
+            entry.map_or_else(|| vec![command.0.name.into()], decode_slow_args)
         });
-        notes.drop_first(size);
+        slow_log_args.drop_first(size);
     }
 
-    fn settled(
+    fn record(
         &self,
-        Named(command): Named,
-        (micros, now): (u64, impl Fn() -> Millis),
+        CommandRow(command): CommandRow,
+        micros: u64,
+        now: impl Fn() -> Millis,
         reply: &[u8],
         args: impl FnOnce() -> Vec<Vec<u8>>,
     ) {
@@ -83,7 +90,7 @@ impl Meter {
     }
 }
 
-impl Notes {
+impl SlowLogArgs {
     /// Queues a command's truncated arguments; returns the size of the entry.
     pub fn put(&mut self, args: &[&[u8]]) -> usize {
         let before = self.bytes.len();

@@ -15,7 +15,7 @@ use resp::{Protocol, Writer};
 
 use crate::Step;
 use crate::command::{Command, Flag};
-use crate::command_timer::Named;
+use crate::command_timer::CommandRow;
 use crate::hub::{BlockedKey, UnblockReason};
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, check_failures, unexpected_outcome};
@@ -351,8 +351,8 @@ impl Pending {
 
     /// Returns the command's table row.
     #[must_use]
-    pub const fn command(&self) -> Named {
-        Named(self.caller.command)
+    pub const fn command(&self) -> CommandRow {
+        CommandRow(self.caller.command)
     }
 
     fn resume(self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {

@@ -44,7 +44,7 @@ mod whole_value;
 pub use atomic::{Execution, RunningScript, World, script_operation};
 pub use clock::Now;
 pub use cluster_view::{ClusterNode, ClusterView, Liveness, SlotRange};
-pub use command_timer::{Meter, Named, Notes, has_secret};
+pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
 pub use continuation::{AcksWanted, Blocked, Pending, finish};
 pub use dispatch::begin;
 pub use hub::tracking::Origin;

@@ -11,7 +11,7 @@ use cells::{KeyAddress, Keyspace};
 use resp::Writer;
 
 use crate::command::Command;
-use crate::command_timer::Named;
+use crate::command_timer::CommandRow;
 use crate::request::Request;
 use crate::session::{ReplyMode, Session};
 use crate::{ClusterView, Now, Step, table};
@@ -119,7 +119,7 @@ impl Session {
         done: PointResult<'_>,
         now: Instant,
         writer: &mut Writer<'_>,
-    ) -> Named {
+    ) -> CommandRow {
         self.note(point.command, now);
         writer.set_protocol(self.protocol());
         match (point.call.operation, done) {
@@ -132,6 +132,6 @@ impl Session {
             (_, PointResult::Written { is_new }) => writer.integer(i64::from(is_new)),
             (_, PointResult::Sum(sum)) => writer.integer(sum),
         }
-        Named(point.command)
+        CommandRow(point.command)
     }
 }

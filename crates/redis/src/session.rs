@@ -15,7 +15,7 @@ use resp::{Protocol, Writer};
 use crate::atomic::ScriptCommand;
 use crate::client_info::ClientInfo;
 use crate::command::Command;
-use crate::command_timer::Meter;
+use crate::command_timer::CommandTimer;
 use crate::continuation::Blocked;
 use crate::hub::{ClientHub, Push};
 use crate::session::login::Login;
@@ -166,8 +166,8 @@ impl Session {
 
     /// Returns the meter that times the connection's commands.
     #[must_use]
-    pub fn meter(&self) -> Meter {
-        Meter { info: Rc::clone(&self.info), hub: Rc::clone(&self.hub) }
+    pub fn timer(&self) -> CommandTimer {
+        CommandTimer { info: Rc::clone(&self.info), hub: Rc::clone(&self.hub) }
     }
 
     /// Records the start of a command.

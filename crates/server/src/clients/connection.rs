@@ -66,7 +66,7 @@ impl Client {
         let mut session = session.guarded(metadata.accounts.guard(), certified);
         session.enter(Rc::clone(&clients.hub));
         let state = State {
-            replies: Replies::new(session.meter()),
+            replies: Replies::new(session.timer()),
             session,
             has_ended: false,
             is_closing: false,

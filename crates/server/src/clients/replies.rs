@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 
 use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
 use node::Micros;
-use redis::{Blocked, Meter, Named, Notes, Pending, Push, Step, UnblockReason};
+use redis::{Blocked, CommandRow, CommandTimer, Pending, Push, SlowLogArgs, Step, UnblockReason};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
@@ -55,16 +55,16 @@ pub(crate) struct Replies {
     front: u64,
     open_calls_count: usize,
     /// Times commands.
-    meter: Meter,
+    timer: CommandTimer,
     /// The arguments of open commands, for the slow log.
-    notes: Notes,
+    slow_log_args: SlowLogArgs,
 }
 
 /// The time that a command has taken so far, and the size of its entry in `notes`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Timing {
     work: Span,
-    note_size: usize,
+    args_size: usize,
 }
 
 #[derive(Debug)]
@@ -116,7 +116,7 @@ impl Outcomes {
 }
 
 impl Replies {
-    pub(crate) fn new(meter: Meter) -> Self {
+    pub(crate) fn new(timer: CommandTimer) -> Self {
         Self {
             is_lost: false,
             output: Vec::new(),
@@ -127,8 +127,8 @@ impl Replies {
             blocked: None,
             front: 0,
             open_calls_count: 0,
-            meter,
-            notes: Notes::default(),
+            timer,
+            slow_log_args: SlowLogArgs::default(),
         }
     }
 
@@ -141,11 +141,11 @@ impl Replies {
     ) -> Step {
         let (step, start) = self.write_from(write);
         if matches!(step, Step::Reply | Step::Close)
-            && let Some(command) = self.meter.last()
+            && let Some(command) = self.timer.last()
         {
             let took = clock::steady().0.saturating_sub(at.0);
             let written = self.open.back().map_or(&self.output, |open| &open.behind);
-            self.meter.answered(command, (took, clock::wall), (args, &written[start..]));
+            self.timer.answered(command, took, clock::wall, args, &written[start..]);
         }
         step
     }
@@ -155,12 +155,12 @@ impl Replies {
         &mut self,
         args: &[&[u8]],
         at: &mut Micros,
-        write: impl FnOnce(&mut Writer<'_>) -> Named,
+        write: impl FnOnce(&mut Writer<'_>) -> CommandRow,
     ) {
         let (command, start) = self.write_from(write);
         let begun = std::mem::replace(at, clock::steady());
         let took = at.0.saturating_sub(begun.0);
-        self.meter.answered(command, (took, clock::wall), (args, &self.output[start..]));
+        self.timer.answered(command, took, clock::wall, args, &self.output[start..]);
     }
 
     /// Writes a reply behind those of all commands before.
@@ -190,8 +190,8 @@ impl Replies {
 
     /// Opens a command of `count` calls; one without any is answered by [`Self::settle`].
     pub(crate) fn open(&mut self, pending: Pending, count: usize, args: &[&[u8]]) -> Ticket {
-        let note_size = self.notes.put(args);
-        self.open_again(pending, count, Timing { work: Span::default(), note_size })
+        let args_size = self.slow_log_args.put(args);
+        self.open_again(pending, count, Timing { work: Span::default(), args_size })
     }
 
     fn open_again(&mut self, pending: Pending, count: usize, timing: Timing) -> Ticket {
@@ -332,7 +332,7 @@ impl Replies {
                     return Some((ticket, calls));
                 }
                 Step::Wait(blocked) => {
-                    self.notes.drop_first(timing.note_size);
+                    self.slow_log_args.drop_first(timing.args_size);
                     self.block(blocked);
                     self.behind_size -= behind.len();
                     self.output.extend_from_slice(&behind);
@@ -348,10 +348,10 @@ impl Replies {
     }
 
     /// Records the statistics of a command whose reply starts at offset `reply`.
-    fn measure(&mut self, command: Named, timing: Timing, reply: usize) {
-        let note = (&mut self.notes, timing.note_size);
-        let took = (timing.work.micros(), clock::wall);
-        self.meter.answered_later(command, took, note, &self.output[reply..]);
+    fn measure(&mut self, command: CommandRow, timing: Timing, reply: usize) {
+        let entry = (&mut self.slow_log_args, timing.args_size);
+        let took = timing.work.micros();
+        self.timer.answered_later(command, took, clock::wall, entry, &self.output[reply..]);
     }
 
     /// Updates the estimated reply size: it rises at once and decays slowly.

@@ -52,7 +52,7 @@ fn value(text: &str) -> Outcome {
 
 #[test]
 fn replies_keep_the_order_of_commands() {
-    let mut replies = Replies::new(session().meter());
+    let mut replies = Replies::new(session().timer());
     replies.write(|writer| writer.simple("first"));
     let a = open(&mut replies, 2);
     replies.write(|writer| writer.simple("between"));
@@ -86,7 +86,7 @@ fn fill(replies: &mut Replies) -> Vec<Ticket> {
 
 #[test]
 fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
-    let mut replies = Replies::new(session().meter());
+    let mut replies = Replies::new(session().timer());
     let first = fill(&mut replies).len();
     assert_eq!(first, OUTPUT_SIZE_MAX / REPLY_SIZE_FIRST);
     let long = "x".repeat(100_000);
@@ -105,7 +105,7 @@ fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
 
 #[test]
 fn replies_that_wait_behind_a_call_take_room_too() {
-    let mut replies = Replies::new(session().meter());
+    let mut replies = Replies::new(session().timer());
     let first = open(&mut replies, 1);
     let long = "x".repeat(OUTPUT_SIZE_MAX);
     replies.write(|writer| writer.bulk(long.as_bytes()));
@@ -117,7 +117,7 @@ fn replies_that_wait_behind_a_call_take_room_too() {
 
 #[test]
 fn a_held_reply_blocks_later_replies() {
-    let mut replies = Replies::new(session().meter());
+    let mut replies = Replies::new(session().timer());
     replies.write(|writer| writer.simple("free"));
     assert!(replies.hold(1));
     replies.write(|writer| writer.simple("one"));
@@ -136,7 +136,7 @@ fn a_held_reply_blocks_later_replies() {
 
 #[test]
 fn unexpected_outcomes_are_ignored() {
-    let mut replies = Replies::new(session().meter());
+    let mut replies = Replies::new(session().timer());
     let a = open(&mut replies, 1);
     let _ = close(&mut replies, a, 1, value("beyond"));
     let _ = close(&mut replies, Ticket(a.0 + 1), 0, value("unknown"));
@@ -149,7 +149,7 @@ fn unexpected_outcomes_are_ignored() {
 
 #[test]
 fn a_multi_round_command_continues_until_it_replies() {
-    let mut replies = Replies::new(session().meter());
+    let mut replies = Replies::new(session().timer());
     let before = open(&mut replies, 1);
     let ticket = begin(&mut replies, &[b"SUNIONSTORE", b"d", b"a", b"b"]);
     assert!(replies.is_in_rounds());
