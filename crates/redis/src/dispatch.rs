@@ -25,12 +25,25 @@ pub fn begin(
     view: &ClusterView,
     writer: &mut Writer<'_>,
 ) -> Step {
+    let named = args.first().and_then(|name| table::command(name));
+    begin_named(session, named, args, now, view, writer)
+}
+
+/// Like [`begin`], for a command whose name has been looked up.
+pub(crate) fn begin_named(
+    session: &mut Session,
+    named: Option<&'static Command>,
+    args: &[&[u8]],
+    now: Now,
+    view: &ClusterView,
+    writer: &mut Writer<'_>,
+) -> Step {
     writer.set_protocol(session.protocol());
     if args.is_empty() {
         // The parser skips empty commands, and clients expect no reply to them.
         return Step::Reply;
     }
-    let found = table::find(args);
+    let found = table::resolve(named, args);
     if session.reply_mode == ReplyMode::On {
         return start(session, found, args, now, view, writer);
     }

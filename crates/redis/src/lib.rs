@@ -52,7 +52,7 @@ pub use hub::{
     BlockedKey, BusyScript, ClientAction, ClientHub, CpuTime, EventClasses, Eviction, ExpirySample,
     KeyEvent, Kind, Publication, Push, ReadyKey, UnblockReason, Wakes, events_of, ready_keys_of,
 };
-pub use point_commands::{PointCommand, prefetch_target};
+pub use point_commands::{Classified, PointCommand, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
 pub use session::login::finish_login;
 pub use session::{ClientId, Session};

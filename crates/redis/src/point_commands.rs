@@ -12,6 +12,7 @@ use resp::Writer;
 
 use crate::command::Command;
 use crate::command_timer::CommandRow;
+use crate::dispatch::begin_named;
 use crate::request::Request;
 use crate::session::{ReplyMode, Session};
 use crate::{ClusterView, Now, Step, table};
@@ -22,6 +23,15 @@ pub struct PointCommand<'a> {
     /// The request to the node.
     pub call: PointCall<'a>,
     command: &'static Command,
+}
+
+/// A command whose name has been looked up.
+#[derive(Clone, Copy, Debug)]
+pub enum Classified<'a> {
+    /// It may take the fast path.
+    Point(PointCommand<'a>),
+    /// Any other; `None` if its name is unknown.
+    Other(Option<CommandRow>),
 }
 
 /// Guesses from a command's name and first two arguments which item to prefetch, and whether the
@@ -59,12 +69,23 @@ fn operation_of<'a>(command: &Command, args: &[&'a [u8]]) -> Option<PointOperati
 }
 
 impl Session {
+    /// Looks a command up, and decides whether it is a point command.
+    #[must_use]
+    #[inline]
+    pub fn classify<'a>(&self, args: &[&'a [u8]]) -> Classified<'a> {
+        let named = args.first().and_then(|name| table::command(name));
+        let point = named.and_then(|command| self.point_command(command, args));
+        point.map_or(Classified::Other(named.map(CommandRow)), Classified::Point)
+    }
+
     /// Parses a point command; `None` for other commands, or if the user's permissions, a
     /// transaction, a subscriber or a blocked client are involved.
-    #[must_use]
-    pub fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<PointCommand<'a>> {
-        let [name, key, ..] = args else { return None };
-        let command = table::command(name)?;
+    fn point_command<'a>(
+        &self,
+        command: &'static Command,
+        args: &[&'a [u8]],
+    ) -> Option<PointCommand<'a>> {
+        let [_, key, ..] = args else { return None };
         let operation = operation_of(command, args)?;
         if key.is_empty() || !self.allows_fast_path(operation.is_write()) {
             return None;
@@ -79,20 +100,23 @@ impl Session {
         Some(PointCommand { call, command })
     }
 
-    /// Like [`crate::begin`], for a point command that the node could not run at once. It is not
-    /// looked up or checked again.
-    pub fn begin_point_command(
+    /// Like [`crate::begin`], without a second lookup. The permissions of a point command are not
+    /// checked again either.
+    pub fn begin_classified(
         &mut self,
-        point: &PointCommand<'_>,
+        classified: &Classified<'_>,
         args: &[&[u8]],
         now: Now,
         view: &ClusterView,
         writer: &mut Writer<'_>,
     ) -> Step {
-        if self.hub.busy(now.instant).is_some() {
-            return crate::begin(self, args, now, view, writer);
-        }
-        let command = point.command;
+        let (named, is_checked) = match classified {
+            Classified::Point(point) => (Some(point.command), self.hub.busy(now.instant).is_none()),
+            Classified::Other(row) => (row.map(|row| row.0), false),
+        };
+        let Some(command) = named.filter(|_| is_checked) else {
+            return begin_named(self, named, args, now, view, writer);
+        };
         self.note(command, now.instant);
         writer.set_protocol(self.protocol());
         let step =

@@ -71,8 +71,16 @@ pub(crate) fn by_full_name(name: &[u8]) -> Option<&'static Command> {
 
 /// Finds the command or subcommand for an argument list.
 pub(crate) fn find(args: &[&[u8]]) -> Result<&'static Command, Refusal> {
+    resolve(args.first().and_then(|name| command(name)), args)
+}
+
+/// Like [`find`], with the result of [`command`] for the name.
+pub(crate) fn resolve(
+    named: Option<&'static Command>,
+    args: &[&[u8]],
+) -> Result<&'static Command, Refusal> {
     let (name, rest) = args.split_first().expect("a command has a name");
-    let found = command(name).ok_or_else(|| unknown(name, rest))?;
+    let found = named.ok_or_else(|| unknown(name, rest))?;
     match rest.first() {
         Some(word) if !found.subcommands.is_empty() => {
             subcommand(found, word).ok_or_else(|| unknown_subcommand(found, word))

@@ -44,14 +44,10 @@ impl Client {
         let mut out = Vec::new();
         let protocol = self.session.protocol();
         let mut writer = Writer::new(&mut out, protocol);
-        let point = self.session.point_command(&args).map(|point| {
-            let step = self.session.begin_point_command(
-                &point,
-                &args,
-                Now::at(self.now),
-                &self.view,
-                &mut writer,
-            );
+        let point = self.point_command(&args).map(|point| {
+            let (classified, now) = (redis::Classified::Point(point), Now::at(self.now));
+            let step =
+                self.session.begin_classified(&classified, &args, now, &self.view, &mut writer);
             assert!(
                 matches!(step, Step::Calls { calls, .. } if calls == [call_of(point.call)]),
                 "{line}"
@@ -89,11 +85,16 @@ impl Client {
         }
     }
 
+    fn point_command<'a>(&self, args: &[&'a [u8]]) -> Option<PointCommand<'a>> {
+        let redis::Classified::Point(point) = self.session.classify(args) else { return None };
+        Some(point)
+    }
+
     /// Answers a command by a point read, if possible.
     fn point_read(&self, line: &str, node: &mut Lone) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-        let point = self.session.point_command(&args)?;
+        let point = self.point_command(&args)?;
         if point.call.operation.is_write() {
             return None;
         }
@@ -104,7 +105,7 @@ impl Client {
     fn answer_change(&self, line: &str, outcome: &Outcome) -> Option<Vec<u8>> {
         let args = words(line);
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
-        let point = self.session.point_command(&args)?;
+        let point = self.point_command(&args)?;
         let done = match (point.call.operation, outcome) {
             (PointOperation::Write(..), Outcome::Done) => PointResult::Written { is_new: true },
             (PointOperation::Write(..), Outcome::Integer(count)) => {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
-use redis::{AcksWanted, Now, Pending, PointCommand, Query, Session, Step};
+use redis::{AcksWanted, Classified, Now, Pending, PointCommand, Query, Session, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
@@ -205,14 +205,16 @@ impl State {
     /// Takes one command: classifies it, and runs it on the fast path if it can.
     #[inline]
     pub(super) fn take(&mut self, incoming: &mut Incoming<'_>) -> Started {
-        let point = self.session.point_command(incoming.args);
-        self.used_fast_path =
-            point.as_ref().is_some_and(|point| self.serve_point_command(point, incoming));
-        if self.used_fast_path { Started::Now } else { self.begin(point.as_ref(), incoming) }
+        let classified = self.session.classify(incoming.args);
+        self.used_fast_path = match &classified {
+            Classified::Point(point) => self.serve_point_command(point, incoming),
+            Classified::Other(_) => false,
+        };
+        if self.used_fast_path { Started::Now } else { self.begin(&classified, incoming) }
     }
 
     /// Begins a command that needs more than the fast path.
-    fn begin(&mut self, point: Option<&PointCommand<'_>>, incoming: &mut Incoming<'_>) -> Started {
+    fn begin(&mut self, classified: &Classified<'_>, incoming: &mut Incoming<'_>) -> Started {
         let Incoming { clients, args, now, .. } = *incoming;
         if let Some(until) = self.session.paused_until(args, now.instant) {
             return Started::Paused(until);
@@ -223,9 +225,8 @@ impl State {
         {
             clients.measure_for_info(now);
         }
-        let begin = |writer: &mut Writer<'_>| match point {
-            Some(point) => session.begin_point_command(point, args, now, &view, writer),
-            None => redis::begin(session, args, now, &view, writer),
+        let begin = |writer: &mut Writer<'_>| {
+            session.begin_classified(classified, args, now, &view, writer)
         };
         match self.replies.begin(args, *incoming.at, begin) {
             Step::Reply => Started::Now,
