@@ -48,8 +48,7 @@ pub enum Family {
     ZsetFloor = 12,
     /// List elements by position.
     ListItem = 13,
-    /// Flag tokens.
-    Flag = 14,
+    // 14 is retired.
     /// HyperLogLog registers as one merged sketch.
     Sketch = 15,
     /// Stream entries: the node that added one, then its id.
@@ -79,31 +78,29 @@ pub struct CellAddress<'a> {
 }
 
 impl Family {
-    const ALL: [Self; 18] = [
-        Self::Clear,
-        Self::KeyExpiry,
-        Self::Register,
-        Self::RegisterCount,
-        Self::RegisterFloor,
-        Self::SetMember,
-        Self::MapField,
-        Self::MapCount,
-        Self::MapFloor,
-        Self::ZsetMember,
-        Self::ZsetCount,
-        Self::ZsetFloor,
-        Self::ListItem,
-        Self::Flag,
-        Self::Sketch,
-        Self::StreamEntry,
-        Self::StreamState,
-        Self::StreamMark,
-    ];
-
     /// Returns the family of a column's first byte.
     #[must_use]
-    pub fn from_byte(byte: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(byte).checked_sub(1)?).copied()
+    pub const fn from_byte(byte: u8) -> Option<Self> {
+        Some(match byte {
+            1 => Self::Clear,
+            2 => Self::KeyExpiry,
+            3 => Self::Register,
+            4 => Self::RegisterCount,
+            5 => Self::RegisterFloor,
+            6 => Self::SetMember,
+            7 => Self::MapField,
+            8 => Self::MapCount,
+            9 => Self::MapFloor,
+            10 => Self::ZsetMember,
+            11 => Self::ZsetCount,
+            12 => Self::ZsetFloor,
+            13 => Self::ListItem,
+            15 => Self::Sketch,
+            16 => Self::StreamEntry,
+            17 => Self::StreamState,
+            18 => Self::StreamMark,
+            _ => return None,
+        })
     }
 
     /// Returns whether a whole-key clear hides the family's versions. Counter entries and their
@@ -171,12 +168,11 @@ mod tests {
 
     #[test]
     fn families_keep_their_numbers() {
-        for (number, family) in (1u8..).zip(Family::ALL) {
-            assert_eq!(family as u8, number);
-            assert_eq!(Family::from_byte(number), Some(family));
+        for number in 0..=u8::MAX {
+            let is_used = (1..=18).contains(&number) && number != 14;
+            let read = Family::from_byte(number).map(|family| family as u8);
+            assert_eq!(read, is_used.then_some(number));
         }
-        assert_eq!(Family::from_byte(0), None);
-        assert_eq!(Family::from_byte(19), None);
     }
 
     #[test]

@@ -17,7 +17,6 @@ mod position;
 mod walk;
 
 pub mod counter;
-pub mod flag;
 pub mod float;
 pub mod key;
 pub mod list;

@@ -35,8 +35,6 @@ pub enum Kind {
     Zset,
     /// A list.
     List,
-    /// A flag.
-    Flag,
     /// A HyperLogLog.
     Sketch,
     /// A stream.
@@ -54,16 +52,8 @@ pub struct Kinds {
 
 impl Kind {
     /// All of them, in the order of their families.
-    const ALL: [Self; 8] = [
-        Self::String,
-        Self::Set,
-        Self::Map,
-        Self::Zset,
-        Self::List,
-        Self::Flag,
-        Self::Sketch,
-        Self::Stream,
-    ];
+    const ALL: [Self; 7] =
+        [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Sketch, Self::Stream];
 
     /// Returns the type that a family belongs to, if any.
     #[must_use]
@@ -76,7 +66,6 @@ impl Kind {
             Family::MapField | Family::MapCount | Family::MapFloor => Some(Self::Map),
             Family::ZsetMember | Family::ZsetCount | Family::ZsetFloor => Some(Self::Zset),
             Family::ListItem => Some(Self::List),
-            Family::Flag => Some(Self::Flag),
             Family::Sketch => Some(Self::Sketch),
         }
     }
@@ -89,7 +78,6 @@ impl Kind {
             Self::Map => Family::MapField,
             Self::Zset => Family::ZsetMember,
             Self::List => Family::ListItem,
-            Self::Flag => Family::Flag,
             Self::Sketch => Family::Sketch,
             Self::Stream => Family::StreamEntry,
         }
@@ -101,7 +89,7 @@ impl Kind {
             Self::String => Some(Part::String),
             Self::Map => Some(Part::Map),
             Self::Zset => Some(Part::Zset),
-            Self::Set | Self::List | Self::Flag | Self::Sketch | Self::Stream => None,
+            Self::Set | Self::List | Self::Sketch | Self::Stream => None,
         }
     }
 }

@@ -185,7 +185,6 @@ pub(crate) const fn expires_with_key(family: Family) -> bool {
         | Family::ZsetMember
         | Family::ZsetCount
         | Family::ListItem
-        | Family::Flag
         | Family::Sketch
         | Family::StreamEntry
         | Family::StreamState

@@ -2,7 +2,7 @@
 
 use cells::types::list::{End, Side};
 use cells::types::map::Path;
-use cells::types::{Draft, TypeError, flag, key, list, map, set, sketch, string, zset};
+use cells::types::{Draft, TypeError, key, list, map, set, sketch, string, zset};
 
 use crate::cluster::{Cluster, KEY, View};
 
@@ -13,13 +13,12 @@ pub(crate) enum Type {
     Map,
     Zset,
     List,
-    Flag,
     Sketch,
 }
 
 impl Type {
-    pub(crate) const ALL: [Self; 7] =
-        [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Flag, Self::Sketch];
+    pub(crate) const ALL: [Self; 6] =
+        [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Sketch];
 }
 
 /// A logical command, independent of cells.
@@ -114,10 +113,7 @@ fn write(
         Type::Map => map::set(view, KEY, &Path::field(&name), &text, draft).map(drop),
         Type::Zset => zset::add(view, KEY, &name, value as f64, draft).map(drop),
         Type::List => list::push(view, KEY, End::Back, &[&text, &name], draft),
-        Type::Flag => {
-            let switch = if value % 2 == 0 { flag::Switch::Off } else { flag::Switch::On };
-            flag::set(view, KEY, switch, draft)
-        }
+
         Type::Sketch => sketch::add(view, KEY, &[&text], draft).map(drop),
     }
 }
@@ -145,7 +141,6 @@ fn remove(of: Type, element: u8, view: &mut View<'_>, draft: &mut Draft) -> Resu
         Type::Map => map::remove(view, KEY, &Path::field(&name), draft).map(drop),
         Type::Zset => zset::remove(view, KEY, &name, draft).map(drop),
         Type::List => list::pop(view, KEY, End::Front, 1 + element as usize, draft).map(drop),
-        Type::Flag => flag::remove(view, KEY, draft).map(drop),
         Type::Sketch => key::delete(view, KEY, draft).map(drop),
     }
 }

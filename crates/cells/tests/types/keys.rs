@@ -3,7 +3,7 @@
 use cells::types::key::{self, Kind};
 use cells::types::list::{self, End};
 use cells::types::map::{self, Path};
-use cells::types::{flag, set, sketch, string, zset};
+use cells::types::{set, sketch, string, zset};
 
 use crate::cluster::{Cluster, KEY};
 use crate::commands::{Type, random_cluster};
@@ -36,9 +36,6 @@ fn a_key_reports_its_type_and_disappears_with_its_last_element() {
     cluster.run(0, |v, d| list::push(v, KEY, End::Back, &[b"x"], d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::List));
     cluster.run(0, |v, d| list::pop(v, KEY, End::Back, 1, d)).unwrap();
-    cluster.run(0, |v, d| flag::set(v, KEY, flag::Switch::Off, d)).unwrap();
-    assert_eq!(kind(&cluster), Some(Kind::Flag));
-    cluster.run(0, |v, d| flag::remove(v, KEY, d)).unwrap();
     cluster.run(0, |v, d| sketch::add(v, KEY, &[], d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::Sketch));
 }

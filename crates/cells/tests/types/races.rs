@@ -1,7 +1,6 @@
 //! Concurrent writes: one test per guarantee.
 
 use causality::Millis;
-use cells::types::flag::{self, Bias, Switch};
 use cells::types::key::{self, Kind};
 use cells::types::list::{self, End};
 use cells::types::map::{self, Path};
@@ -251,19 +250,6 @@ fn the_newest_type_hides_a_concurrent_one_and_del_removes_both() {
     let cluster = settled(cluster);
     assert_eq!(cluster.query(1, |view| key::kinds(view, KEY)), None);
     assert!(cluster.replicas[1].cells.is_empty());
-}
-
-#[test]
-fn the_bias_resolves_concurrent_flag_writes() {
-    let mut cluster = Cluster::new(2);
-    cluster.run(0, |view, draft| flag::set(view, KEY, Switch::On, draft)).unwrap();
-    cluster.run(1, |view, draft| flag::set(view, KEY, Switch::Off, draft)).unwrap();
-    let mut cluster = settled(cluster);
-    assert_eq!(cluster.query(0, |view| flag::get(view, KEY, Bias::On)), Some(Switch::On));
-    assert_eq!(cluster.query(0, |view| flag::get(view, KEY, Bias::Off)), Some(Switch::Off));
-    cluster.run(1, |view, draft| flag::set(view, KEY, Switch::Off, draft)).unwrap();
-    let cluster = settled(cluster);
-    assert_eq!(cluster.query(0, |view| flag::get(view, KEY, Bias::On)), Some(Switch::Off));
 }
 
 #[test]

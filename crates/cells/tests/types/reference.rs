@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cells::types::flag::{self, Bias, Switch};
 use cells::types::map::{self, Path};
 use cells::types::{set, string, zset};
 use cells::{Family, OwnedBody};
@@ -192,28 +191,5 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
             assert!(members.is_sorted_by(|a, b| (a.1, &a.0) <= (b.1, &b.0)), "seed {seed}");
         }
         _ => {}
-    }
-}
-
-#[test]
-fn flags_match_the_reference_under_each_bias() {
-    for seed in 0..seed_count(150) {
-        let (mut cluster, steps) = random_cluster(seed, Type::Flag, 30);
-        cluster.settle(&mut fastrand::Rng::with_seed(seed));
-        let written = History { cluster: &cluster, steps: &steps }.written();
-        let switches: Vec<bool> = written.values().flatten().map(|value| value % 2 != 0).collect();
-        let switch = |on: bool| if on { Switch::On } else { Switch::Off };
-        let expected = (!switches.is_empty()).then(|| switch(switches.contains(&true)));
-        assert_eq!(
-            cluster.query(0, |view| flag::get(view, KEY, Bias::On)),
-            expected,
-            "seed {seed}"
-        );
-        let expected = (!switches.is_empty()).then(|| switch(!switches.contains(&false)));
-        assert_eq!(
-            cluster.query(0, |view| flag::get(view, KEY, Bias::Off)),
-            expected,
-            "seed {seed}"
-        );
     }
 }

@@ -283,6 +283,6 @@ fn cell_views(rng: &mut Rng) -> Vec<u8> {
             put_part(&mut out, payload);
         }
     }
-    out.extend_from_slice(&[Family::Flag as u8, 0]);
+    out.extend_from_slice(&[Family::Sketch as u8, 0]);
     out
 }

@@ -47,7 +47,6 @@ pub(super) const fn word(kind: Kind) -> &'static str {
         Kind::Map => "hash",
         Kind::Zset => "zset",
         Kind::List => "list",
-        Kind::Flag => "flag",
         Kind::Stream => "stream",
     }
 }
