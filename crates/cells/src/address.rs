@@ -103,6 +103,12 @@ impl Family {
         })
     }
 
+    /// Returns the family of a column, or `None` for one of a future format.
+    #[must_use]
+    pub fn of_column(column: &[u8]) -> Option<Self> {
+        Self::from_byte(*column.first()?)
+    }
+
     /// Returns whether a whole-key clear hides the family's versions. Counter entries and their
     /// floors carry the effect of superseded values, so a clear raises floors instead.
     #[must_use]
@@ -152,7 +158,7 @@ impl<'a> CellAddress<'a> {
     /// Returns the family, or `None` for a column of a future format.
     #[must_use]
     pub fn family(self) -> Option<Family> {
-        Family::from_byte(*self.column.first()?)
+        Family::of_column(self.column)
     }
 
     /// Returns the subkey after the family byte.

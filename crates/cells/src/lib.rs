@@ -18,7 +18,7 @@ pub mod types;
 pub use address::{CellAddress, Family, KeyAddress, Keyspace};
 pub use apply::{Effect, Facts, apply};
 pub use cell::{Cell, Version};
-pub use change::{Change, ReadCells, ReadControl, ReadError};
+pub use change::{Change, ReadCells, ReadControl};
 pub use digest::{CellHash, element_digest};
 pub use families::Families;
 pub use op::{Body, Insert, Op, OwnedBody, OwnedCellAddress, OwnedOp};

@@ -14,7 +14,6 @@ mod item;
 mod key_expiry;
 mod number;
 mod position;
-mod walk;
 
 pub mod counter;
 pub mod float;
@@ -31,7 +30,7 @@ pub mod zset;
 
 pub use answer::{ANSWER_SIZE_MAX, AnswerSize};
 pub use draft::{Draft, History, RangeClear};
-pub use elements::{Elements, Scores};
+pub use elements::Elements;
 pub use error::TypeError;
 pub use fixed::Fixed;
 pub use item::Item;

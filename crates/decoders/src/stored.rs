@@ -6,10 +6,7 @@
 use causality::{Actor, Clock, Dot, HybridTime, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
 use cells::types::{list, map, set, string};
-use cells::{
-    Body, CellAddress, Change, Family, Insert, KeyAddress, Keyspace, Op, ReadCells as _,
-    ReadControl,
-};
+use cells::{Body, CellAddress, Change, Family, Insert, KeyAddress, Keyspace, Op, ReadControl};
 use replica::{Condition, Replica, ReplicaError, SealedDetail, Settings};
 use storage::{Entry, EntryId, MemoryStore, Row, Store};
 use wire::shard::{CellsRequest, Detail, OpsRequest, SealedPart, Sealing};
@@ -182,17 +179,20 @@ fn give_everything(replica: &Replica, store: &mut MemoryStore) {
 
 /// Looks at the key as every data type.
 pub(crate) fn view_everything(replica: &Replica, store: &mut MemoryStore) {
-    let mut reader = replica.reader(store, NOW);
-    let _ = string::get(&mut reader, KEY);
-    let _ = string::siblings(&mut reader, KEY);
-    let _ = set::members(&mut reader, KEY);
-    let _ = cells::types::Elements { cells: &mut reader, key: KEY, family: Family::SetMember }
-        .page(Some(b"m"), 3, |_| true);
-    let _ = map::below(&mut reader, KEY, &map::Path::default());
-    let _ = zset::members(&mut reader, KEY);
-    let _ = list::range(&mut reader, KEY, -100, 100);
-    let _ = (set::count(&mut reader, KEY), map::count(&mut reader, KEY));
-    let _ = (zset::count(&mut reader, KEY), list::count(&mut reader, KEY));
-    let _ = reader.scan_scores(KEY, None, Toward::Up, &mut |_| ReadControl::Continue);
-    let _ = reader.scan_scores(KEY, None, Toward::Down, &mut |_| ReadControl::Continue);
+    let Ok(mut reader) = replica.reader(store, KEY, NOW) else { return };
+    let _ = string::get(&mut reader);
+    let _ = string::siblings(&mut reader);
+    let _ = set::members(&mut reader);
+    let _ = cells::types::Elements { cells: &mut reader, family: Family::SetMember }.page(
+        Some(b"m"),
+        3,
+        |_| true,
+    );
+    let _ = map::below(&mut reader, &map::Path::default());
+    let _ = zset::members(&mut reader);
+    let _ = list::range(&mut reader, -100, 100);
+    let _ = (set::count(&mut reader), map::count(&mut reader));
+    let _ = (zset::count(&mut reader), list::count(&mut reader));
+    let _ = reader.scan_scores(None, Toward::Up, |_| ReadControl::Continue);
+    let _ = reader.scan_scores(None, Toward::Down, |_| ReadControl::Continue);
 }

@@ -18,9 +18,10 @@ mod strings;
 mod zsets;
 
 use api::{Call, CallError, Operation, Outcome, StringOperation};
+use cells::KeyAddress;
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use crate::context::Context;
 use crate::effect::Effect;
@@ -106,15 +107,16 @@ fn execute_on_key(
         return Err(CallError::TooManyWrites);
     }
     let group = replica.lend_group();
-    let reader = replica.reader(&mut cx.store, read_time).over(group);
-    let mut reader = reader.with_budget(limits.command_reads_max as u64);
+    let reader = replica.reader_over(&mut cx.store, key, read_time, group);
+    let mut reader = reader.map_err(|error| call_error(error.into()))?;
+    reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let outcome = match on_stream {
-        Some(operation) => streams::run(&mut reader, key, operation, &mut draft),
-        None => run(&mut reader, key, &call.operation, &mut draft, contexts),
+        Some(operation) => streams::run(&mut reader, operation, &mut draft),
+        None => run(&mut reader, &call.operation, &mut draft, contexts),
     };
     let written = draft.changes().len();
-    let begun = key::begin(&mut reader, key, &mut draft);
+    let begun = key::begin(&mut reader, &mut draft);
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     if reader.budget_left().is_none() {
@@ -140,21 +142,20 @@ fn execute_on_key(
     Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
 }
 
-fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn run(
+    cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
     contexts: Contexts<'_>,
 ) -> Evaluated {
     match operation {
         Operation::Get | Operation::Set { .. } | Operation::Increment { .. } => {
-            strings::run(cells, key, operation, draft)
+            strings::run(cells, operation, draft)
         }
-        Operation::Siblings => strings::siblings(cells, key, contexts),
+        Operation::Siblings => strings::siblings(cells, contexts),
         Operation::String(StringOperation::Resolve { value, lifetime, context }) => {
             let seen = contexts.open(context).map_err(|_| Stop::BadContext)?;
-            strings::resolve(cells, key, (value.as_deref(), *lifetime), &seen, draft)
+            strings::resolve(cells, (value.as_deref(), *lifetime), &seen, draft)
         }
         Operation::Delete
         | Operation::Exists
@@ -162,7 +163,7 @@ fn run<R: ReadCells>(
         | Operation::ExpireAt { .. }
         | Operation::ExpireIf { .. }
         | Operation::Persist
-        | Operation::ExpiryOf => keys::run(cells, key, operation, draft),
+        | Operation::ExpiryOf => keys::run(cells, operation, draft),
         Operation::Atomic { .. }
         | Operation::OnShard { .. }
         | Operation::Batch(_)
@@ -176,7 +177,7 @@ fn run<R: ReadCells>(
         | Operation::SetCount
         | Operation::SetReplace { .. }
         | Operation::SetPick { .. }
-        | Operation::SetPop { .. } => sets::run(cells, key, operation, draft),
+        | Operation::SetPop { .. } => sets::run(cells, operation, draft),
         Operation::MapSet { .. }
         | Operation::MapGet { .. }
         | Operation::MapAll
@@ -185,16 +186,14 @@ fn run<R: ReadCells>(
         | Operation::MapSetAbsent { .. }
         | Operation::MapIncrement { .. }
         | Operation::MapIncrementDecimal { .. }
-        | Operation::MapPick { .. } => maps::run(cells, key, operation, draft),
-        Operation::Page { of, after, limit } => {
-            pages::run(cells, key, *of, (after.as_deref(), *limit))
-        }
-        Operation::String(operation) => strings::run_more(cells, key, operation, draft),
-        Operation::Fields(operation) => fields::run(cells, key, operation, draft),
-        Operation::List(operation) => lists::run(cells, key, operation, draft),
+        | Operation::MapPick { .. } => maps::run(cells, operation, draft),
+        Operation::Page { of, after, limit } => pages::run(cells, *of, (after.as_deref(), *limit)),
+        Operation::String(operation) => strings::run_more(cells, operation, draft),
+        Operation::Fields(operation) => fields::run(cells, operation, draft),
+        Operation::List(operation) => lists::run(cells, operation, draft),
         Operation::SketchAdd { .. } | Operation::SketchGet | Operation::SketchMerge { .. } => {
-            sketches::run(cells, key, operation, draft)
+            sketches::run(cells, operation, draft)
         }
-        Operation::Zset(operation) => zsets::run(cells, key, operation, draft),
+        Operation::Zset(operation) => zsets::run(cells, operation, draft),
     }
 }

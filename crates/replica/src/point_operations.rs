@@ -11,7 +11,7 @@ use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
-use crate::format::{decode_cell, only_version};
+use crate::format::only_version;
 use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
 
@@ -95,7 +95,7 @@ impl Replica {
         let mut removed = Dots::new();
         let before = match before.as_slice() {
             [] => Cell::default(),
-            row => decode_cell(row).map_err(|source| self.damaged("row", source))?,
+            row => self.decode_row(row)?,
         };
         if before.live.iter().any(|version| version.expiry.is_some()) {
             return Ok(None);

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
+use cells::Cell;
 use merkle::Tree;
 use storage::{Entry, Store};
 use wire::shard::Summary;
@@ -19,7 +20,7 @@ use crate::anti_entropy::clock_cutoff::{CachedHash, MintTimes};
 use crate::anti_entropy::key_exchange::LogKeyIndex;
 use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
-use crate::format::{decode_record, decode_state, encode_state};
+use crate::format::{decode_cell, decode_record, decode_state, encode_state};
 use crate::index::ranks::Ranks;
 use crate::index::reused_keys::ReusedKeys;
 use crate::index::totals::Totals;
@@ -334,6 +335,12 @@ impl Replica {
         source: codec::DecodeError,
     ) -> ReplicaError {
         ReplicaError::Damaged { shard: self.shard, what, source }
+    }
+
+    /// Decodes the row of a cell.
+    #[inline]
+    pub(crate) fn decode_row<'a>(&self, row: &'a [u8]) -> Result<Cell<'a>, ReplicaError> {
+        decode_cell(row).map_err(|source| self.damaged("row", source))
     }
 
     pub(crate) const fn check_serving(&self) -> Result<(), ReplicaError> {

@@ -24,7 +24,6 @@ use storage::{Row, ScanControl, Store};
 use wire::shard::Sealing;
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{Index, read_index_cell};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
@@ -349,7 +348,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         for cell in self.cells_with_gone(store)? {
             let bytes = self.read_row(store, cell.borrow())?;
-            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let old = self.decode_row(&bytes)?;
             let mut new = old.clone();
             new.gone.retain(|dot| keep(self, *dot));
             self.replace_cell(store, cell.borrow(), &old, &new)?;

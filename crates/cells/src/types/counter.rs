@@ -26,9 +26,8 @@ use codec::{DecodeError, Reader, put_varint};
 use smallvec::SmallVec;
 
 use super::pick::Ordered;
-use super::walk::walk;
 use super::{Draft, Elements, Fixed, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Cell, Family, ReadCells, ReadControl};
 
 pub use integer::{begin, grow};
 pub(crate) use sweep::reset_entry;
@@ -108,15 +107,14 @@ impl Observed {
     }
 
     /// Raises a string's floors to these amounts, also where the entries have not arrived yet.
-    pub(crate) fn reset<R: ReadCells>(
+    pub(crate) fn reset(
         &self,
-        cells: &mut R,
-        key: KeyAddress<'_>,
+        cells: &mut impl ReadCells,
         draft: &mut Draft,
     ) -> Result<(), TypeError> {
         for &(birth, counted) in &self.0 {
             let column = column(Part::String.floor(), &[], birth);
-            let entry = sweep::read_entry(cells, key, Part::String, &column[1..])?;
+            let entry = sweep::read_entry(cells, Part::String, &column[1..])?;
             Entry { counted, ..entry }.reset(column, draft);
         }
         Ok(())
@@ -277,18 +275,13 @@ impl Tally {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn tally<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    part: Part,
-    subkey: &[u8],
-) -> Result<Tally, TypeError> {
+pub fn tally(cells: &mut impl ReadCells, part: Part, subkey: &[u8]) -> Result<Tally, TypeError> {
     let mut tally = Tally::default();
-    let families = cells.families(key)?;
+    let families = cells.families();
     if !families.may_have(part.count()) {
         return Ok(tally);
     }
-    walk(cells, key, &part.count().column(subkey), |rest, cell| {
+    cells.scan_prefix(&part.count().column(subkey), |rest, cell| {
         if rest.len() != BIRTH_SIZE {
             // The entry of a field further down the same path.
             return Ok(ReadControl::Continue);
@@ -300,7 +293,7 @@ pub fn tally<R: ReadCells>(
         Ok(ReadControl::Continue)
     })?;
     if !tally.entries.is_empty() && families.may_have(part.floor()) {
-        read_floors(cells, key, part, subkey, &mut tally)?;
+        read_floors(cells, part, subkey, &mut tally)?;
     }
     Ok(tally)
 }
@@ -309,20 +302,19 @@ pub fn tally<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn tallies<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn tallies(
+    cells: &mut impl ReadCells,
     part: Part,
 ) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
     let mut tallies: BTreeMap<Vec<u8>, Tally> = BTreeMap::new();
-    walk(cells, key, &[part.count() as u8], |rest, cell| {
+    cells.scan_prefix(&[part.count() as u8], |rest, cell| {
         let (subkey, birth) = split_birth(rest, part.count())?;
         let entry = tallies.entry(subkey.to_vec()).or_default().entry(birth);
         entry.counted = Amounts::of(cell, part.count())?;
         entry.counted_dots = cell.dots();
         Ok(ReadControl::Continue)
     })?;
-    walk(cells, key, &[part.floor() as u8], |rest, cell| {
+    cells.scan_prefix(&[part.floor() as u8], |rest, cell| {
         let (subkey, birth) = split_birth(rest, part.floor())?;
         let entry = tallies.entry(subkey.to_vec()).or_default().entry(birth);
         entry.floor = Amounts::of(cell, part.floor())?;
@@ -333,22 +325,17 @@ pub fn tallies<R: ReadCells>(
 }
 
 /// Whether a type that has no registers exists through an increment that was not reset.
-pub(crate) fn has_any<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    part: Part,
-) -> Result<bool, TypeError> {
-    match cells.cardinality(key, part)? {
+pub(crate) fn has_any(cells: &mut impl ReadCells, part: Part) -> Result<bool, TypeError> {
+    match cells.cardinality(part)? {
         Some(count) => Ok(count > 0),
-        None => Ok(!page(cells, key, part, (&[], &[]), 1, |_| true)?.is_empty()),
+        None => Ok(!page(cells, part, (&[], &[]), 1, |_| true)?.is_empty()),
     }
 }
 
 /// Returns the subkeys of up to `limit` counters that were not reset, in order: those that begin
 /// with `prefix`, from `from` on, and fit.
-pub(crate) fn page<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(crate) fn page(
+    cells: &mut impl ReadCells,
     part: Part,
     (prefix, from): (&[u8], &[u8]),
     limit: usize,
@@ -357,12 +344,12 @@ pub(crate) fn page<R: ReadCells>(
     let (family, mut from) = (part.count(), from.to_vec());
     let mut found: Vec<Vec<u8>> = Vec::new();
     while found.len() < limit
-        && let Some(name) = (Elements { cells, key, family }).first_from(&from)?
+        && let Some(name) = (Elements { cells, family }).first_from(&from)?
         && name.starts_with(prefix)
     {
         let (subkey, _) = split_birth(&name, family)?;
         let is_new = found.last().is_none_or(|last| last != subkey);
-        if is_new && fits(subkey) && tally(cells, key, part, subkey)?.total().is_some() {
+        if is_new && fits(subkey) && tally(cells, part, subkey)?.total().is_some() {
             found.push(subkey.to_vec());
         }
         from = [&name[..], &[0]].concat();
@@ -370,14 +357,13 @@ pub(crate) fn page<R: ReadCells>(
     Ok(found)
 }
 
-fn read_floors<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn read_floors(
+    cells: &mut impl ReadCells,
     part: Part,
     subkey: &[u8],
     tally: &mut Tally,
 ) -> Result<(), TypeError> {
-    walk(cells, key, &part.floor().column(subkey), |rest, cell| {
+    cells.scan_prefix(&part.floor().column(subkey), |rest, cell| {
         if rest.len() != BIRTH_SIZE {
             return Ok(ReadControl::Continue);
         }

@@ -3,15 +3,15 @@
 use thiserror::Error;
 
 use super::stream::StreamError;
-use crate::{Family, ReadError};
+use crate::Family;
 
 /// Why a command was refused. Nothing was changed; a draft that was handed in is to be dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum TypeError {
     /// The underlying read failed.
-    #[error(transparent)]
-    Read(#[from] ReadError),
+    #[error("reading failed: {0}")]
+    Read(String),
     /// A stream command failed.
     #[error(transparent)]
     Stream(#[from] StreamError),

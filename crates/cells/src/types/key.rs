@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use super::counter::{Part, has_any, reset_entry, tallies};
 use super::{Draft, KeyExpiry, TypeError, key_expiry, string};
-use crate::{Cell, Change, Families, Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
 const CELL_COUNT_MAX: usize = 4;
@@ -19,8 +19,6 @@ const SAMPLED_COUNT_MAX: usize = 8;
 
 /// Where the cells of types begin.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
-
-type Visit<'v> = dyn FnMut(Family, &[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
 
 /// The type of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -98,20 +96,20 @@ impl Kind {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn kinds<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Kinds>, TypeError> {
-    let families = cells.families(key)?;
+pub fn kinds(cells: &mut impl ReadCells) -> Result<Option<Kinds>, TypeError> {
+    let families = cells.families();
     if families.is_plain() {
-        let is_there = has_element(cells, key, Family::Register)?;
+        let is_there = has_element(cells, Family::Register)?;
         return Ok(is_there.then(|| Kinds { shown: Kind::String, hidden: Vec::new() }));
     }
     let mut present = SmallVec::<[Kind; 2]>::new();
     for kind in Kind::ALL {
-        if shows(cells, key, kind, families)? {
+        if shows(cells, kind, families)? {
             present.push(kind);
         }
     }
     if present.len() > 1 {
-        let newest = |kind: &Kind| newest(cells, key, *kind);
+        let newest = |kind: &Kind| newest(cells, *kind);
         let times = present.iter().map(newest).collect::<Result<Vec<_>, _>>()?;
         let at = (0..times.len()).max_by_key(|at| times[*at]).expect("there are several");
         present.swap(0, at);
@@ -122,34 +120,27 @@ pub fn kinds<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<
 }
 
 /// Returns true if the key is certain, without reading its cells, to be absent or of this type.
-///
-/// # Errors
-/// Reading failed.
-pub fn is_absent_or_kind<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    kind: Kind,
-) -> Result<bool, TypeError> {
-    let families = cells.families(key)?;
+pub fn is_absent_or_kind(cells: &impl ReadCells, kind: Kind) -> bool {
+    let families = cells.families();
     let may_have = |other: Kind| {
         families.may_have(other.first_family())
             || other == Kind::Stream && families.may_have(Family::StreamState)
             || other.part().is_some_and(|part| families.may_have(part.count()))
     };
-    Ok(!Kind::ALL.into_iter().any(|other| other != kind && may_have(other)))
+    !Kind::ALL.into_iter().any(|other| other != kind && may_have(other))
 }
 
 /// Returns whether the key exists.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn exists<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
-    let families = cells.families(key)?;
+pub fn exists(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+    let families = cells.families();
     if families.is_plain() {
-        return has_element(cells, key, Family::Register);
+        return has_element(cells, Family::Register);
     }
     for kind in Kind::ALL {
-        if shows(cells, key, kind, families)? {
+        if shows(cells, kind, families)? {
             return Ok(true);
         }
     }
@@ -160,15 +151,12 @@ pub fn exists<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, 
 ///
 /// # Errors
 /// Reading failed.
-pub fn approximate_write_time<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<HybridTime, TypeError> {
+pub fn approximate_write_time(cells: &mut impl ReadCells) -> Result<HybridTime, TypeError> {
     let (mut newest, mut left) = (HybridTime::default(), SAMPLED_COUNT_MAX);
-    scan_types(cells, key, &FIRST_TYPE, &mut |_, _, cell| {
+    scan_types(cells, &FIRST_TYPE, |_, _, cell| {
         newest = newest.max(cell.newest());
         left -= 1;
-        Ok(if left == 0 { ReadControl::Stop } else { ReadControl::Continue })
+        if left == 0 { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     Ok(newest)
 }
@@ -178,15 +166,11 @@ pub fn approximate_write_time<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn delete<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    let was_there = exists(cells, key)?;
+pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
+    let was_there = exists(cells)?;
     let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
-    match few_cells(cells, key)? {
+    let record = KeyExpiry::read(cells)?;
+    match few_cells(cells)? {
         Some(removals) => {
             removals.into_iter().for_each(|removal| draft.push(removal));
             if record.expiry(now).is_some() {
@@ -203,7 +187,7 @@ pub fn delete<R: ReadCells>(
         }
     }
     for part in Part::ALL {
-        for (subkey, tally) in tallies(cells, key, part)? {
+        for (subkey, tally) in tallies(cells, part)? {
             tally.reset(part, &subkey, draft);
         }
     }
@@ -214,17 +198,14 @@ pub fn delete<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn expiry<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Option<Millis>, TypeError> {
-    if let Some(shown) = string::shown(cells, key)? {
+pub fn expiry(cells: &mut impl ReadCells) -> Result<Option<Millis>, TypeError> {
+    if let Some(shown) = string::shown(cells)? {
         return Ok(shown.expiry);
     }
     let now = cells.now();
-    let expiry = KeyExpiry::read(cells, key)?.expiry(now);
+    let expiry = KeyExpiry::read(cells)?.expiry(now);
     // The record outlives the last element.
-    Ok(if expiry.is_some() && exists(cells, key)? { expiry } else { None })
+    Ok(if expiry.is_some() && exists(cells)? { expiry } else { None })
 }
 
 /// Sets the key's expiry; returns whether the key exists. Of two concurrent expiries the later one
@@ -233,28 +214,23 @@ pub fn expiry<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn expire<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn expire(
+    cells: &mut impl ReadCells,
     end: Millis,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    change_expiry(cells, key, Some(end), draft)
+    change_expiry(cells, Some(end), draft)
 }
 
 /// Removes the key's expiry; returns whether the key exists and had one.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn persist<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    if expiry(cells, key)?.is_none() {
+pub fn persist(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
+    if expiry(cells)?.is_none() {
         return Ok(false);
     }
-    change_expiry(cells, key, None, draft)
+    change_expiry(cells, None, draft)
 }
 
 /// Makes a draft that writes elements to an expired key start it afresh: its writes are later than
@@ -262,15 +238,11 @@ pub fn persist<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn begin<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    if draft.changes().is_empty() || !cells.families(key)?.may_have(Family::KeyExpiry) {
+pub fn begin(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    if draft.changes().is_empty() || !cells.families().may_have(Family::KeyExpiry) {
         return Ok(());
     }
-    let family = |change: &Change| change.column.first().and_then(|byte| Family::from_byte(*byte));
+    let family = |change: &Change| Family::of_column(&change.column);
     let is_written = |change: &Change| {
         change.insert.is_some() && family(change).is_some_and(key_expiry::expires_with_key)
     };
@@ -279,10 +251,10 @@ pub fn begin<R: ReadCells>(
         return Ok(());
     }
     let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
+    let record = KeyExpiry::read(cells)?;
     draft.write_after(record.expired_before(now));
     let keeps_expiry = draft.clears_key() || draft.changes().iter().any(sets_expiry);
-    if !keeps_expiry && record.expiry(now).is_some() && !exists(cells, key)? {
+    if !keeps_expiry && record.expiry(now).is_some() && !exists(cells)? {
         record.change(cells, None, draft);
     }
     Ok(())
@@ -309,32 +281,31 @@ pub struct ReapLimits {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn reap<R: ReadCells>(
-    stored: &mut R,
-    key: KeyAddress<'_>,
+pub fn reap(
+    stored: &mut impl ReadCells,
     from: Option<&[u8]>,
     limits: ReapLimits,
     draft: &mut Draft,
 ) -> Result<Option<Vec<u8>>, TypeError> {
     let now = limits.complete_until;
-    let record = KeyExpiry::read(stored, key)?;
+    let record = KeyExpiry::read(stored)?;
     if !record.has_expired(now) {
         return Ok(None);
     }
     let (mut removals, mut counts) = (Vec::new(), Vec::new());
     let (mut visited, mut next, mut shows) = (0, None, false);
     let first = from.unwrap_or(&FIRST_TYPE);
-    scan_types(stored, key, first, &mut |family, column, cell| {
+    scan_types(stored, first, |family, column, cell| {
         if visited == limits.visit_max || removals.len() + counts.len() == limits.count_max {
             next = Some(column.to_vec());
-            return Ok(ReadControl::Stop);
+            return ReadControl::Stop;
         }
         visited += 1;
         let hidden = cell.live.iter().filter(|version| record.hides(family, version, now));
         let removed: Dots = hidden.map(|version| version.dot).collect();
         shows |= removed.len() < cell.live.len();
         if removed.is_empty() {
-            return Ok(ReadControl::Continue);
+            return ReadControl::Continue;
         }
         let removal = Change { column: column.to_vec(), removed, insert: None };
         if let Some(part) = Part::of_count(family) {
@@ -342,7 +313,7 @@ pub fn reap<R: ReadCells>(
         } else {
             removals.push(removal);
         }
-        Ok(ReadControl::Continue)
+        ReadControl::Continue
     })?;
     let has_seen_all = from.is_none() && next.is_none();
     let is_over = record.expiry(now).is_none() && record.expired_before(now) < limits.forget_before;
@@ -355,7 +326,7 @@ pub fn reap<R: ReadCells>(
     }
     removals.into_iter().for_each(|removal| draft.push(removal));
     for (part, entry) in counts {
-        reset_entry(stored, key, part, &entry.column[1..], draft)?;
+        reset_entry(stored, part, &entry.column[1..], draft)?;
     }
     if has_seen_all && is_over {
         record.forget(draft);
@@ -363,33 +334,27 @@ pub fn reap<R: ReadCells>(
     Ok(next)
 }
 
-fn change_expiry<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn change_expiry(
+    cells: &mut impl ReadCells,
     end: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    if !exists(cells, key)? {
+    if !exists(cells)? {
         return Ok(false);
     }
-    string::touch(cells, key, end, draft)?;
+    string::touch(cells, end, draft)?;
     let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
-    if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells, key)?) {
+    let record = KeyExpiry::read(cells)?;
+    if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells)?) {
         record.change(cells, end, draft);
     }
     Ok(true)
 }
 
 /// Returns whether a type has an element, or an increment that was not reset.
-fn shows<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    kind: Kind,
-    families: Families,
-) -> Result<bool, TypeError> {
+fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<bool, TypeError> {
     let mut has = |family| match families.surely_has(family) {
-        false if families.may_have(family) => has_element(cells, key, family),
+        false if families.may_have(family) => has_element(cells, family),
         is_sure => Ok(is_sure),
     };
     let has_elements =
@@ -398,87 +363,65 @@ fn shows<R: ReadCells>(
         Some(part) if !has_elements && families.may_have(part.count()) => {
             // An increment is visible unless a floor hides it.
             let is_sure = families.surely_has(part.count()) && !families.may_have(part.floor());
-            Ok(is_sure || has_any(cells, key, part)?)
+            Ok(is_sure || has_any(cells, part)?)
         }
         _ => Ok(has_elements),
     }
 }
 
-fn has_element<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    family: Family,
-) -> Result<bool, TypeError> {
+fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {
     if family == Family::Register {
-        return Ok(cells.read(key, &family.column(&[]), |cell| !cell.live.is_empty())?);
+        return cells.read(&family.column(&[]), |cell| !cell.live.is_empty());
     }
     let mut is_found = false;
-    cells.scan_prefix(key, (&[family as u8], &[family as u8]), &mut |column, _| {
-        is_found = column.first() == Some(&(family as u8));
-        ReadControl::Stop
+    cells.scan_prefix(&[family as u8], |_, _| {
+        is_found = true;
+        Ok(ReadControl::Stop)
     })?;
     Ok(is_found)
 }
 
-fn newest<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    kind: Kind,
-) -> Result<HybridTime, TypeError> {
+fn newest(cells: &mut impl ReadCells, kind: Kind) -> Result<HybridTime, TypeError> {
     let mut newest = HybridTime::default();
-    scan_types(cells, key, &FIRST_TYPE, &mut |family, _, cell| {
+    scan_types(cells, &FIRST_TYPE, |family, _, cell| {
         // Floors are traces of deletions, not live data.
         if Kind::of(family) == Some(kind) && !family.is_floor() {
             newest = newest.max(cell.newest());
         }
-        Ok(ReadControl::Continue)
+        ReadControl::Continue
     })?;
     Ok(newest)
 }
 
-fn needs_expiry_record<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<bool, TypeError> {
+fn needs_expiry_record(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     let mut found = false;
-    scan_types(cells, key, &FIRST_TYPE, &mut |family, _, _| {
+    scan_types(cells, &FIRST_TYPE, |family, _, _| {
         found = key_expiry::expires_with_key(family);
-        Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
+        if found { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     Ok(found)
 }
 
 /// Returns removals of all that a clear would hide, unless that is more than a few cells.
-fn few_cells<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Option<Vec<Change>>, TypeError> {
+fn few_cells(cells: &mut impl ReadCells) -> Result<Option<Vec<Change>>, TypeError> {
     let mut removals = Vec::new();
-    scan_types(cells, key, &FIRST_TYPE, &mut |family, column, cell| {
+    scan_types(cells, &FIRST_TYPE, |family, column, cell| {
         if family.is_clearable() {
             removals.push(Change { column: column.to_vec(), removed: cell.dots(), insert: None });
         }
-        Ok(if removals.len() > CELL_COUNT_MAX { ReadControl::Stop } else { ReadControl::Continue })
+        if removals.len() > CELL_COUNT_MAX { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     Ok((removals.len() <= CELL_COUNT_MAX).then_some(removals))
 }
 
 /// Visits the cells of the key's types; cells of a future format are passed over.
-fn scan_types<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn scan_types(
+    cells: &mut impl ReadCells,
     from: &[u8],
-    visit: &mut Visit<'_>,
+    mut visit: impl FnMut(Family, &[u8], &Cell<'_>) -> ReadControl,
 ) -> Result<(), TypeError> {
-    let mut failed = Ok(());
-    cells.scan(key, from, &mut |column, cell| {
-        let Some(family) = column.first().and_then(|byte| Family::from_byte(*byte)) else {
-            return ReadControl::Continue;
-        };
-        visit(family, column, cell).unwrap_or_else(|error| {
-            failed = Err(error);
-            ReadControl::Stop
-        })
-    })?;
-    failed
+    cells.scan(&[], from, |column, cell| {
+        let family = Family::of_column(column);
+        Ok(family.map_or(ReadControl::Continue, |family| visit(family, column, cell)))
+    })
 }

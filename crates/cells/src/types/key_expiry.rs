@@ -22,7 +22,7 @@ use causality::{Clock, Dot, Dots, HybridTime, Millis, SKEW_BOUND_MS};
 use codec::{DecodeError, Reader};
 
 use super::{Draft, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, Version};
+use crate::{Cell, Family, ReadCells, Version};
 
 const NEVER: Millis = Millis(u64::MAX);
 
@@ -96,8 +96,8 @@ impl KeyExpiry {
     ///
     /// # Errors
     /// Reading failed, or a `Malformed` cell.
-    pub fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Self, TypeError> {
-        cells.read(key, &Family::KeyExpiry.column(&[]), Self::of)?
+    pub fn read(cells: &mut impl ReadCells) -> Result<Self, TypeError> {
+        cells.read(&Family::KeyExpiry.column(&[]), Self::of)?
     }
 
     /// Returns whether the record hides a version of a family. Registers have expiries of their
@@ -140,7 +140,7 @@ impl KeyExpiry {
     }
 
     /// Changes or removes the key's expiry.
-    pub fn change<R: ReadCells>(&self, cells: &R, expiry: Option<Millis>, draft: &mut Draft) {
+    pub fn change(&self, cells: &impl ReadCells, expiry: Option<Millis>, draft: &mut Draft) {
         let (expiry, expired) = (expiry.unwrap_or(NEVER), self.expired_at(cells.now()));
         let column = Family::KeyExpiry.column(&[]);
         if expiry == NEVER && expired.is_empty() {

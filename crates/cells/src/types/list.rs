@@ -5,9 +5,8 @@
 
 use causality::Dots;
 
-use super::walk::{walk, walk_back};
 use super::{Draft, TypeError, between};
-use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Cell, Family, ReadCells, ReadControl};
 
 /// Which end of the list, or which way through it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,14 +49,13 @@ impl Item {
 ///
 /// # Errors
 /// `PositionTooLong`; reading failed, or a `Malformed` cell.
-pub fn push<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn push(
+    cells: &mut impl ReadCells,
     end: End,
     values: &[&[u8]],
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let mut outermost = first_items(cells, key, end, 1)?.pop().map(|item| item.position);
+    let mut outermost = first_items(cells, end, 1)?.pop().map(|item| item.position);
     for value in values {
         let position = match end {
             End::Front => between(None, outermost.as_deref(), draft.next_dot()),
@@ -73,14 +71,13 @@ pub fn push<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn pop<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn pop(
+    cells: &mut impl ReadCells,
     end: End,
     limit: usize,
     draft: &mut Draft,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
-    let items = first_items(cells, key, end, limit)?;
+    let items = first_items(cells, end, limit)?;
     let take = |item: Item| {
         draft.remove(item.column(), item.dots);
         item.value
@@ -92,15 +89,14 @@ pub fn pop<R: ReadCells>(
 ///
 /// # Errors
 /// `PositionTooLong`; reading failed, or a `Malformed` cell.
-pub fn insert<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn insert(
+    cells: &mut impl ReadCells,
     side: Side,
     pivot: &[u8],
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let Some((left, right)) = find_gap(cells, key, side, pivot)? else { return Ok(false) };
+    let Some((left, right)) = find_gap(cells, side, pivot)? else { return Ok(false) };
     let position = between(left.as_deref(), right.as_deref(), draft.next_dot())?;
     draft.insert(Family::ListItem.column(&position), Dots::new(), value.to_vec(), None);
     Ok(true)
@@ -110,14 +106,13 @@ pub fn insert<R: ReadCells>(
 ///
 /// # Errors
 /// `NoSuchIndex`; reading failed.
-pub fn set<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set(
+    cells: &mut impl ReadCells,
     index: i64,
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let item = item_at(cells, key, index)?.ok_or(TypeError::NoSuchIndex)?;
+    let item = item_at(cells, index)?.ok_or(TypeError::NoSuchIndex)?;
     draft.insert(item.column(), item.dots, value.to_vec(), None);
     Ok(())
 }
@@ -126,16 +121,15 @@ pub fn set<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove(
+    cells: &mut impl ReadCells,
     end: End,
     limit: usize,
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
     let mut found = Vec::new();
-    visit(cells, key, end, |position, cell| {
+    visit(cells, end, |position, cell| {
         if found.len() == limit {
             return Ok(ReadControl::Stop);
         }
@@ -153,19 +147,18 @@ pub fn remove<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn trim<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn trim(
+    cells: &mut impl ReadCells,
     start: i64,
     stop: i64,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let total = count(cells, key)?;
+    let total = count(cells)?;
     let kept = indices(total, start, stop);
     let (front, back) = if kept.is_empty() { (total, 0) } else { (kept.start, total - kept.end) };
     for (end, dropped) in [(End::Front, front), (End::Back, back)] {
         let dropped = usize::try_from(dropped).unwrap_or(usize::MAX);
-        for item in first_items(cells, key, end, dropped)? {
+        for item in first_items(cells, end, dropped)? {
             draft.remove(item.column(), item.dots);
         }
     }
@@ -176,33 +169,24 @@ pub fn trim<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, TypeError> {
-    Ok(cells.count(key, Family::ListItem)?)
+pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
+    cells.count(Family::ListItem)
 }
 
 /// Returns the element at an index; negative ones count from the back.
 ///
 /// # Errors
 /// Reading failed.
-pub fn get<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    index: i64,
-) -> Result<Option<Vec<u8>>, TypeError> {
-    Ok(item_at(cells, key, index)?.map(|item| item.value))
+pub fn get(cells: &mut impl ReadCells, index: i64) -> Result<Option<Vec<u8>>, TypeError> {
+    Ok(item_at(cells, index)?.map(|item| item.value))
 }
 
 /// Returns the elements at the indices `start..=stop`; negative ones count from the back.
 ///
 /// # Errors
 /// Reading failed.
-pub fn range<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    start: i64,
-    stop: i64,
-) -> Result<Vec<Vec<u8>>, TypeError> {
-    let total = count(cells, key)?;
+pub fn range(cells: &mut impl ReadCells, start: i64, stop: i64) -> Result<Vec<Vec<u8>>, TypeError> {
+    let total = count(cells)?;
     let wanted = indices(total, start, stop);
     let (mut values, mut index) = (Vec::new(), 0);
     // Walking from the nearer end.
@@ -212,7 +196,7 @@ pub fn range<R: ReadCells>(
         (End::Back, total - wanted.end)
     };
     let last = skipped + wanted.end.saturating_sub(wanted.start);
-    visit(cells, key, end, |position, cell| {
+    visit(cells, end, |position, cell| {
         if index >= last {
             return Ok(ReadControl::Stop);
         }
@@ -244,16 +228,15 @@ pub struct Search {
 ///
 /// # Errors
 /// Reading failed.
-pub fn find<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn find(
+    cells: &mut impl ReadCells,
     value: &[u8],
     search: Search,
     looked_at_max: u64,
 ) -> Result<Vec<u64>, TypeError> {
-    let total = count(cells, key)?;
+    let total = count(cells)?;
     let (mut at, mut skipped, mut found) = (0, 0, Vec::new());
-    visit(cells, key, search.end, |_, cell| {
+    visit(cells, search.end, |_, cell| {
         if at == looked_at_max || found.len() as u64 == search.limit {
             return Ok(ReadControl::Stop);
         }
@@ -280,11 +263,7 @@ fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
     from_front(start).unwrap_or(0)..end
 }
 
-fn item_at<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    index: i64,
-) -> Result<Option<Item>, TypeError> {
+fn item_at(cells: &mut impl ReadCells, index: i64) -> Result<Option<Item>, TypeError> {
     // Negative indices count from the back, starting at -1.
     let (end, skipped) = if index < 0 {
         (End::Back, index.unsigned_abs() - 1)
@@ -292,7 +271,7 @@ fn item_at<R: ReadCells>(
         (End::Front, index.unsigned_abs())
     };
     let (mut at, mut found) = (0, None);
-    visit(cells, key, end, |position, cell| {
+    visit(cells, end, |position, cell| {
         if at == skipped {
             found = Some(Item::of(position, cell));
             return Ok(ReadControl::Stop);
@@ -303,14 +282,9 @@ fn item_at<R: ReadCells>(
     Ok(found)
 }
 
-fn first_items<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    end: End,
-    limit: usize,
-) -> Result<Vec<Item>, TypeError> {
+fn first_items(cells: &mut impl ReadCells, end: End, limit: usize) -> Result<Vec<Item>, TypeError> {
     let mut items = Vec::new();
-    visit(cells, key, end, |position, cell| {
+    visit(cells, end, |position, cell| {
         if items.len() == limit {
             return Ok(ReadControl::Stop);
         }
@@ -323,14 +297,13 @@ fn first_items<R: ReadCells>(
 /// Two positions with nothing between them.
 type Neighbours = (Option<Vec<u8>>, Option<Vec<u8>>);
 
-fn find_gap<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn find_gap(
+    cells: &mut impl ReadCells,
     side: Side,
     pivot: &[u8],
 ) -> Result<Option<Neighbours>, TypeError> {
     let (mut before, mut found, mut behind) = (None, None, None);
-    walk(cells, key, &[Family::ListItem as u8], |position, cell| {
+    cells.scan_prefix(&[Family::ListItem as u8], |position, cell| {
         if found.is_some() {
             behind = Some(position.to_vec());
             return Ok(ReadControl::Stop);
@@ -348,14 +321,21 @@ fn find_gap<R: ReadCells>(
     }))
 }
 
-fn visit<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+/// Visits the elements by position, from one end.
+fn visit(
+    cells: &mut impl ReadCells,
     end: End,
-    visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
+    mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
 ) -> Result<(), TypeError> {
-    match end {
-        End::Front => walk(cells, key, &[Family::ListItem as u8], visit),
-        End::Back => walk_back(cells, key, Family::ListItem, visit),
+    let prefix = [Family::ListItem as u8];
+    if end == End::Front {
+        return cells.scan_prefix(&prefix, visit);
     }
+    // The first column that could follow the list; should it exist, it is not the list's.
+    let after = [Family::ListItem as u8 + 1];
+    cells.scan_back(&after, |column, cell| match column.strip_prefix(&prefix) {
+        Some(position) => visit(position, cell),
+        None if column == after => Ok(ReadControl::Continue),
+        None => Ok(ReadControl::Stop),
+    })
 }

@@ -12,9 +12,8 @@ use codec::{Reader, put_slice};
 
 use super::counter::{self, Part};
 use super::number::{self, Number, ValueAddress};
-use super::walk::walk;
 use super::{Draft, Elements, TypeError, register};
-use crate::{Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Family, ReadCells, ReadControl};
 
 /// The most bytes of one component of a path.
 const COMPONENT_SIZE_MAX: usize = 1 << 30;
@@ -77,43 +76,37 @@ pub(crate) fn put_component(path: &mut Vec<u8>, name: &[u8]) {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn get<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    path: &Path,
-) -> Result<Option<Vec<u8>>, TypeError> {
-    path.address().show(cells, key)
+pub fn get(cells: &mut impl ReadCells, path: &Path) -> Result<Option<Vec<u8>>, TypeError> {
+    path.address().show(cells)
 }
 
 /// Writes a field; returns whether it was new. Each field may occur only once per draft.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn set<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set(
+    cells: &mut impl ReadCells,
     path: &Path,
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.address().write(cells, key, value, draft)
+    path.address().write(cells, value, draft)
 }
 
 /// Writes a field with an expiry, or removes it when that has passed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn set_until<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set_until(
+    cells: &mut impl ReadCells,
     path: &Path,
     (value, expiry): (&[u8], Option<Millis>),
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     if expiry.is_some_and(|at| at <= cells.now()) {
-        return remove(cells, key, path, draft).map(|_| ());
+        return remove(cells, path, draft).map(|_| ());
     }
-    path.address().replace(&Number { expiry, ..path.address().read(cells, key)? }, value, draft);
+    path.address().replace(&Number { expiry, ..path.address().read(cells)? }, value, draft);
     Ok(())
 }
 
@@ -122,31 +115,29 @@ pub fn set_until<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn expire<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn expire(
+    cells: &mut impl ReadCells,
     path: &Path,
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let number = path.address().read(cells, key)?;
+    let number = path.address().read(cells)?;
     let Some(value) = number.show() else { return Ok(()) };
     if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
-        return set_until(cells, key, path, (&value, expiry), draft);
+        return set_until(cells, path, (&value, expiry), draft);
     }
-    register::touch(cells, key, &path.address().column(), expiry, draft).map(|_| ())
+    register::touch(cells, &path.address().column(), expiry, draft).map(|_| ())
 }
 
 /// Returns the expiry of a field, if there is such a field.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn expiry<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn expiry(
+    cells: &mut impl ReadCells,
     path: &Path,
 ) -> Result<Option<Option<Millis>>, TypeError> {
-    let Number { written, expiry, tally, .. } = path.address().read(cells, key)?;
+    let Number { written, expiry, tally, .. } = path.address().read(cells)?;
     Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
 }
 
@@ -154,9 +145,9 @@ pub fn expiry<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn has_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<bool, TypeError> {
+pub fn has_expiries(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     let mut found = false;
-    walk(cells, key, &[Family::MapField as u8], |_, cell| {
+    cells.scan_prefix(&[Family::MapField as u8], |_, cell| {
         found = cell.has_expiry();
         Ok(if found { ReadControl::Stop } else { ReadControl::Continue })
     })?;
@@ -167,27 +158,25 @@ pub fn has_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove(
+    cells: &mut impl ReadCells,
     path: &Path,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.address().remove(cells, key, draft)
+    path.address().remove(cells, draft)
 }
 
 /// Adds an integer to a field; returns the sum. An absent field counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
-pub fn increment<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn increment(
+    cells: &mut impl ReadCells,
     path: &Path,
     by: i64,
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
-    let number = path.address().read(cells, key)?;
+    let number = path.address().read(cells)?;
     path.address().add_integer(&number, by, draft)
 }
 
@@ -195,14 +184,13 @@ pub fn increment<R: ReadCells>(
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
-pub fn increment_decimal<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn increment_decimal(
+    cells: &mut impl ReadCells,
     path: &Path,
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let number = path.address().read(cells, key)?;
+    let number = path.address().read(cells)?;
     path.address().add_decimal(&number, by, draft)
 }
 
@@ -210,12 +198,8 @@ pub fn increment_decimal<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn below<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    path: &Path,
-) -> Result<Vec<(Path, Vec<u8>)>, TypeError> {
-    let fields = ranked_below(cells, key, path)?;
+pub fn below(cells: &mut impl ReadCells, path: &Path) -> Result<Vec<(Path, Vec<u8>)>, TypeError> {
+    let fields = ranked_below(cells, path)?;
     Ok(fields.into_iter().map(|(path, value, _)| (path, value)).collect())
 }
 
@@ -229,21 +213,17 @@ pub type Ranked = (Path, Vec<u8>, Rank);
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn ranked_below<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    path: &Path,
-) -> Result<Vec<Ranked>, TypeError> {
+pub fn ranked_below(cells: &mut impl ReadCells, path: &Path) -> Result<Vec<Ranked>, TypeError> {
     type Written = (Vec<u8>, (HybridTime, Dot));
     let mut written: BTreeMap<Vec<u8>, Option<Written>> = BTreeMap::new();
     let column = Family::MapField.column(&path.0);
-    walk(cells, key, &column, |rest, cell| {
+    cells.scan_prefix(&column, |rest, cell| {
         let winner = register::winner(cell)?;
         let winner = winner.map(|winner| (winner.value.to_vec(), (winner.time, winner.dot)));
         written.insert([&path.0, rest].concat(), winner);
         Ok(ReadControl::Continue)
     })?;
-    let tallies = counter::tallies(cells, key, Part::Map)?;
+    let tallies = counter::tallies(cells, Part::Map)?;
     for subkey in tallies.keys().filter(|subkey| subkey.starts_with(&path.0)) {
         written.entry(subkey.clone()).or_default();
     }
@@ -261,10 +241,10 @@ pub fn ranked_below<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, TypeError> {
-    match cells.cardinality(key, Part::Map)? {
+pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
+    match cells.cardinality(Part::Map)? {
         Some(count) => Ok(count),
-        None => Ok(cells.count(key, Family::MapField)? + count_counter_fields(cells, key)?),
+        None => Ok(cells.count(Family::MapField)? + count_counter_fields(cells)?),
     }
 }
 
@@ -272,9 +252,8 @@ pub fn count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, Ty
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn page<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn page(
+    cells: &mut impl ReadCells,
     after: Option<&Path>,
     limit: usize,
 ) -> Result<Vec<Path>, TypeError> {
@@ -282,9 +261,9 @@ pub fn page<R: ReadCells>(
     let fits = |subkey: &[u8]| {
         Some(subkey) != after && Path(subkey.to_vec()).components().is_ok_and(|all| all.len() == 1)
     };
-    let mut subkeys = Elements { cells, key, family: Family::MapField }.page(after, limit, fits)?;
+    let mut subkeys = Elements { cells, family: Family::MapField }.page(after, limit, fits)?;
     let from = after.unwrap_or_default();
-    subkeys.extend(counter::page(cells, key, Part::Map, (&[], from), limit, fits)?);
+    subkeys.extend(counter::page(cells, Part::Map, (&[], from), limit, fits)?);
     subkeys.sort_unstable();
     subkeys.dedup();
     Ok(subkeys.into_iter().take(limit).map(Path).collect())
@@ -294,27 +273,20 @@ pub fn page<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn is_counter_field<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    subkey: &[u8],
-) -> Result<bool, TypeError> {
-    Ok(cells.read(key, &Family::MapField.column(subkey), |cell| cell.live.is_empty())?
-        && counter::tally(cells, key, Part::Map, subkey)?.total().is_some())
+pub fn is_counter_field(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<bool, TypeError> {
+    Ok(cells.read(&Family::MapField.column(subkey), |cell| cell.live.is_empty())?
+        && counter::tally(cells, Part::Map, subkey)?.total().is_some())
 }
 
 /// Counts those fields by scanning all counters.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn count_counter_fields<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<u64, TypeError> {
+pub fn count_counter_fields(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
     let mut count = 0;
-    for (subkey, tally) in counter::tallies(cells, key, Part::Map)? {
+    for (subkey, tally) in counter::tallies(cells, Part::Map)? {
         let column = Family::MapField.column(&subkey);
-        if tally.total().is_some() && cells.read(key, &column, |cell| cell.live.is_empty())? {
+        if tally.total().is_some() && cells.read(&column, |cell| cell.live.is_empty())? {
             count += 1;
         }
     }

@@ -7,9 +7,8 @@
 use causality::{Dots, Millis};
 
 use super::counter::{self, Part, Tally};
-use super::walk::live_dots;
 use super::{Draft, Fixed, TypeError, float, register};
-use crate::{Family, KeyAddress, ReadCells};
+use crate::{Family, ReadCells};
 
 /// The address of a register and its counter within a key.
 #[derive(Clone, Copy, Debug)]
@@ -30,16 +29,12 @@ pub(crate) struct Number {
 
 impl ValueAddress<'_> {
     /// Reads everything about the value.
-    pub(crate) fn read<R: ReadCells>(
-        self,
-        cells: &mut R,
-        key: KeyAddress<'_>,
-    ) -> Result<Number, TypeError> {
-        let tally = counter::tally(cells, key, self.part, self.subkey)?;
-        if !cells.families(key)?.may_have(self.register) {
+    pub(crate) fn read(self, cells: &mut impl ReadCells) -> Result<Number, TypeError> {
+        let tally = counter::tally(cells, self.part, self.subkey)?;
+        if !cells.families().may_have(self.register) {
             return Ok(Number { dots: Dots::new(), written: None, expiry: None, tally });
         }
-        cells.read(key, &self.column(), |cell| {
+        cells.read(&self.column(), |cell| {
             let winner = register::winner(cell)?;
             let written = winner.map(|winner| winner.value.to_vec());
             let expiry = winner.and_then(|winner| winner.expiry);
@@ -48,27 +43,22 @@ impl ValueAddress<'_> {
     }
 
     /// Reads the value alone; `None` if there is none.
-    pub(crate) fn show<R: ReadCells>(
-        self,
-        cells: &mut R,
-        key: KeyAddress<'_>,
-    ) -> Result<Option<Vec<u8>>, TypeError> {
-        let tally = counter::tally(cells, key, self.part, self.subkey)?;
-        cells.read(key, &self.column(), |cell| {
+    pub(crate) fn show(self, cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
+        let tally = counter::tally(cells, self.part, self.subkey)?;
+        cells.read(&self.column(), |cell| {
             Ok(show(register::winner(cell)?.map(|winner| winner.value), &tally))
         })?
     }
 
     /// Writes the value and resets the observed increments; returns whether it is new.
-    pub(crate) fn write<R: ReadCells>(
+    pub(crate) fn write(
         self,
-        cells: &mut R,
-        key: KeyAddress<'_>,
+        cells: &mut impl ReadCells,
         value: &[u8],
         draft: &mut Draft,
     ) -> Result<bool, TypeError> {
-        let removed = live_dots(cells, key, &self.column())?;
-        let tally = counter::tally(cells, key, self.part, self.subkey)?;
+        let removed = cells.live_dots(&self.column())?;
+        let tally = counter::tally(cells, self.part, self.subkey)?;
         let is_new = removed.is_empty() && tally.total().is_none();
         draft.insert(self.column(), removed, register::write_payload(value), None);
         tally.reset(self.part, self.subkey, draft);
@@ -76,14 +66,13 @@ impl ValueAddress<'_> {
     }
 
     /// Removes the value and resets the observed increments; returns whether it existed.
-    pub(crate) fn remove<R: ReadCells>(
+    pub(crate) fn remove(
         self,
-        cells: &mut R,
-        key: KeyAddress<'_>,
+        cells: &mut impl ReadCells,
         draft: &mut Draft,
     ) -> Result<bool, TypeError> {
-        let was_written = register::remove(cells, key, &self.column(), draft)?;
-        let tally = counter::tally(cells, key, self.part, self.subkey)?;
+        let was_written = register::remove(cells, &self.column(), draft)?;
+        let tally = counter::tally(cells, self.part, self.subkey)?;
         tally.reset(self.part, self.subkey, draft);
         Ok(was_written || tally.total().is_some())
     }

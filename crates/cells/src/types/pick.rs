@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 
 use super::{AnswerSize, TypeError};
+use crate::ReadControl;
 
 /// Sampling is uniform up to this many elements, or when at least a quarter are wanted.
 const UNIFORM_COUNT_MAX: u64 = 1024;
@@ -30,11 +31,11 @@ pub trait Ordered {
     /// Reading failed.
     fn last_before(&mut self, place: Option<&[u8]>) -> Result<Option<Vec<u8>>, TypeError>;
 
-    /// Visits the elements in order until `visit` returns false.
+    /// Visits the elements in order until `visit` stops.
     ///
     /// # Errors
     /// Reading failed.
-    fn walk(&mut self, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), TypeError>;
+    fn walk(&mut self, visit: &mut dyn FnMut(&[u8]) -> ReadControl) -> Result<(), TypeError>;
 }
 
 /// Returns `wanted` different elements of a collection of `total`, or all; in a random order.
@@ -106,7 +107,7 @@ fn at_indices(from: &mut impl Ordered, indices: &BTreeSet<u64>) -> Result<Vec<Ve
             found.push(element.to_vec());
         }
         index += 1;
-        wanted.peek().is_some()
+        if wanted.peek().is_some() { ReadControl::Continue } else { ReadControl::Stop }
     })?;
     Ok(found)
 }
@@ -127,7 +128,7 @@ fn scattered(
     if found.len() < wanted {
         from.walk(&mut |element| {
             found.insert(element.to_vec());
-            found.len() < wanted
+            if found.len() < wanted { ReadControl::Continue } else { ReadControl::Stop }
         })?;
     }
     Ok(found.into_iter().collect())
@@ -190,8 +191,8 @@ mod tests {
             })
         }
 
-        fn walk(&mut self, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), TypeError> {
-            self.0.iter().all(|name| visit(name));
+        fn walk(&mut self, visit: &mut dyn FnMut(&[u8]) -> ReadControl) -> Result<(), TypeError> {
+            self.0.iter().all(|name| visit(name) == ReadControl::Continue);
             Ok(())
         }
     }

@@ -14,9 +14,8 @@ use causality::{Actor, Dot, Dots, HybridTime, Millis};
 use codec::{DecodeError, Reader};
 use smallvec::SmallVec;
 
-use super::walk::live_dots;
 use super::{Draft, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, Version};
+use crate::{Cell, Family, ReadCells, Version};
 
 /// The number of concurrent values at which the writer is warned.
 pub const SIBLING_COUNT_WARN: usize = 10;
@@ -129,15 +128,14 @@ pub(crate) fn put_write(value: &[u8], out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// Reading failed.
-pub fn write<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn write(
+    cells: &mut impl ReadCells,
     column: &[u8],
     value: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let removed = live_dots(cells, key, column)?;
+    let removed = cells.live_dots(column)?;
     draft.insert(column.to_vec(), removed, write_payload(value), expiry);
     Ok(())
 }
@@ -147,15 +145,14 @@ pub fn write<R: ReadCells>(
 ///
 /// # Errors
 /// `Siblings` when too many would stay.
-pub fn resolve<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn resolve(
+    cells: &mut impl ReadCells,
     column: &[u8],
     value: (&[u8], Option<Millis>),
     context: &[Dot],
     draft: &mut Draft,
 ) -> Result<SiblingCount, TypeError> {
-    let live = live_dots(cells, key, column)?;
+    let live = cells.live_dots(column)?;
     let count = 1 + live.iter().filter(|dot| !context.contains(dot)).count();
     if count > SIBLING_COUNT_MAX {
         return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
@@ -176,13 +173,12 @@ pub(crate) fn context_dots(context: &[Dot]) -> Dots {
 ///
 /// # Errors
 /// Reading failed.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove(
+    cells: &mut impl ReadCells,
     column: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let removed = live_dots(cells, key, column)?;
+    let removed = cells.live_dots(column)?;
     let was_there = !removed.is_empty();
     draft.remove(column.to_vec(), removed);
     Ok(was_there)
@@ -192,14 +188,13 @@ pub fn remove<R: ReadCells>(
 ///
 /// # Errors
 /// `Malformed` payloads.
-pub fn touch<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn touch(
+    cells: &mut impl ReadCells,
     column: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let touched = cells.read(key, column, |cell| {
+    let touched = cells.read(column, |cell| {
         let siblings = siblings(cell)?;
         let others = siblings.iter().filter(|sibling| sibling.expiry != expiry);
         let copies = others.map(|sibling| (sibling.dot, sibling.touch_payload()));

@@ -3,22 +3,20 @@
 //! Adding an existing member writes it again, so that the addition wins over a concurrent removal.
 //! If no other node ever had the key, [`ensure`] skips that write.
 
-use super::walk::{live_dots, walk};
 use super::{Draft, History, TypeError};
-use crate::{Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Family, ReadCells, ReadControl};
 
 /// Adds a member; returns whether it was new. Each member may occur only once per draft.
 ///
 /// # Errors
 /// Reading failed.
-pub fn add<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn add(
+    cells: &mut impl ReadCells,
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
     let column = Family::SetMember.column(member);
-    let removed = live_dots(cells, key, &column)?;
+    let removed = cells.live_dots(&column)?;
     let is_new = removed.is_empty();
     draft.insert(column, removed, Vec::new(), None);
     Ok(is_new)
@@ -29,30 +27,28 @@ pub fn add<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn ensure<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn ensure(
+    cells: &mut impl ReadCells,
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    if draft.history() == History::Own && contains(cells, key, member)? {
+    if draft.history() == History::Own && contains(cells, member)? {
         return Ok(false);
     }
-    add(cells, key, member, draft)
+    add(cells, member, draft)
 }
 
 /// Removes a member; returns whether it existed.
 ///
 /// # Errors
 /// Reading failed.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove(
+    cells: &mut impl ReadCells,
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
     let column = Family::SetMember.column(member);
-    let removed = live_dots(cells, key, &column)?;
+    let removed = cells.live_dots(&column)?;
     let was_there = !removed.is_empty();
     draft.remove(column, removed);
     Ok(was_there)
@@ -62,33 +58,26 @@ pub fn remove<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed.
-pub fn contains<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    member: &[u8],
-) -> Result<bool, TypeError> {
+pub fn contains(cells: &mut impl ReadCells, member: &[u8]) -> Result<bool, TypeError> {
     let column = Family::SetMember.column(member);
-    Ok(cells.read(key, &column, |cell| !cell.live.is_empty())?)
+    cells.read(&column, |cell| !cell.live.is_empty())
 }
 
 /// Counts the members.
 ///
 /// # Errors
 /// Reading failed.
-pub fn count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, TypeError> {
-    Ok(cells.count(key, Family::SetMember)?)
+pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
+    cells.count(Family::SetMember)
 }
 
 /// Returns every member, in bytewise order.
 ///
 /// # Errors
 /// Reading failed.
-pub fn members<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Vec<Vec<u8>>, TypeError> {
+pub fn members(cells: &mut impl ReadCells) -> Result<Vec<Vec<u8>>, TypeError> {
     let mut members = Vec::new();
-    walk(cells, key, &[Family::SetMember as u8], |member, _| {
+    cells.scan_prefix(&[Family::SetMember as u8], |member, _| {
         members.push(member.to_vec());
         Ok(ReadControl::Continue)
     })?;

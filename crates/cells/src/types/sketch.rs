@@ -13,7 +13,7 @@ use causality::Dots;
 use codec::{DecodeError, Reader, put_varint};
 
 use super::{Draft, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells};
+use crate::{Cell, Family, ReadCells};
 
 const INDEX_BITS: u32 = 14;
 const REGISTER_COUNT: usize = 1 << INDEX_BITS;
@@ -156,13 +156,12 @@ impl Sketch {
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
-pub fn add<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn add(
+    cells: &mut impl ReadCells,
     elements: &[&[u8]],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let (mut sketch, removed) = read(cells, key)?;
+    let (mut sketch, removed) = read(cells)?;
     let mut changes = removed.is_empty();
     for element in elements {
         changes |= sketch.add(element);
@@ -177,13 +176,12 @@ pub fn add<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
-pub fn merge<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn merge(
+    cells: &mut impl ReadCells,
     others: &[Sketch],
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let (mut sketch, removed) = read(cells, key)?;
+    let (mut sketch, removed) = read(cells)?;
     for other in others {
         sketch.join(other);
     }
@@ -195,14 +193,14 @@ pub fn merge<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or a `Malformed` cell.
-pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Sketch>, TypeError> {
-    let (sketch, dots) = read(cells, key)?;
+pub fn get(cells: &mut impl ReadCells) -> Result<Option<Sketch>, TypeError> {
+    let (sketch, dots) = read(cells)?;
     Ok((!dots.is_empty()).then_some(sketch))
 }
 
 /// Joins the siblings of a sketch's cell.
-fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<(Sketch, Dots), TypeError> {
-    cells.read(key, &Family::Sketch.column(&[]), |cell: &Cell<'_>| {
+fn read(cells: &mut impl ReadCells) -> Result<(Sketch, Dots), TypeError> {
+    cells.read(&Family::Sketch.column(&[]), |cell: &Cell<'_>| {
         let mut joined = Sketch::default();
         for version in &cell.live {
             let sketch = Sketch::decode(version.payload);

@@ -35,9 +35,8 @@ use codec::{Coded, coded_enum, coded_struct};
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use super::walk::{live_dots, walk};
 use super::{Draft, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Cell, Family, ReadCells, ReadControl};
 pub use copying::StreamCopy;
 use entries::Tail;
 pub use entries::{Entry, IdRange};
@@ -135,9 +134,8 @@ impl Merge for Header {
 ///
 /// Every method fails on a read error or malformed cells; other errors are documented.
 #[derive(Debug)]
-pub struct Stream<'r, 'k, R> {
+pub struct Stream<'r, R> {
     cells: &'r mut R,
-    key: KeyAddress<'k>,
     exists: bool,
     /// Its `last` is the highest id of all: of the stored header, the entries and the fences.
     header: Header,
@@ -145,19 +143,19 @@ pub struct Stream<'r, 'k, R> {
     trimmed: Trimmed,
 }
 
-impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
+impl<'r, R: ReadCells> Stream<'r, R> {
     /// Opens the stream of a key; where there is none it reads as empty.
-    pub fn open(cells: &'r mut R, key: KeyAddress<'k>) -> Result<Self, TypeError> {
-        let families = cells.families(key)?;
+    pub fn open(cells: &'r mut R) -> Result<Self, TypeError> {
+        let families = cells.families();
         let (header, tails, trimmed) = Default::default();
-        let mut stream = Self { cells, key, exists: false, header, tails, trimmed };
+        let mut stream = Self { cells, exists: false, header, tails, trimmed };
         if families.may_have(Family::StreamEntry) {
             stream.read_tails()?;
         }
         stream.exists = !stream.tails.is_empty();
         if families.may_have(Family::StreamState) {
             stream.header = stream.get(&HEADER)?.unwrap_or_default();
-            stream.exists = stream.exists || stream.cells.count(key, Family::StreamState)? > 0;
+            stream.exists = stream.exists || stream.cells.count(Family::StreamState)? > 0;
         }
         let tails = stream.tails.iter().map(|tail| tail.place.id);
         stream.header.last = tails.fold(stream.header.last, StreamId::max);
@@ -203,7 +201,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
 
     /// Counts the entries.
     pub fn length(&mut self) -> Result<u64, TypeError> {
-        Ok(self.cells.count(self.key, Family::StreamEntry)?.saturating_sub(self.trimmed.count))
+        Ok(self.cells.count(Family::StreamEntry)?.saturating_sub(self.trimmed.count))
     }
 
     /// Returns whether the stream exists, even if it is empty.
@@ -224,7 +222,7 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
 
     /// Removes marks that were written while the stream was being deleted elsewhere.
     fn remove_orphaned_marks(&mut self, draft: &mut Draft) -> Result<(), TypeError> {
-        if !self.exists && self.cells.families(self.key)?.may_have(Family::StreamMark) {
+        if !self.exists && self.cells.families().may_have(Family::StreamMark) {
             self.remove_all(&[Family::StreamMark as u8], draft)?;
         }
         Ok(())
@@ -237,13 +235,13 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
     }
 
     fn get<T: Merge>(&mut self, column: &[u8]) -> Result<Option<T>, TypeError> {
-        self.cells.read(self.key, column, T::of)?
+        self.cells.read(column, T::of)?
     }
 
     /// Returns all cells below a prefix, by the rest of their columns.
     fn get_all<T: Merge>(&mut self, prefix: &[u8]) -> Result<Vec<(Vec<u8>, T)>, TypeError> {
         let mut all = Vec::new();
-        walk(self.cells, self.key, prefix, |name, cell| {
+        self.cells.scan_prefix(prefix, |name, cell| {
             all.extend(T::of(cell)?.map(|value| (name.to_vec(), value)));
             Ok(ReadControl::Continue)
         })?;
@@ -256,18 +254,18 @@ impl<'r, 'k, R: ReadCells> Stream<'r, 'k, R> {
         value: &impl Coded,
         draft: &mut Draft,
     ) -> Result<(), TypeError> {
-        let seen = live_dots(self.cells, self.key, &column)?;
+        let seen = self.cells.live_dots(&column)?;
         draft.insert(column, seen, value.to_bytes(), None);
         Ok(())
     }
 
     /// Empties a cell; returns whether it held anything.
     fn remove(&mut self, column: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
-        super::register::remove(self.cells, self.key, column, draft)
+        super::register::remove(self.cells, column, draft)
     }
 
     fn remove_all(&mut self, prefix: &[u8], draft: &mut Draft) -> Result<(), TypeError> {
-        walk(self.cells, self.key, prefix, |rest, cell| {
+        self.cells.scan_prefix(prefix, |rest, cell| {
             draft.remove([prefix, rest].concat(), cell.dots());
             Ok(ReadControl::Continue)
         })

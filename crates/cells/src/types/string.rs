@@ -10,7 +10,7 @@ use super::counter::{Observed, Part};
 use super::number::{Number, ValueAddress};
 use super::register::SiblingCount;
 use super::{Draft, KeyExpiry, TypeError, counter, register};
-use crate::{Family, KeyAddress, ReadCells};
+use crate::{Family, ReadCells};
 
 /// The longest string: what one operation carries.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
@@ -44,29 +44,26 @@ pub struct OwnedSibling {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Vec<u8>>, TypeError> {
-    ADDRESS.show(cells, key)
+pub fn get(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
+    ADDRESS.show(cells)
 }
 
 /// Returns the value with its expiry.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Shown>, TypeError> {
-    let number = ADDRESS.read(cells, key)?;
+pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Shown>, TypeError> {
+    let number = ADDRESS.read(cells)?;
     let Some(value) = number.show() else { return Ok(None) };
-    Ok(Some(Shown { value, expiry: expiry_of(cells, key, &number)? }))
+    Ok(Some(Shown { value, expiry: expiry_of(cells, &number)? }))
 }
 
 /// Returns the concurrent values, the winner first; their dots are the client's context.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn siblings<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Vec<OwnedSibling>, TypeError> {
-    cells.read(key, &ADDRESS.column(), |cell| {
+pub fn siblings(cells: &mut impl ReadCells) -> Result<Vec<OwnedSibling>, TypeError> {
+    cells.read(&ADDRESS.column(), |cell| {
         let own = |sibling: &register::Sibling<'_>| OwnedSibling {
             dot: sibling.dot,
             time: sibling.time,
@@ -81,16 +78,15 @@ pub fn siblings<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn set<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set(
+    cells: &mut impl ReadCells,
     value: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    register::write(cells, key, &ADDRESS.column(), value, expiry, draft)?;
-    reset(cells, key, draft)
+    register::write(cells, &ADDRESS.column(), value, expiry, draft)?;
+    reset(cells, draft)
 }
 
 /// The client's context for a string.
@@ -106,24 +102,23 @@ pub struct Seen {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn added<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Observed, TypeError> {
-    Ok(counter::tally(cells, key, Part::String, &[])?.observed())
+pub fn added(cells: &mut impl ReadCells) -> Result<Observed, TypeError> {
+    Ok(counter::tally(cells, Part::String, &[])?.observed())
 }
 
 /// Overwrites exactly the versions that the client has read. Later increments are kept.
 ///
 /// # Errors
 /// `Siblings` when too many would stay; reading failed, or `Malformed` cells.
-pub fn resolve<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn resolve(
+    cells: &mut impl ReadCells,
     value: (&[u8], Option<Millis>),
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<SiblingCount, TypeError> {
     check_size(value.0.len())?;
-    let crowd = register::resolve(cells, key, &ADDRESS.column(), value, &seen.dots, draft)?;
-    reset_seen(cells, key, &seen.added, draft)?;
+    let crowd = register::resolve(cells, &ADDRESS.column(), value, &seen.dots, draft)?;
+    reset_seen(cells, &seen.added, draft)?;
     Ok(crowd)
 }
 
@@ -131,26 +126,24 @@ pub fn resolve<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn remove_observed<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove_observed(
+    cells: &mut impl ReadCells,
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     draft.remove(ADDRESS.column(), register::context_dots(&seen.dots));
-    reset_seen(cells, key, &seen.added, draft)
+    reset_seen(cells, &seen.added, draft)
 }
 
 /// Resets exactly the increments that the client has read.
-fn reset_seen<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn reset_seen(
+    cells: &mut impl ReadCells,
     seen: &Observed,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    seen.reset(cells, key, draft)?;
-    if counter::tally(cells, key, Part::String, &[])?.total().is_some() {
-        remove_counter_expiry(cells, key, draft)?;
+    seen.reset(cells, draft)?;
+    if counter::tally(cells, Part::String, &[])?.total().is_some() {
+        remove_counter_expiry(cells, draft)?;
     }
     Ok(())
 }
@@ -159,14 +152,13 @@ fn reset_seen<R: ReadCells>(
 ///
 /// # Errors
 /// As `change`; `TooLong`; reading failed, or `Malformed` cells.
-pub fn edit<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn edit(
+    cells: &mut impl ReadCells,
     change: impl FnOnce(&mut Vec<u8>) -> Result<(), TypeError>,
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let number = ADDRESS.read(cells, key)?;
-    let expiry = expiry_of(cells, key, &number)?;
+    let number = ADDRESS.read(cells)?;
+    let expiry = expiry_of(cells, &number)?;
     let mut value = number.show().unwrap_or_default();
     change(&mut value)?;
     check_size(value.len())?;
@@ -179,9 +171,8 @@ pub fn edit<R: ReadCells>(
 ///
 /// # Errors
 /// As [`edit`].
-pub fn append<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn append(
+    cells: &mut impl ReadCells,
     bytes: &[u8],
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
@@ -190,16 +181,15 @@ pub fn append<R: ReadCells>(
         value.extend_from_slice(bytes);
         Ok(())
     };
-    edit(cells, key, extend, draft)
+    edit(cells, extend, draft)
 }
 
 /// Overwrites bytes from `offset` on, with zeros in any gap; returns the new length.
 ///
 /// # Errors
 /// As [`edit`].
-pub fn set_range<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set_range(
+    cells: &mut impl ReadCells,
     offset: usize,
     bytes: &[u8],
     draft: &mut Draft,
@@ -213,22 +203,17 @@ pub fn set_range<R: ReadCells>(
         value[offset..end].copy_from_slice(bytes);
         Ok(())
     };
-    edit(cells, key, overwrite, draft)
+    edit(cells, overwrite, draft)
 }
 
 /// Adds an integer; returns the sum. An absent string counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
-pub fn increment<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    by: i64,
-    draft: &mut Draft,
-) -> Result<i64, TypeError> {
-    let number = ADDRESS.read(cells, key)?;
+pub fn increment(cells: &mut impl ReadCells, by: i64, draft: &mut Draft) -> Result<i64, TypeError> {
+    let number = ADDRESS.read(cells)?;
     let sum = ADDRESS.add_integer(&number, by, draft)?;
-    expire_with_string(cells, key, &number, draft)?;
+    expire_with_string(cells, &number, draft)?;
     Ok(sum)
 }
 
@@ -236,17 +221,16 @@ pub fn increment<R: ReadCells>(
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
-pub fn increment_decimal<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn increment_decimal(
+    cells: &mut impl ReadCells,
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let mut number = ADDRESS.read(cells, key)?;
+    let mut number = ADDRESS.read(cells)?;
     // A sum that does not fit a counter is written as a value, which takes the counter's expiry.
-    number.expiry = expiry_of(cells, key, &number)?;
+    number.expiry = expiry_of(cells, &number)?;
     let sum = ADDRESS.add_decimal(&number, by, draft)?;
-    expire_with_string(cells, key, &number, draft)?;
+    expire_with_string(cells, &number, draft)?;
     Ok(sum)
 }
 
@@ -254,58 +238,41 @@ pub fn increment_decimal<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    ADDRESS.remove(cells, key, draft)
+pub fn remove(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
+    ADDRESS.remove(cells, draft)
 }
 
 /// Sets or removes the register's expiry.
-pub(crate) fn touch<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(crate) fn touch(
+    cells: &mut impl ReadCells,
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    register::touch(cells, key, &ADDRESS.column(), expiry, draft)
+    register::touch(cells, &ADDRESS.column(), expiry, draft)
 }
 
 /// The register's expiry; or the key's, if the string has only increments.
-fn expiry_of<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    number: &Number,
-) -> Result<Option<Millis>, TypeError> {
+fn expiry_of(cells: &mut impl ReadCells, number: &Number) -> Result<Option<Millis>, TypeError> {
     if number.written.is_some() || number.tally.total().is_none() {
         return Ok(number.expiry);
     }
     let now = cells.now();
-    Ok(KeyExpiry::read(cells, key)?.expiry(now))
+    Ok(KeyExpiry::read(cells)?.expiry(now))
 }
 
 /// Resets the observed increments and removes the key's expiry, which applied only to them.
-fn reset<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    let tally = counter::tally(cells, key, Part::String, &[])?;
+fn reset(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    let tally = counter::tally(cells, Part::String, &[])?;
     if tally.total().is_none() {
         return Ok(());
     }
     tally.reset(Part::String, &[], draft);
-    remove_counter_expiry(cells, key, draft)
+    remove_counter_expiry(cells, draft)
 }
 
-fn remove_counter_expiry<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
+fn remove_counter_expiry(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
     let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
+    let record = KeyExpiry::read(cells)?;
     if record.expiry(now).is_some() {
         record.change(cells, None, draft);
     }
@@ -313,9 +280,8 @@ fn remove_counter_expiry<R: ReadCells>(
 }
 
 /// Makes the increments of a written string expire together with it.
-fn expire_with_string<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn expire_with_string(
+    cells: &mut impl ReadCells,
     number: &Number,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
@@ -323,7 +289,7 @@ fn expire_with_string<R: ReadCells>(
         return Ok(());
     }
     let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
+    let record = KeyExpiry::read(cells)?;
     if record.expiry(now) != number.expiry {
         record.change(cells, number.expiry, draft);
     }

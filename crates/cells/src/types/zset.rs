@@ -10,9 +10,8 @@ use codec::{Reader, put_slice};
 
 use super::counter::{self, Part, Tally};
 use super::pick::Ordered;
-use super::walk::{live_dots, walk};
 use super::{Draft, Elements, Fixed, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl, ReadError};
+use crate::{Cell, Family, ReadCells, ReadControl};
 
 /// Increments nearer to zero would lose more than their ninth digit in seventeen places.
 const INCREMENT_MIN: f64 = 1e-8;
@@ -59,81 +58,6 @@ pub fn split_index_key(key: &[u8]) -> Option<(f64, &[u8])> {
     Some((score_of_key(*score)?, member))
 }
 
-/// Visits index keys by reading and sorting all members: for readers that keep no index.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn sort_and_visit<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    from: Option<&[u8]>,
-    toward: Toward,
-    visit: &mut dyn FnMut(&[u8]) -> ReadControl,
-) -> Result<(), ReadError> {
-    let members = members(cells, key).map_err(|error| ReadError(error.to_string()))?;
-    let keys = members.iter().map(|(member, score)| index_key(*score, member));
-    let is_on = |key: &Vec<u8>| match (from, toward) {
-        (None, _) => true,
-        (Some(from), Toward::Up) => key.as_slice() >= from,
-        (Some(from), Toward::Down) => key.as_slice() <= from,
-    };
-    let mut go = |key: Vec<u8>| visit(&key) == ReadControl::Continue;
-    match toward {
-        Toward::Up => keys.filter(is_on).all(&mut go),
-        Toward::Down => keys.rev().filter(is_on).all(&mut go),
-    };
-    Ok(())
-}
-
-/// Visits index keys from a rank by a linear scan: for readers without cached ranks.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn skip_and_visit<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    from: u64,
-    visit: &mut dyn FnMut(&[u8]) -> ReadControl,
-) -> Result<(), ReadError> {
-    let mut left = from;
-    cells.scan_scores(key, None, Toward::Up, &mut |place| {
-        if left == 0 {
-            return visit(place);
-        }
-        left -= 1;
-        ReadControl::Continue
-    })
-}
-
-/// Counts the members before an index key by a linear scan: for readers without cached ranks.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn walk_to<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    place: &[u8],
-) -> Result<u64, ReadError> {
-    let mut count = 0;
-    cells.scan_scores(key, None, Toward::Up, &mut |here| {
-        if here >= place {
-            return ReadControl::Stop;
-        }
-        count += 1;
-        ReadControl::Continue
-    })?;
-    Ok(count)
-}
-
-/// Counts members by visiting all cells: for readers that keep no count.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn count_visible<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, ReadError> {
-    let members = members(cells, key).map_err(|error| ReadError(error.to_string()))?;
-    Ok(members.len() as u64)
-}
-
 /// Computes a member's score from its cell and its increments; `None` if it is absent.
 ///
 /// # Errors
@@ -177,13 +101,9 @@ pub fn member_of(column: &[u8]) -> Result<Option<&[u8]>, TypeError> {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn score<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    member: &[u8],
-) -> Result<Option<f64>, TypeError> {
-    let tally = counter::tally(cells, key, Part::Zset, &count_subkey(member))?;
-    cells.read(key, &Family::ZsetMember.column(member), |cell| visible_score(cell, &tally))?
+pub fn score(cells: &mut impl ReadCells, member: &[u8]) -> Result<Option<f64>, TypeError> {
+    let tally = counter::tally(cells, Part::Zset, &count_subkey(member))?;
+    cells.read(&Family::ZsetMember.column(member), |cell| visible_score(cell, &tally))?
 }
 
 /// Gives a member a score; returns whether the member was new. Each member may occur only once per
@@ -191,9 +111,8 @@ pub fn score<R: ReadCells>(
 ///
 /// # Errors
 /// `NotANumber` scores; reading failed, or `Malformed` cells.
-pub fn add<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn add(
+    cells: &mut impl ReadCells,
     member: &[u8],
     score: f64,
     draft: &mut Draft,
@@ -203,8 +122,8 @@ pub fn add<R: ReadCells>(
     }
     let column = Family::ZsetMember.column(member);
     let subkey = count_subkey(member);
-    let removed = live_dots(cells, key, &column)?;
-    let tally = counter::tally(cells, key, Part::Zset, &subkey)?;
+    let removed = cells.live_dots(&column)?;
+    let tally = counter::tally(cells, Part::Zset, &subkey)?;
     let is_new = removed.is_empty() && tally.total().is_none();
     draft.insert(column, removed, score_key(score).to_vec(), None);
     tally.reset(Part::Zset, &subkey, draft);
@@ -216,17 +135,16 @@ pub fn add<R: ReadCells>(
 ///
 /// # Errors
 /// `NotFinite` when the sum is not a number; reading failed, or `Malformed` cells.
-pub fn increment<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn increment(
+    cells: &mut impl ReadCells,
     member: &[u8],
     by: f64,
     draft: &mut Draft,
 ) -> Result<f64, TypeError> {
     let subkey = count_subkey(member);
-    let tally = counter::tally(cells, key, Part::Zset, &subkey)?;
+    let tally = counter::tally(cells, Part::Zset, &subkey)?;
     let column = Family::ZsetMember.column(member);
-    let shown = cells.read(key, &column, |cell| visible_score(cell, &tally))??;
+    let shown = cells.read(&column, |cell| visible_score(cell, &tally))??;
     let before = shown.unwrap_or(0.0);
     if (before + by).is_nan() {
         return Err(TypeError::NotFinite);
@@ -242,7 +160,7 @@ pub fn increment<R: ReadCells>(
             Ok(sum(before, amount))
         }
         None => {
-            add(cells, key, member, before + by, draft)?;
+            add(cells, member, before + by, draft)?;
             Ok(before + by)
         }
     }
@@ -252,16 +170,15 @@ pub fn increment<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove(
+    cells: &mut impl ReadCells,
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
     let column = Family::ZsetMember.column(member);
     let subkey = count_subkey(member);
-    let removed = live_dots(cells, key, &column)?;
-    let tally = counter::tally(cells, key, Part::Zset, &subkey)?;
+    let removed = cells.live_dots(&column)?;
+    let tally = counter::tally(cells, Part::Zset, &subkey)?;
     let was_there = !removed.is_empty() || tally.total().is_some();
     draft.remove(column, removed);
     tally.reset(Part::Zset, &subkey, draft);
@@ -272,14 +189,11 @@ pub fn remove<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn members<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Vec<(Vec<u8>, f64)>, TypeError> {
-    let mut tallies = tallies(cells, key)?;
+pub fn members(cells: &mut impl ReadCells) -> Result<Vec<(Vec<u8>, f64)>, TypeError> {
+    let mut tallies = tallies(cells)?;
     let nothing = Tally::default();
     let mut members = Vec::new();
-    walk(cells, key, &[Family::ZsetMember as u8], |member, cell| {
+    cells.scan_prefix(&[Family::ZsetMember as u8], |member, cell| {
         let tally = tallies.remove(member).unwrap_or_else(|| nothing.clone());
         let score = visible_score(cell, &tally)?;
         members.extend(score.map(|score| (member.to_vec(), score)));
@@ -297,23 +211,22 @@ pub fn members<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn page<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn page(
+    cells: &mut impl ReadCells,
     after: Option<&[u8]>,
     limit: usize,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
     let mut members =
-        Elements { cells, key, family: Family::ZsetMember }.page(after, limit, |_| true)?;
+        Elements { cells, family: Family::ZsetMember }.page(after, limit, |_| true)?;
     // Counters are stored by the length of the name first: each length is a sorted run.
     let (family, mut next_run) = (Family::ZsetCount, Vec::new());
-    while let Some(first) = (Elements { cells, key, family }).first_from(&next_run)? {
+    while let Some(first) = (Elements { cells, family }).first_from(&next_run)? {
         let (subkey, _) = counter::split_birth(&first, family)?;
         let size = read_member(subkey)?.len();
         let (prefix, start) = (&subkey[..subkey.len() - size], after.unwrap_or_default());
         let from = [prefix, &start[..size.min(start.len())]].concat();
         let fits = |subkey: &[u8]| subkey.get(prefix.len()..) > after;
-        for subkey in counter::page(cells, key, Part::Zset, (prefix, &from), limit, fits)? {
+        for subkey in counter::page(cells, Part::Zset, (prefix, &from), limit, fits)? {
             members.push(read_member(&subkey)?.to_vec());
         }
         next_run = prefix.to_vec();
@@ -329,16 +242,16 @@ pub fn page<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn count<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<u64, TypeError> {
-    Ok(cells.count_scores(key)?)
+pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
+    match cells.cardinality(Part::Zset)? {
+        Some(count) => Ok(count),
+        None => Ok(members(cells)?.len() as u64),
+    }
 }
 
 /// Reads the increments of every member, by member.
-fn tallies<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
-    let by_subkey = counter::tallies(cells, key, Part::Zset)?.into_iter();
+fn tallies(cells: &mut impl ReadCells) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
+    let by_subkey = counter::tallies(cells, Part::Zset)?.into_iter();
     let named = by_subkey.map(|(subkey, tally)| Ok((read_member(&subkey)?.to_vec(), tally)));
     named.collect()
 }

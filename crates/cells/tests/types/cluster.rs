@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Incarnation, Millis, NodeId};
+use cells::types::counter::Part;
 use cells::types::{Draft, KeyExpiry, TypeError, key};
 use cells::{
     Cell, Facts, Families, Family, KeyAddress, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp,
-    ReadCells, ReadControl, ReadError, Version, apply,
+    ReadCells, ReadControl, Version, apply,
 };
 
-pub(crate) const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
+const KEY: KeyAddress<'static> = KeyAddress { keyspace: Keyspace(1), key: b"k" };
 
 /// A stored cell. Converged replicas must match byte for byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -195,12 +196,7 @@ impl View<'_> {
 }
 
 impl ReadCells for View<'_> {
-    fn read<T>(
-        &mut self,
-        _: KeyAddress<'_>,
-        column: &[u8],
-        see: impl FnOnce(&Cell<'_>) -> T,
-    ) -> Result<T, ReadError> {
+    fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError> {
         let nothing = StoredCell::default();
         let held = self.replica.cells.get(column).unwrap_or(&nothing);
         Ok(see(&self.visible(column, held)))
@@ -208,13 +204,14 @@ impl ReadCells for View<'_> {
 
     fn scan(
         &mut self,
-        _: KeyAddress<'_>,
+        prefix: &[u8],
         from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReadError> {
+        mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
+    ) -> Result<(), TypeError> {
         for (column, held) in self.replica.cells.range(from.to_vec()..) {
+            let Some(subkey) = column.strip_prefix(prefix) else { break };
             let cell = self.visible(column, held);
-            if !cell.live.is_empty() && visit(column, &cell) == ReadControl::Stop {
+            if !cell.live.is_empty() && visit(subkey, &cell)? == ReadControl::Stop {
                 break;
             }
         }
@@ -223,20 +220,19 @@ impl ReadCells for View<'_> {
 
     fn scan_back(
         &mut self,
-        _: KeyAddress<'_>,
         from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReadError> {
+        mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
+    ) -> Result<(), TypeError> {
         for (column, held) in self.replica.cells.range(..=from.to_vec()).rev() {
             let cell = self.visible(column, held);
-            if !cell.live.is_empty() && visit(column, &cell) == ReadControl::Stop {
+            if !cell.live.is_empty() && visit(column, &cell)? == ReadControl::Stop {
                 break;
             }
         }
         Ok(())
     }
 
-    fn count(&mut self, _: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
+    fn count(&mut self, family: Family) -> Result<u64, TypeError> {
         let cells = self.replica.cells.iter();
         let of_family = cells.filter(|(column, held)| {
             column[0] == family as u8 && !self.visible(column, held).live.is_empty()
@@ -244,10 +240,14 @@ impl ReadCells for View<'_> {
         Ok(of_family.count() as u64)
     }
 
+    fn cardinality(&mut self, _: Part) -> Result<Option<u64>, TypeError> {
+        Ok(None)
+    }
+
     /// Returns `UNKNOWN` at even times and full information at odd ones, to cover both paths.
-    fn families(&mut self, _: KeyAddress<'_>) -> Result<Families, ReadError> {
+    fn families(&self) -> Families {
         if self.replica.now.0.is_multiple_of(2) {
-            return Ok(Families::UNKNOWN);
+            return Families::UNKNOWN;
         }
         let mut known = match self.replica.now.0 % 4 {
             1 => Families::PLAIN,
@@ -261,7 +261,7 @@ impl ReadCells for View<'_> {
                 known.with_certain(family)
             };
         }
-        Ok(known)
+        known
     }
 
     fn written_since(&self, moment: Millis) -> Clock {
@@ -306,7 +306,7 @@ impl Cluster {
         let mut draft = Draft::new(replica.next_dot());
         let mut view = replica.view();
         let answer = command(&mut view, &mut draft)?;
-        key::begin(&mut view, KEY, &mut draft)?;
+        key::begin(&mut view, &mut draft)?;
         self.mint(at, &draft);
         Ok(answer)
     }

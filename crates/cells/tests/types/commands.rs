@@ -4,7 +4,7 @@ use cells::types::list::{End, Side};
 use cells::types::map::Path;
 use cells::types::{Draft, TypeError, key, list, map, set, sketch, string, zset};
 
-use crate::cluster::{Cluster, KEY, View};
+use crate::cluster::{Cluster, View};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
@@ -94,7 +94,7 @@ pub(crate) fn run(
         Command::Write { element, value } => write(of, *element, *value, view, draft),
         Command::Count { element, by } => count(of, *element, *by, view, draft),
         Command::Remove { element } => remove(of, *element, view, draft),
-        Command::Delete => key::delete(view, KEY, draft).map(drop),
+        Command::Delete => key::delete(view, draft).map(drop),
         Command::Edit { choice } => edit(of, *choice, view, draft),
     }
 }
@@ -108,13 +108,13 @@ fn write(
 ) -> Result<(), TypeError> {
     let (name, text) = (name(element), value.to_string().into_bytes());
     match of {
-        Type::String => string::set(view, KEY, &text, None, draft),
-        Type::Set => set::add(view, KEY, &name, draft).map(drop),
-        Type::Map => map::set(view, KEY, &Path::field(&name), &text, draft).map(drop),
-        Type::Zset => zset::add(view, KEY, &name, value as f64, draft).map(drop),
-        Type::List => list::push(view, KEY, End::Back, &[&text, &name], draft),
+        Type::String => string::set(view, &text, None, draft),
+        Type::Set => set::add(view, &name, draft).map(drop),
+        Type::Map => map::set(view, &Path::field(&name), &text, draft).map(drop),
+        Type::Zset => zset::add(view, &name, value as f64, draft).map(drop),
+        Type::List => list::push(view, End::Back, &[&text, &name], draft),
 
-        Type::Sketch => sketch::add(view, KEY, &[&text], draft).map(drop),
+        Type::Sketch => sketch::add(view, &[&text], draft).map(drop),
     }
 }
 
@@ -127,32 +127,32 @@ fn count(
 ) -> Result<(), TypeError> {
     let name = name(element);
     match of {
-        Type::Map => map::increment(view, KEY, &Path::field(&name), by, draft).map(drop),
-        Type::Zset => zset::increment(view, KEY, &name, by as f64, draft).map(drop),
-        _ => string::increment(view, KEY, by, draft).map(drop),
+        Type::Map => map::increment(view, &Path::field(&name), by, draft).map(drop),
+        Type::Zset => zset::increment(view, &name, by as f64, draft).map(drop),
+        _ => string::increment(view, by, draft).map(drop),
     }
 }
 
 fn remove(of: Type, element: u8, view: &mut View<'_>, draft: &mut Draft) -> Result<(), TypeError> {
     let name = name(element);
     match of {
-        Type::String => string::remove(view, KEY, draft).map(drop),
-        Type::Set => set::remove(view, KEY, &name, draft).map(drop),
-        Type::Map => map::remove(view, KEY, &Path::field(&name), draft).map(drop),
-        Type::Zset => zset::remove(view, KEY, &name, draft).map(drop),
-        Type::List => list::pop(view, KEY, End::Front, 1 + element as usize, draft).map(drop),
-        Type::Sketch => key::delete(view, KEY, draft).map(drop),
+        Type::String => string::remove(view, draft).map(drop),
+        Type::Set => set::remove(view, &name, draft).map(drop),
+        Type::Map => map::remove(view, &Path::field(&name), draft).map(drop),
+        Type::Zset => zset::remove(view, &name, draft).map(drop),
+        Type::List => list::pop(view, End::Front, 1 + element as usize, draft).map(drop),
+        Type::Sketch => key::delete(view, draft).map(drop),
     }
 }
 
 fn edit(of: Type, choice: u8, view: &mut View<'_>, draft: &mut Draft) -> Result<(), TypeError> {
     let value = [b'v', choice];
     match (of, choice % 5) {
-        (Type::List, 0) => list::push(view, KEY, End::Front, &[&value, b"x"], draft),
-        (Type::List, 1) => list::insert(view, KEY, Side::Behind, b"x", &value, draft).map(drop),
-        (Type::List, 2) => list::insert(view, KEY, Side::Before, b"a", &value, draft).map(drop),
-        (Type::List, 3) => list::remove(view, KEY, End::Back, 1, b"x", draft).map(drop),
-        (Type::List, _) => list::set(view, KEY, -1, &value, draft),
-        _ => sketch::add(view, KEY, &[&value, b"y"], draft).map(drop),
+        (Type::List, 0) => list::push(view, End::Front, &[&value, b"x"], draft),
+        (Type::List, 1) => list::insert(view, Side::Behind, b"x", &value, draft).map(drop),
+        (Type::List, 2) => list::insert(view, Side::Before, b"a", &value, draft).map(drop),
+        (Type::List, 3) => list::remove(view, End::Back, 1, b"x", draft).map(drop),
+        (Type::List, _) => list::set(view, -1, &value, draft),
+        _ => sketch::add(view, &[&value, b"y"], draft).map(drop),
     }
 }

@@ -11,7 +11,7 @@ use cells::types::counter::{Fate, sweep};
 use cells::types::{Draft, TypeError, key, string};
 use cells::{Cell, Family, OwnedBody, ReadCells, ReadControl};
 
-use crate::cluster::{Cluster, KEY, View};
+use crate::cluster::{Cluster, View};
 use crate::seed_count;
 
 /// A counter implementation.
@@ -26,19 +26,19 @@ struct Floors;
 
 impl Counter for Floors {
     fn add(view: &mut View<'_>, by: i64, draft: &mut Draft) -> Result<(), TypeError> {
-        string::increment(view, KEY, by, draft).map(drop)
+        string::increment(view, by, draft).map(drop)
     }
 
     fn reset(view: &mut View<'_>, choice: u8, draft: &mut Draft) -> Result<(), TypeError> {
         match choice % 3 {
-            0 => string::set(view, KEY, b"0", None, draft),
-            1 => string::remove(view, KEY, draft).map(drop),
-            _ => key::delete(view, KEY, draft).map(drop),
+            0 => string::set(view, b"0", None, draft),
+            1 => string::remove(view, draft).map(drop),
+            _ => key::delete(view, draft).map(drop),
         }
     }
 
     fn value(view: &mut View<'_>) -> Result<i64, TypeError> {
-        let shown = string::get(view, KEY)?;
+        let shown = string::get(view)?;
         Ok(shown.map_or(0, |text| String::from_utf8(text).unwrap().parse().unwrap()))
     }
 }
@@ -57,26 +57,26 @@ impl ObservedRemove {
 impl Counter for ObservedRemove {
     fn add(view: &mut View<'_>, by: i64, draft: &mut Draft) -> Result<(), TypeError> {
         let column = Family::MapField.column(&draft.actor().bits().to_be_bytes());
-        let (removed, sum) = view.read(KEY, &column, |cell| (cell.dots(), Self::sum(cell)))?;
+        let (removed, sum) = view.read(&column, |cell| (cell.dots(), Self::sum(cell)))?;
         let insert = Some(((sum + by).to_be_bytes().to_vec(), None));
         draft.push(cells::Change { column, removed, insert });
         Ok(())
     }
 
     fn reset(view: &mut View<'_>, _: u8, draft: &mut Draft) -> Result<(), TypeError> {
-        view.scan(KEY, &[Family::MapField as u8], &mut |column, cell| {
+        view.scan(&[], &[Family::MapField as u8], |column, cell| {
             let (column, removed) = (column.to_vec(), cell.dots());
             draft.push(cells::Change { column, removed, insert: None });
-            ReadControl::Continue
+            Ok(ReadControl::Continue)
         })?;
         Ok(())
     }
 
     fn value(view: &mut View<'_>) -> Result<i64, TypeError> {
         let mut sum = 0;
-        view.scan(KEY, &[Family::MapField as u8], &mut |_, cell| {
+        view.scan(&[], &[Family::MapField as u8], |_, cell| {
             sum += Self::sum(cell);
-            ReadControl::Continue
+            Ok(ReadControl::Continue)
         })?;
         Ok(sum)
     }
@@ -151,7 +151,7 @@ fn run<C: Counter>(seed: u64, extras: Extras) -> (Cluster, Truth) {
 fn sweep_own(cluster: &mut Cluster, at: usize) {
     let me = cluster.replicas[at].me;
     let fate = |birth: Dot| if birth.actor == me { Fate::Owned } else { Fate::Kept };
-    cluster.run(at, |view, draft| sweep(view, KEY, (&[], usize::MAX), fate, draft)).unwrap();
+    cluster.run(at, |view, draft| sweep(view, (&[], usize::MAX), fate, draft)).unwrap();
 }
 
 /// A replica mints a copy of any entry or floor that was ever written.
@@ -185,15 +185,15 @@ fn settled_entries_and_floors_are_swept() {
         for _ in 0..2 {
             // Entries first, then the floors that hide nothing any more.
             cluster
-                .run(0, |view, draft| sweep(view, KEY, (&[], usize::MAX), |_| Fate::Settled, draft))
+                .run(0, |view, draft| sweep(view, (&[], usize::MAX), |_| Fate::Settled, draft))
                 .unwrap();
             cluster.settle(&mut fastrand::Rng::with_seed(seed));
         }
         assert_eq!(cluster.query(0, Floors::value), truth.value(), "seed {seed}");
-        cluster.run(1, |view, draft| key::delete(view, KEY, draft)).unwrap();
+        cluster.run(1, |view, draft| key::delete(view, draft)).unwrap();
         for _ in 0..2 {
             cluster
-                .run(1, |view, draft| sweep(view, KEY, (&[], usize::MAX), |_| Fate::Settled, draft))
+                .run(1, |view, draft| sweep(view, (&[], usize::MAX), |_| Fate::Settled, draft))
                 .unwrap();
         }
         assert!(cluster.replicas[1].cells.is_empty(), "seed {seed}");
@@ -219,7 +219,7 @@ fn only_the_concurrent_increment_survives_a_reset() {
         cluster.run(0, |view, draft| Floors::add(view, 1, draft)).unwrap();
     }
     cluster.send(0, 1);
-    cluster.run(1, |view, draft| string::remove(view, KEY, draft)).unwrap();
+    cluster.run(1, |view, draft| string::remove(view, draft)).unwrap();
     cluster.run(0, |view, draft| Floors::add(view, 1, draft)).unwrap();
     cluster.settle(&mut fastrand::Rng::with_seed(0));
     assert_eq!(cluster.query(0, Floors::value), 1);
@@ -230,7 +230,7 @@ fn an_owner_starts_a_new_entry_after_a_sweep() {
     let mut cluster = Cluster::new(2);
     cluster.run(0, |view, draft| Floors::add(view, 5, draft)).unwrap();
     let birth = cluster.minted[0].op.cell.column.clone();
-    cluster.run(0, |view, draft| string::remove(view, KEY, draft)).unwrap();
+    cluster.run(0, |view, draft| string::remove(view, draft)).unwrap();
     sweep_own(&mut cluster, 0);
     cluster.run(0, |view, draft| Floors::add(view, 7, draft)).unwrap();
     assert_ne!(cluster.minted.last().unwrap().op.cell.column, birth);

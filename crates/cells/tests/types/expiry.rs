@@ -6,7 +6,7 @@ use cells::types::counter::{Fate, sweep};
 use cells::types::key::ReapLimits;
 use cells::types::{Draft, key, list, map, set, string};
 
-use crate::cluster::{Cluster, KEY, Visibility};
+use crate::cluster::{Cluster, Visibility};
 
 fn settle(cluster: &mut Cluster) {
     cluster.settle(&mut fastrand::Rng::with_seed(3));
@@ -23,39 +23,39 @@ fn reap(cluster: &mut Cluster, at: usize, limit: usize) {
         count_max: limit,
         visit_max: usize::MAX,
     };
-    key::reap(&mut stored, KEY, None, limits, &mut draft).unwrap();
+    key::reap(&mut stored, None, limits, &mut draft).unwrap();
     cluster.mint(at, &draft);
 }
 
 fn text(cluster: &Cluster, at: usize) -> Option<String> {
-    cluster.query(at, |view| string::get(view, KEY)).map(|text| String::from_utf8(text).unwrap())
+    cluster.query(at, |view| string::get(view)).map(|text| String::from_utf8(text).unwrap())
 }
 
 #[test]
 fn a_string_expires_with_its_version_and_set_clears_the_ttl() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| string::set(v, KEY, b"a", Some(Millis(2_000)), d)).unwrap();
-    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
-    cluster.run(0, |v, d| string::append(v, KEY, b"b", d)).unwrap();
-    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
-    cluster.run(0, |v, d| string::set(v, KEY, b"c", None, d)).unwrap();
-    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), None);
-    assert!(cluster.run(0, |v, d| key::expire(v, KEY, Millis(3_000), d)).unwrap());
-    assert!(cluster.run(0, |v, d| key::persist(v, KEY, d)).unwrap());
-    assert!(!cluster.run(0, |v, d| key::persist(v, KEY, d)).unwrap());
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(4_000), d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, b"a", Some(Millis(2_000)), d)).unwrap();
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), Some(Millis(2_000)));
+    cluster.run(0, |v, d| string::append(v, b"b", d)).unwrap();
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), Some(Millis(2_000)));
+    cluster.run(0, |v, d| string::set(v, b"c", None, d)).unwrap();
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), None);
+    assert!(cluster.run(0, |v, d| key::expire(v, Millis(3_000), d)).unwrap());
+    assert!(cluster.run(0, |v, d| key::persist(v, d)).unwrap());
+    assert!(!cluster.run(0, |v, d| key::persist(v, d)).unwrap());
+    cluster.run(0, |v, d| key::expire(v, Millis(4_000), d)).unwrap();
     cluster.set_time(4_000);
     assert_eq!(text(&cluster, 0), None);
-    assert!(!cluster.run(0, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap());
+    assert!(!cluster.run(0, |v, d| key::expire(v, Millis(9_000), d)).unwrap());
 }
 
 #[test]
 fn persist_wins_over_a_concurrent_expire() {
     let mut cluster = Cluster::new(2);
-    cluster.run(0, |v, d| string::set(v, KEY, b"a", Some(Millis(2_000)), d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, b"a", Some(Millis(2_000)), d)).unwrap();
     settle(&mut cluster);
-    cluster.run(0, |v, d| key::persist(v, KEY, d)).unwrap();
-    cluster.run(1, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
+    cluster.run(0, |v, d| key::persist(v, d)).unwrap();
+    cluster.run(1, |v, d| key::expire(v, Millis(5_000), d)).unwrap();
     settle(&mut cluster);
     cluster.set_time(10_000);
     assert_eq!(text(&cluster, 1).as_deref(), Some("a"));
@@ -66,29 +66,29 @@ fn persist_wins_over_a_concurrent_expire() {
 #[test]
 fn concurrent_increments_expire_with_their_key() {
     let mut cluster = Cluster::new(2);
-    assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+    assert_eq!(cluster.run(0, |v, d| string::increment(v, 1, d)), Ok(1));
     settle(&mut cluster);
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(61_000), d)).unwrap();
-    assert_eq!(cluster.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(2));
+    cluster.run(0, |v, d| key::expire(v, Millis(61_000), d)).unwrap();
+    assert_eq!(cluster.run(1, |v, d| string::increment(v, 1, d)), Ok(2));
     settle(&mut cluster);
-    assert_eq!(cluster.query(1, |view| key::expiry(view, KEY)), Some(Millis(61_000)));
+    assert_eq!(cluster.query(1, |view| key::expiry(view)), Some(Millis(61_000)));
     cluster.set_time(61_000);
     assert_eq!(text(&cluster, 0), None);
-    assert!(!cluster.query(0, |view| key::exists(view, KEY)));
-    assert_eq!(cluster.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+    assert!(!cluster.query(0, |view| key::exists(view)));
+    assert_eq!(cluster.run(1, |v, d| string::increment(v, 1, d)), Ok(1));
     settle(&mut cluster);
     assert_eq!(text(&cluster, 0).as_deref(), Some("1"));
-    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), None);
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), None);
 }
 
 #[test]
 fn increments_expire_with_their_string() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| string::set(v, KEY, b"5", Some(Millis(2_000)), d)).unwrap();
-    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, b"5", Some(Millis(2_000)), d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
     assert_eq!(text(&cluster, 0).as_deref(), Some("7"));
-    assert_eq!(cluster.query(0, |view| key::expiry(view, KEY)), Some(Millis(2_000)));
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), Some(Millis(2_000)));
     cluster.set_time(2_000);
     assert_eq!(text(&cluster, 0), None);
 }
@@ -96,12 +96,12 @@ fn increments_expire_with_their_string() {
 #[test]
 fn increments_do_not_expire_after_set_clears_the_ttl() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
-    cluster.run(0, |v, d| string::set(v, KEY, b"3", None, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, b"3", None, d)).unwrap();
     // The counter that was reset still has a cell, so the key gets a record as well.
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
-    cluster.run(0, |v, d| string::set(v, KEY, b"5", None, d)).unwrap();
-    cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, b"5", None, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
     cluster.set_time(3_000);
     assert_eq!(text(&cluster, 0).as_deref(), Some("6"));
 }
@@ -110,26 +110,26 @@ fn increments_do_not_expire_after_set_clears_the_ttl() {
 fn a_collection_expires_as_a_whole_and_can_be_recreated() {
     let mut cluster = Cluster::new(2);
     for member in 0..10 {
-        cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
+        cluster.run(0, |v, d| set::add(v, &[member], d)).unwrap();
     }
     settle(&mut cluster);
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(5_000), d)).unwrap();
     // Added concurrently with the expire, so it expires with the key.
-    cluster.run(1, |v, d| set::add(v, KEY, b"late", d)).unwrap();
+    cluster.run(1, |v, d| set::add(v, b"late", d)).unwrap();
     settle(&mut cluster);
-    assert_eq!(cluster.query(1, |view| set::count(view, KEY)), 11);
+    assert_eq!(cluster.query(1, |view| set::count(view)), 11);
     cluster.set_time(5_000);
-    assert_eq!(cluster.query(1, |view| set::count(view, KEY)), 0);
-    cluster.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
-    assert_eq!(cluster.query(1, |view| set::members(view, KEY)), [b"new"]);
-    assert_eq!(cluster.query(1, |view| set::count(view, KEY)), 1);
-    assert_eq!(cluster.query(1, |view| key::expiry(view, KEY)), None);
+    assert_eq!(cluster.query(1, |view| set::count(view)), 0);
+    cluster.run(1, |v, d| set::add(v, b"new", d)).unwrap();
+    assert_eq!(cluster.query(1, |view| set::members(view)), [b"new"]);
+    assert_eq!(cluster.query(1, |view| set::count(view)), 1);
+    assert_eq!(cluster.query(1, |view| key::expiry(view)), None);
     // A new expiry does not resurrect expired members.
-    cluster.run(1, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
-    assert_eq!(cluster.query(1, |view| set::members(view, KEY)), [b"new"]);
-    cluster.run(1, |v, d| key::persist(v, KEY, d)).unwrap();
+    cluster.run(1, |v, d| key::expire(v, Millis(9_000), d)).unwrap();
+    assert_eq!(cluster.query(1, |view| set::members(view)), [b"new"]);
+    cluster.run(1, |v, d| key::persist(v, d)).unwrap();
     cluster.set_time(20_000);
-    assert_eq!(cluster.query(1, |view| set::members(view, KEY)), [b"new"]);
+    assert_eq!(cluster.query(1, |view| set::members(view)), [b"new"]);
 }
 
 #[test]
@@ -137,42 +137,42 @@ fn a_delete_does_not_resurrect_expired_fields() {
     let mut cluster = Cluster::new(1);
     for member in 0..9 {
         let path = map::Path::field(&[member]);
-        cluster.run(0, |v, d| map::increment(v, KEY, &path, 1, d)).unwrap();
-        cluster.run(0, |v, d| map::set(v, KEY, &path.clone().child(b"x"), b"v", d)).unwrap();
+        cluster.run(0, |v, d| map::increment(v, &path, 1, d)).unwrap();
+        cluster.run(0, |v, d| map::set(v, &path.clone().child(b"x"), b"v", d)).unwrap();
     }
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
     cluster.set_time(3_000);
     for member in 0..9 {
-        cluster.run(0, |v, d| map::set(v, KEY, &map::Path::field(&[member]), b"n", d)).unwrap();
+        cluster.run(0, |v, d| map::set(v, &map::Path::field(&[member]), b"n", d)).unwrap();
     }
-    assert_eq!(cluster.query(0, |view| map::count(view, KEY)), 9);
-    assert!(cluster.run(0, |v, d| key::delete(v, KEY, d)).unwrap());
-    assert_eq!(cluster.query(0, |view| map::below(view, KEY, &map::Path::default())), []);
+    assert_eq!(cluster.query(0, |view| map::count(view)), 9);
+    assert!(cluster.run(0, |v, d| key::delete(v, d)).unwrap());
+    assert_eq!(cluster.query(0, |view| map::below(view, &map::Path::default())), []);
 }
 
 #[test]
 fn reaping_removes_all_expired_cells_and_no_visible_ones() {
     let mut cluster = Cluster::new(2);
     for member in 0..10 {
-        cluster.run(0, |v, d| set::add(v, KEY, &[member], d)).unwrap();
-        cluster.run(1, |v, d| list::push(v, KEY, list::End::Back, &[&[member]], d)).unwrap();
+        cluster.run(0, |v, d| set::add(v, &[member], d)).unwrap();
+        cluster.run(1, |v, d| list::push(v, list::End::Back, &[&[member]], d)).unwrap();
     }
-    cluster.run(0, |v, d| string::increment(v, KEY, 4, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, 4, d)).unwrap();
     settle(&mut cluster);
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(5_000), d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(5_000), d)).unwrap();
     reap(&mut cluster, 0, 100);
-    assert!(cluster.query(0, |view| key::exists(view, KEY)), "not expired yet");
+    assert!(cluster.query(0, |view| key::exists(view)), "not expired yet");
     cluster.set_time(6_000);
-    cluster.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
+    cluster.run(1, |v, d| set::add(v, b"new", d)).unwrap();
     settle(&mut cluster);
     for _ in 0..4 {
         // A few cells at a time.
         reap(&mut cluster, 1, 7);
         settle(&mut cluster);
-        assert_eq!(cluster.query(0, |view| set::members(view, KEY)), [b"new"]);
+        assert_eq!(cluster.query(0, |view| set::members(view)), [b"new"]);
     }
     for _ in 0..2 {
-        cluster.run(0, |v, d| sweep(v, KEY, (&[], usize::MAX), |_| Fate::Settled, d)).unwrap();
+        cluster.run(0, |v, d| sweep(v, (&[], usize::MAX), |_| Fate::Settled, d)).unwrap();
         settle(&mut cluster);
     }
     let columns: Vec<_> = cluster.replicas[0].cells.keys().cloned().collect();
@@ -185,18 +185,18 @@ fn a_write_from_a_clock_that_is_ahead_still_expires() {
     for ahead_ms in [1, 20, 499, 5_000, 3_600_000] {
         let mut cluster = Cluster::new(2);
         cluster.replicas[1].now = Millis(1_000 + ahead_ms);
-        assert_eq!(cluster.run(1, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+        assert_eq!(cluster.run(1, |v, d| string::increment(v, 1, d)), Ok(1));
         settle(&mut cluster);
-        assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(2));
-        cluster.run(0, |v, d| key::expire(v, KEY, Millis(1_001), d)).unwrap();
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, 1, d)), Ok(2));
+        cluster.run(0, |v, d| key::expire(v, Millis(1_001), d)).unwrap();
         cluster.set_time(1_001);
         assert_eq!(text(&cluster, 0), None, "{ahead_ms} ms ahead");
-        assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, 1, d)), Ok(1));
         settle(&mut cluster);
         // The new key has no expiry, and setting one does not resurrect the old value.
         cluster.set_time(1_400);
         assert_eq!(text(&cluster, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
-        cluster.run(1, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+        cluster.run(1, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
         assert_eq!(text(&cluster, 1).as_deref(), Some("1"), "{ahead_ms} ms ahead");
         cluster.set_time(20_000_000);
         assert_eq!(text(&cluster, 1), None, "{ahead_ms} ms ahead");
@@ -209,22 +209,18 @@ fn a_write_from_a_clock_that_is_ahead_still_expires() {
 fn a_write_just_before_expiry_expires_with_the_key() {
     for ahead_ms in [2, 100, 400] {
         let mut cluster = Cluster::new(2);
-        assert_eq!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)), Ok(1));
-        cluster.run(0, |v, d| key::expire(v, KEY, Millis(2_000), d)).unwrap();
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, 1, d)), Ok(1));
+        cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
         settle(&mut cluster);
         cluster.replicas[0].now = Millis(1_999);
         cluster.replicas[1].now = Millis(1_999 + ahead_ms);
-        cluster.run(1, |v, d| set::add(v, KEY, b"new", d)).unwrap();
+        cluster.run(1, |v, d| set::add(v, b"new", d)).unwrap();
         settle(&mut cluster);
-        cluster.run(0, |v, d| set::add(v, KEY, b"old", d)).unwrap();
-        assert!(cluster.run(0, |v, d| string::increment(v, KEY, 1, d)).is_ok());
+        cluster.run(0, |v, d| set::add(v, b"old", d)).unwrap();
+        assert!(cluster.run(0, |v, d| string::increment(v, 1, d)).is_ok());
         settle(&mut cluster);
         cluster.set_time(2_400);
         assert_eq!(text(&cluster, 1), None, "{ahead_ms} ms ahead");
-        assert_eq!(
-            cluster.query(1, |view| set::members(view, KEY)),
-            [b"new"],
-            "{ahead_ms} ms ahead"
-        );
+        assert_eq!(cluster.query(1, |view| set::members(view)), [b"new"], "{ahead_ms} ms ahead");
     }
 }

@@ -5,7 +5,7 @@ use cells::types::list::{self, End};
 use cells::types::map::{self, Path};
 use cells::types::{Draft, between, key, register, set, sketch, string, zset};
 
-use crate::cluster::{Cluster, KEY};
+use crate::cluster::Cluster;
 
 /// Checks the only cell: its column, and its payload.
 fn check(cluster: &Cluster, column: &[u8], payload: &[u8]) {
@@ -21,10 +21,10 @@ const BIRTH: [u8; 16] = [0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 1];
 #[test]
 fn registers() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| string::set(v, KEY, b"v", None, d)).unwrap();
+    cluster.run(0, |v, d| string::set(v, b"v", None, d)).unwrap();
     check(&cluster, &[3], &[0, b'v']);
     assert_eq!(register::write_payload(b"v"), [0, b'v']);
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(9_000), d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(9_000), d)).unwrap();
     // Written at 1000 ms (0x03e8), by dot 1.
     let time = [0, 0, 0, 0, 3, 0xe8, 0, 0];
     check(&cluster, &[3], &[&[1][..], &time, &BIRTH, b"v"].concat());
@@ -33,11 +33,11 @@ fn registers() {
 #[test]
 fn counters_and_their_floors() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| string::increment(v, KEY, -3, d)).unwrap();
+    cluster.run(0, |v, d| string::increment(v, -3, d)).unwrap();
     check(&cluster, &[&[4][..], &BIRTH].concat(), &[0, 0, 0, 3]);
-    cluster.run(0, |v, d| string::increment_decimal(v, KEY, b"12.5", d)).unwrap();
+    cluster.run(0, |v, d| string::increment_decimal(v, b"12.5", d)).unwrap();
     check(&cluster, &[&[4][..], &BIRTH].concat(), &[1, 125, 0, 3]);
-    cluster.run(0, |v, d| string::remove(v, KEY, d)).unwrap();
+    cluster.run(0, |v, d| string::remove(v, d)).unwrap();
     let floor = &cluster.replicas[0].cells[&[&[5][..], &BIRTH].concat()];
     assert_eq!(floor.live[0].3, [1, 125, 0, 3]);
 }
@@ -45,33 +45,33 @@ fn counters_and_their_floors() {
 #[test]
 fn fields_and_members() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| map::set(v, KEY, &Path::field(b"ab").child(b"c"), b"v", d)).unwrap();
+    cluster.run(0, |v, d| map::set(v, &Path::field(b"ab").child(b"c"), b"v", d)).unwrap();
     check(&cluster, &[7, 2, b'a', b'b', 1, b'c'], &[0, b'v']);
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| map::increment(v, KEY, &Path::field(b"ab"), 1, d)).unwrap();
+    cluster.run(0, |v, d| map::increment(v, &Path::field(b"ab"), 1, d)).unwrap();
     check(&cluster, &[&[8, 2, b'a', b'b'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
+    cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
     check(&cluster, &[6, b'm'], &[]);
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| zset::add(v, KEY, b"m", 1.0, d)).unwrap();
+    cluster.run(0, |v, d| zset::add(v, b"m", 1.0, d)).unwrap();
     check(&cluster, &[10, b'm'], &[0xbf, 0xf0, 0, 0, 0, 0, 0, 0]);
     assert_eq!(zset::score_key(-1.0), [0x40, 0x0f, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff]);
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| zset::increment(v, KEY, b"m", 1.0, d)).unwrap();
+    cluster.run(0, |v, d| zset::increment(v, b"m", 1.0, d)).unwrap();
     check(&cluster, &[&[11, 1, b'm'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
 }
 
 #[test]
 fn key_expiry_records() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| set::add(v, KEY, b"m", d)).unwrap();
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(66_051), d)).unwrap();
+    cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(66_051), d)).unwrap();
     let record = |cluster: &Cluster| cluster.replicas[0].cells[&vec![2]].live[0].3.clone();
     let ends = [0, 0, 0, 0, 0, 1, 2, 3, 0, 0, 0, 0, 0, 0, 0, 0];
     assert_eq!(record(&cluster), [&ends[..], &[1]].concat());
     // The member was written at 1000 ms, after the expiry time.
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(258), d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(258), d)).unwrap();
     let ends = [0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0];
     let seen = [1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0];
     assert_eq!(record(&cluster), [&ends[..], &[2], &seen, &[0]].concat());
@@ -81,28 +81,28 @@ fn key_expiry_records() {
 #[test]
 fn legacy_key_expiry_records() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| set::add(v, KEY, b"old", d)).unwrap();
-    cluster.run(0, |v, d| key::expire(v, KEY, Millis(1_300), d)).unwrap();
+    cluster.run(0, |v, d| set::add(v, b"old", d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(1_300), d)).unwrap();
     let record = &mut cluster.replicas[0].cells.get_mut(&vec![2]).unwrap().live[0].3;
     record.truncate(16);
     cluster.set_time(1_300);
     let mut draft = Draft::new(cluster.replicas[0].next_dot());
-    set::add(&mut cluster.replicas[0].view(), KEY, b"new", &mut draft).unwrap();
+    set::add(&mut cluster.replicas[0].view(), b"new", &mut draft).unwrap();
     cluster.mint(0, &draft);
-    assert_eq!(cluster.query(0, |view| set::members(view, KEY)), [b"new"]);
+    assert_eq!(cluster.query(0, |view| set::members(view)), [b"new"]);
 }
 
 #[test]
 fn sketches() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| sketch::add(v, KEY, &[b"a", b"b"], d)).unwrap();
+    cluster.run(0, |v, d| sketch::add(v, &[b"a", b"b"], d)).unwrap();
     check(&cluster, &[15], &[1, 167, 99, 2, 252, 23, 1]);
 }
 
 #[test]
 fn positions() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| list::push(v, KEY, End::Back, &[b"x"], d)).unwrap();
+    cluster.run(0, |v, d| list::push(v, End::Back, &[b"x"], d)).unwrap();
     check(&cluster, &[13, 0xc3, 1, 0, 0, 0, 1, 1, 0, 0x80], b"x");
     let [one, other] = [1, 300].map(|node| Actor::new(NodeId(node), Incarnation(258)));
     let check = |left: Option<&[u8]>, right: Option<&[u8]>, dot, expected: &[&[u8]]| {

@@ -7,7 +7,7 @@ use cells::types::map::{self, Path};
 use cells::types::{set, string, zset};
 use cells::{Family, OwnedBody};
 
-use crate::cluster::{Cluster, KEY};
+use crate::cluster::Cluster;
 use crate::commands::{Command, Step, Type, name, random_cluster};
 use crate::seed_count;
 
@@ -165,10 +165,10 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
             value.map(|text| String::from_utf8(text).unwrap().parse::<i64>().unwrap())
         };
         let shown = cluster.query(0, |view| match of {
-            Type::String => Ok(if element == 0 { text(string::get(view, KEY)?) } else { None }),
-            Type::Map => Ok(text(map::get(view, KEY, &Path::field(&name))?)),
-            Type::Zset => Ok(zset::score(view, KEY, &name)?.map(|score| score as i64)),
-            _ => Ok(set::contains(view, KEY, &name)?.then_some(0)),
+            Type::String => Ok(if element == 0 { text(string::get(view)?) } else { None }),
+            Type::Map => Ok(text(map::get(view, &Path::field(&name))?)),
+            Type::Zset => Ok(zset::score(view, &name)?.map(|score| score as i64)),
+            _ => Ok(set::contains(view, &name)?.then_some(0)),
         });
         let expected = expected.get(&element).copied();
         let expected = if of == Type::Set { expected.map(|_| 0) } else { expected };
@@ -177,16 +177,16 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
     let count = expected.len() as u64;
     match of {
         Type::Set => {
-            assert_eq!(cluster.query(0, |view| set::count(view, KEY)), count, "seed {seed}");
+            assert_eq!(cluster.query(0, |view| set::count(view)), count, "seed {seed}");
         }
         Type::Map => {
-            assert_eq!(cluster.query(0, |view| map::count(view, KEY)), count, "seed {seed}");
-            let fields = cluster.query(0, |view| map::below(view, KEY, &Path::default()));
+            assert_eq!(cluster.query(0, |view| map::count(view)), count, "seed {seed}");
+            let fields = cluster.query(0, |view| map::below(view, &Path::default()));
             assert_eq!(fields.len() as u64, count, "seed {seed}");
         }
         Type::Zset => {
-            assert_eq!(cluster.query(0, |view| zset::count(view, KEY)), count, "seed {seed}");
-            let members = cluster.query(0, |view| zset::members(view, KEY));
+            assert_eq!(cluster.query(0, |view| zset::count(view)), count, "seed {seed}");
+            let members = cluster.query(0, |view| zset::members(view));
             assert_eq!(members.len() as u64, count, "seed {seed}");
             assert!(members.is_sorted_by(|a, b| (a.1, &a.0) <= (b.1, &b.0)), "seed {seed}");
         }

@@ -4,10 +4,10 @@ use cells::Family;
 use cells::types::counter::{Part, tally};
 use cells::types::{TypeError, zset};
 
-use crate::cluster::{Cluster, KEY};
+use crate::cluster::Cluster;
 
 fn increment(cluster: &mut Cluster, member: &[u8], by: f64) -> Result<f64, TypeError> {
-    cluster.run(0, |view, draft| zset::increment(view, KEY, member, by, draft))
+    cluster.run(0, |view, draft| zset::increment(view, member, by, draft))
 }
 
 #[test]
@@ -15,14 +15,14 @@ fn members_are_ordered_by_score_then_name() {
     let mut cluster = Cluster::new(1);
     let scores = [2.0, -1.5, f64::INFINITY, 0.0, -0.0, f64::NEG_INFINITY, 2.0];
     for (name, score) in (b'a'..).zip(scores) {
-        let is_new = cluster.run(0, |view, draft| zset::add(view, KEY, &[name], score, draft));
+        let is_new = cluster.run(0, |view, draft| zset::add(view, &[name], score, draft));
         assert_eq!(is_new, Ok(true));
     }
     increment(&mut cluster, b"h", 1.0).unwrap();
-    let members = cluster.query(0, |view| zset::members(view, KEY));
+    let members = cluster.query(0, |view| zset::members(view));
     let names: Vec<u8> = members.iter().map(|(member, _)| member[0]).collect();
     assert_eq!(names, b"fbdehagc");
-    assert_eq!(cluster.query(0, |view| zset::count(view, KEY)), 8);
+    assert_eq!(cluster.query(0, |view| zset::count(view)), 8);
 }
 
 #[test]
@@ -36,8 +36,8 @@ fn scores_add_up_as_decimals_and_infinities_are_written() {
     assert_eq!(increment(&mut cluster, b"m", f64::NEG_INFINITY), Err(TypeError::NotFinite));
     assert_eq!(increment(&mut cluster, b"n", 1e-12), Ok(1e-12));
     assert_eq!(increment(&mut cluster, b"o", 0.0), Ok(0.0));
-    assert_eq!(cluster.query(0, |view| zset::score(view, KEY, b"o")), Some(0.0));
-    let refused = cluster.run(0, |view, draft| zset::add(view, KEY, b"m", f64::NAN, draft));
+    assert_eq!(cluster.query(0, |view| zset::score(view, b"o")), Some(0.0));
+    let refused = cluster.run(0, |view, draft| zset::add(view, b"m", f64::NAN, draft));
     assert_eq!(refused, Err(TypeError::NotANumber));
 }
 
@@ -45,10 +45,10 @@ fn scores_add_up_as_decimals_and_infinities_are_written() {
 #[test]
 fn every_cell_maps_to_its_member_and_the_member_to_its_score() {
     let mut cluster = Cluster::new(2);
-    cluster.run(0, |view, draft| zset::add(view, KEY, b"m", 5.0, draft)).unwrap();
+    cluster.run(0, |view, draft| zset::add(view, b"m", 5.0, draft)).unwrap();
     increment(&mut cluster, b"m", 2.5).unwrap();
     cluster.send(0, 1);
-    cluster.run(1, |view, draft| zset::add(view, KEY, b"m", 1.0, draft)).unwrap();
+    cluster.run(1, |view, draft| zset::add(view, b"m", 1.0, draft)).unwrap();
     increment(&mut cluster, b"m", 0.25).unwrap();
     cluster.settle(&mut fastrand::Rng::with_seed(0));
     assert_eq!(cluster.replicas[0].cells.len(), 3, "member, entry, floor");
@@ -57,9 +57,9 @@ fn every_cell_maps_to_its_member_and_the_member_to_its_score() {
     }
     assert_eq!(zset::member_of(&Family::SetMember.column(b"m")), Ok(None));
     let score = cluster.query(0, |view| {
-        let tally = tally(view, KEY, Part::Zset, &zset::count_subkey(b"m"))?;
+        let tally = tally(view, Part::Zset, &zset::count_subkey(b"m"))?;
         let column = Family::ZsetMember.column(b"m");
-        cells::ReadCells::read(view, KEY, &column, |cell| zset::visible_score(cell, &tally))?
+        cells::ReadCells::read(view, &column, |cell| zset::visible_score(cell, &tally))?
     });
     assert_eq!(score, Some(1.25));
 }

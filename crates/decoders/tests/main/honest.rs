@@ -36,21 +36,19 @@ impl Honest {
     pub(crate) fn write(&mut self, rng: &mut Rng) {
         let member = [b'm', rng.u8(..4)];
         let mut draft = Draft::new(self.replica.next_dot());
-        let mut cells = self.replica.reader(&mut self.store, NOW);
+        let mut cells = self.replica.reader(&mut self.store, KEY, NOW).unwrap();
         let end = NOW.plus(rng.u64(1..10_000));
         let score = f64::from(rng.u8(..9));
         let drafted = match rng.u8(..9) {
-            0 => string::increment(&mut cells, KEY, 3, &mut draft).map(drop),
-            1 => set::add(&mut cells, KEY, &member, &mut draft).map(drop),
-            2 => set::remove(&mut cells, KEY, &member, &mut draft).map(drop),
-            3 => zset::add(&mut cells, KEY, &member, score, &mut draft).map(drop),
-            4 => zset::increment(&mut cells, KEY, &member, score, &mut draft).map(drop),
-            5 => list::push(&mut cells, KEY, list::End::Back, &[&member], &mut draft),
-            6 => {
-                map::increment(&mut cells, KEY, &map::Path::field(&member), 2, &mut draft).map(drop)
-            }
-            7 => key::expire(&mut cells, KEY, end, &mut draft).map(drop),
-            _ => string::set(&mut cells, KEY, &member, rng.bool().then_some(end), &mut draft),
+            0 => string::increment(&mut cells, 3, &mut draft).map(drop),
+            1 => set::add(&mut cells, &member, &mut draft).map(drop),
+            2 => set::remove(&mut cells, &member, &mut draft).map(drop),
+            3 => zset::add(&mut cells, &member, score, &mut draft).map(drop),
+            4 => zset::increment(&mut cells, &member, score, &mut draft).map(drop),
+            5 => list::push(&mut cells, list::End::Back, &[&member], &mut draft),
+            6 => map::increment(&mut cells, &map::Path::field(&member), 2, &mut draft).map(drop),
+            7 => key::expire(&mut cells, end, &mut draft).map(drop),
+            _ => string::set(&mut cells, &member, rng.bool().then_some(end), &mut draft),
         };
         if drafted.is_err() {
             // Incrementing text fails and writes nothing.

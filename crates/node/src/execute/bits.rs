@@ -2,17 +2,13 @@
 
 use api::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Outcome, Sign, StringOperation};
 use cells::types::{Draft, TypeError, string};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::outcomes::{Evaluated, count};
 
 /// Runs the read-only operations.
-pub(super) fn read<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &StringOperation,
-) -> Evaluated {
-    let value = string::get(cells, key)?;
+pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evaluated {
+    let value = string::get(cells)?;
     let bytes = value.as_deref().unwrap_or_default();
     Ok(match operation {
         StringOperation::GetBit { offset } => Outcome::Integer(i64::from(bit_at(bytes, *offset))),
@@ -32,9 +28,8 @@ pub(super) fn read<R: ReadCells>(
 }
 
 /// Sets or clears a bit; answers what it was.
-pub(super) fn set<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn set(
+    cells: &mut Reader<'_>,
     (offset, bit): (u64, Bit),
     draft: &mut Draft,
 ) -> Evaluated {
@@ -45,17 +40,12 @@ pub(super) fn set<R: ReadCells>(
         put_bit(bytes, offset, bit == Bit::Set);
         Ok(())
     };
-    string::edit(cells, key, change, draft)?;
+    string::edit(cells, change, draft)?;
     Ok(Outcome::Integer(i64::from(before)))
 }
 
 /// Reads and writes numbers, each step seeing the ones before.
-pub(super) fn fields<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    steps: &[FieldStep],
-    draft: &mut Draft,
-) -> Evaluated {
+pub(super) fn fields(cells: &mut Reader<'_>, steps: &[FieldStep], draft: &mut Draft) -> Evaluated {
     let mut found = Vec::with_capacity(steps.len());
     let change = |bytes: &mut Vec<u8>| {
         // As in Redis the string has room for every write, even for one that fails.
@@ -69,7 +59,7 @@ pub(super) fn fields<R: ReadCells>(
         found.extend(steps.iter().map(|step| take(bytes, *step)));
         Ok(())
     };
-    string::edit(cells, key, change, draft)?;
+    string::edit(cells, change, draft)?;
     Ok(Outcome::Fields(found))
 }
 

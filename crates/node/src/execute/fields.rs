@@ -7,38 +7,38 @@ use api::{
     Outcome, SetCondition,
 };
 use causality::Millis;
+use cells::ReadCells;
 use cells::types::key::Kind;
 use cells::types::map::Path;
 use cells::types::{Draft, TypeError, map};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::keys::may_become;
 use super::maps;
 use super::outcomes::{Evaluated, expect_kind, integer};
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn run(
+    cells: &mut Reader<'_>,
     FieldsOperation { fields, action }: &FieldsOperation,
     draft: &mut Draft,
 ) -> Evaluated {
-    expect_kind(cells, key, Kind::Map)?;
+    expect_kind(cells, Kind::Map)?;
     let now = cells.now();
     // A field may be named twice, and a draft changes a cell once.
     let mut changed: BTreeMap<&[u8], Option<Millis>> = BTreeMap::new();
     let (mut numbers, mut values, mut size) = (Vec::new(), Vec::new(), 0);
     match action {
         FieldAction::Set { values, lifetime, condition } => {
-            return set(cells, key, (fields, values), (*lifetime, *condition), draft);
+            return set(cells, (fields, values), (*lifetime, *condition), draft);
         }
-        FieldAction::AllExpiries => return Ok(Outcome::Integers(all_expiries(cells, key)?)),
+        FieldAction::AllExpiries => return Ok(Outcome::Integers(all_expiries(cells)?)),
         _ => {}
     }
     for field in fields {
         let path = Path::field(field);
         let before = match changed.get(field.as_slice()) {
             Some(expiry) => expiry.is_none_or(|at| at > now).then_some(*expiry),
-            None => map::expiry(cells, key, &path)?,
+            None => map::expiry(cells, &path)?,
         };
         let (number, after) = before.map_or((NO_FIELD, None), |before| step(action, before, now));
         if before.is_some_and(|before| before != after) {
@@ -46,7 +46,7 @@ pub(super) fn run<R: ReadCells>(
         }
         numbers.push(number);
         if matches!(action, FieldAction::Touch(_)) {
-            let value = map::get(cells, key, &path)?.filter(|_| before.is_some());
+            let value = map::get(cells, &path)?.filter(|_| before.is_some());
             size += value.as_ref().map_or(0, Vec::len);
             values.push(value);
         }
@@ -55,7 +55,7 @@ pub(super) fn run<R: ReadCells>(
         }
     }
     for (field, expiry) in changed {
-        map::expire(cells, key, &Path::field(field), expiry, draft)?;
+        map::expire(cells, &Path::field(field), expiry, draft)?;
     }
     Ok(if values.is_empty() { Outcome::Integers(numbers) } else { Outcome::Optionals(values) })
 }
@@ -79,9 +79,8 @@ fn number_of(expiry: Option<Millis>) -> i64 {
     expiry.map_or(NO_EXPIRY, |at| i64::try_from(at.0).unwrap_or(i64::MAX))
 }
 
-fn set<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn set(
+    cells: &mut Reader<'_>,
     (fields, values): (&[Vec<u8>], &[Vec<u8>]),
     (lifetime, condition): (Lifetime, SetCondition),
     draft: &mut Draft,
@@ -89,23 +88,22 @@ fn set<R: ReadCells>(
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for (field, value) in fields.iter().zip(values).rev().filter(|(field, _)| seen.insert(*field)) {
         let path = Path::field(field);
-        let before = map::expiry(cells, key, &path)?;
+        let before = map::expiry(cells, &path)?;
         if !condition.holds(before.is_some()) {
             return Ok(integer(false));
         }
         writes.push((path, value, lifetime.after(before.flatten())));
     }
     for (path, value, expiry) in writes.into_iter().rev() {
-        map::set_until(cells, key, &path, (value, expiry), draft)?;
+        map::set_until(cells, &path, (value, expiry), draft)?;
     }
     Ok(integer(true))
 }
 
-fn all_expiries<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Vec<i64>, TypeError> {
-    if !map::has_expiries(cells, key)? {
+fn all_expiries(cells: &mut Reader<'_>) -> Result<Vec<i64>, TypeError> {
+    if !map::has_expiries(cells)? {
         return Ok(Vec::new());
     }
-    let fields =
-        maps::all_as_written(cells, key)?.into_iter().map(|(field, _)| Path::field(&field));
-    fields.map(|path| Ok(number_of(map::expiry(cells, key, &path)?.flatten()))).collect()
+    let fields = maps::all_as_written(cells)?.into_iter().map(|(field, _)| Path::field(&field));
+    fields.map(|path| Ok(number_of(map::expiry(cells, &path)?.flatten()))).collect()
 }

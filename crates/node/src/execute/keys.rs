@@ -2,41 +2,35 @@
 
 use api::{Comparison, Operation, Outcome, Presence};
 use causality::Millis;
+use cells::ReadCells;
 use cells::types::key::Kind;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::outcomes::{Evaluated, integer};
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &Operation,
-    draft: &mut Draft,
-) -> Evaluated {
+pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     match operation {
-        Operation::Delete => Ok(integer(key::delete(cells, key, draft)?)),
+        Operation::Delete => Ok(integer(key::delete(cells, draft)?)),
         Operation::Type => {
-            Ok(Outcome::Text(key::kinds(cells, key)?.map_or("none", |kinds| word(kinds.shown))))
+            Ok(Outcome::Text(key::kinds(cells)?.map_or("none", |kinds| word(kinds.shown))))
         }
-        Operation::ExpireAt { at } if *at <= cells.now() => {
-            Ok(integer(key::delete(cells, key, draft)?))
-        }
-        Operation::ExpireAt { at } => Ok(integer(key::expire(cells, key, *at, draft)?)),
+        Operation::ExpireAt { at } if *at <= cells.now() => Ok(integer(key::delete(cells, draft)?)),
+        Operation::ExpireAt { at } => Ok(integer(key::expire(cells, *at, draft)?)),
         Operation::ExpireIf { at, presence, comparison } => {
-            if !may_become(key::expiry(cells, key)?, *at, (*presence, *comparison)) {
+            if !may_become(key::expiry(cells)?, *at, (*presence, *comparison)) {
                 return Ok(integer(false));
             }
-            run(cells, key, &Operation::ExpireAt { at: *at }, draft)
+            run(cells, &Operation::ExpireAt { at: *at }, draft)
         }
-        Operation::Persist => Ok(integer(key::persist(cells, key, draft)?)),
+        Operation::Persist => Ok(integer(key::persist(cells, draft)?)),
         Operation::ExpiryOf => {
-            if !key::exists(cells, key)? {
+            if !key::exists(cells)? {
                 return Ok(Outcome::Nothing);
             }
-            Ok(Outcome::Expiry(key::expiry(cells, key)?))
+            Ok(Outcome::Expiry(key::expiry(cells)?))
         }
-        _ => Ok(integer(key::exists(cells, key)?)),
+        _ => Ok(integer(key::exists(cells)?)),
     }
 }
 

@@ -4,7 +4,8 @@ use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
 use cells::types::map::{self, Path};
 use cells::types::{AnswerSize, Draft, Elements, TypeError, pick};
-use cells::{Family, KeyAddress, ReadCells};
+use cells::{Family, ReadCells};
+use replica::Reader;
 use smallvec::SmallVec;
 
 use super::outcomes::{Evaluated, count, each_once, expect_kind, integer};
@@ -18,13 +19,8 @@ type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 /// How many fields a map may have to be shown in the order of writing.
 const ORDERED_COUNT_MAX: usize = 128;
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &Operation,
-    draft: &mut Draft,
-) -> Evaluated {
-    expect_kind(cells, key, Kind::Map)?;
+pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+    expect_kind(cells, Kind::Map)?;
     match operation {
         Operation::MapSet { fields } => {
             // Of a field named twice, the last value counts; they are written in their order.
@@ -34,7 +30,7 @@ pub(super) fn run<R: ReadCells>(
             last.sort_unstable_by_key(|(at, _)| *at);
             let mut count = 0;
             for (_, (field, value)) in last {
-                count += i64::from(map::set(cells, key, &Path::field(field), value, draft)?);
+                count += i64::from(map::set(cells, &Path::field(field), value, draft)?);
             }
             Ok(Outcome::Integer(count))
         }
@@ -42,7 +38,7 @@ pub(super) fn run<R: ReadCells>(
             let mut values = Vec::with_capacity(fields.len());
             let mut size = AnswerSize::default();
             for field in fields {
-                let value = map::get(cells, key, &Path::field(field))?;
+                let value = map::get(cells, &Path::field(field))?;
                 size.add(value.as_ref().map_or(0, Vec::len))?;
                 values.push(value);
             }
@@ -51,38 +47,35 @@ pub(super) fn run<R: ReadCells>(
         Operation::MapRemove { fields } => {
             let mut count = 0;
             for field in each_once(fields) {
-                count += i64::from(map::remove(cells, key, &Path::field(field), draft)?);
+                count += i64::from(map::remove(cells, &Path::field(field), draft)?);
             }
             Ok(Outcome::Integer(count))
         }
         Operation::MapIncrement { field, by } => {
-            let sum = map::increment(cells, key, &Path::field(field), *by, draft)?;
+            let sum = map::increment(cells, &Path::field(field), *by, draft)?;
             Ok(Outcome::Integer(sum))
         }
         Operation::MapSetAbsent { field, value } => {
             let path = Path::field(field);
-            let is_absent = map::get(cells, key, &path)?.is_none();
+            let is_absent = map::get(cells, &path)?.is_none();
             if is_absent {
-                map::set(cells, key, &path, value, draft)?;
+                map::set(cells, &path, value, draft)?;
             }
             Ok(integer(is_absent))
         }
         Operation::MapIncrementDecimal { field, by } => {
-            Ok(Outcome::Value(map::increment_decimal(cells, key, &Path::field(field), by, draft)?))
+            Ok(Outcome::Value(map::increment_decimal(cells, &Path::field(field), by, draft)?))
         }
-        Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, key, *pick)?)),
-        Operation::MapCount => Ok(count(map::count(cells, key)?)),
-        _ => Ok(Outcome::Pairs(all_as_written(cells, key)?)),
+        Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, *pick)?)),
+        Operation::MapCount => Ok(count(map::count(cells)?)),
+        _ => Ok(Outcome::Pairs(all_as_written(cells)?)),
     }
 }
 
 /// Returns the fields of a small map in the order in which they were written last, as clients
 /// expect; those of a larger one as [`all`] does.
-pub(super) fn all_as_written<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Pairs, TypeError> {
-    let mut fields = map::ranked_below(cells, key, &Path::default())?;
+pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
+    let mut fields = map::ranked_below(cells, &Path::default())?;
     if fields.len() <= ORDERED_COUNT_MAX {
         fields.sort_by_key(|(_, _, rank)| *rank);
     }
@@ -90,8 +83,8 @@ pub(super) fn all_as_written<R: ReadCells>(
 }
 
 /// Returns the fields of the key's own map: those of nested maps have no place in a flat reply.
-pub(super) fn all<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Pairs, TypeError> {
-    flat(map::below(cells, key, &Path::default())?)
+pub(super) fn all(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
+    flat(map::below(cells, &Path::default())?)
 }
 
 fn flat(fields: impl IntoIterator<Item = (Path, Vec<u8>)>) -> Result<Pairs, TypeError> {
@@ -104,18 +97,14 @@ fn flat(fields: impl IntoIterator<Item = (Path, Vec<u8>)>) -> Result<Pairs, Type
     Ok(pairs)
 }
 
-fn choose<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    pick: Pick,
-) -> Result<Pairs, TypeError> {
-    let written = cells.count(key, Family::MapField)?;
+fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
+    let written = cells.count(Family::MapField)?;
     let mut rng = fastrand::Rng::with_seed(pick.seed);
-    if map::count(cells, key)? != written {
+    if map::count(cells)? != written {
         // Fields that were only ever incremented are found by reading everything.
-        return choose_among(&all(cells, key)?, pick.amount, &mut rng);
+        return choose_among(&all(cells)?, pick.amount, &mut rng);
     }
-    let mut from = Elements { cells, key, family: Family::MapField };
+    let mut from = Elements { cells, family: Family::MapField };
     let paths = match pick.amount {
         Amount::Distinct(wanted) => pick::distinct(&mut from, written, wanted, &mut rng),
         Amount::Repeated(wanted) => pick::repeated(&mut from, written, wanted, &mut rng),
@@ -124,7 +113,7 @@ fn choose<R: ReadCells>(
     let mut size = AnswerSize::default();
     for path in paths.into_iter().map(Path::from_subkey) {
         if let [field] = path.components()?[..]
-            && let Some(value) = map::get(cells, key, &path)?
+            && let Some(value) = map::get(cells, &path)?
         {
             size.add(value.len())?;
             pairs.push((field.to_vec(), value));

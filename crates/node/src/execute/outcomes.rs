@@ -4,8 +4,8 @@ use api::{CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::Millis;
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key};
-use cells::{KeyAddress, OwnedOp, ReadCells};
-use replica::{Replica, ReplicaError};
+use cells::{KeyAddress, OwnedOp};
+use replica::{Reader, Replica, ReplicaError};
 use smallvec::SmallVec;
 use storage::Store;
 
@@ -56,15 +56,11 @@ impl From<TypeError> for Stop {
 pub(super) type Evaluated = Result<Outcome, Stop>;
 
 /// Fails if the key holds another type.
-pub(super) fn expect_kind<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    kind: Kind,
-) -> Result<(), Stop> {
-    if key::is_absent_or_kind(cells, key, kind)? {
+pub(super) fn expect_kind(cells: &mut Reader<'_>, kind: Kind) -> Result<(), Stop> {
+    if key::is_absent_or_kind(cells, kind) {
         return Ok(());
     }
-    match key::kinds(cells, key)? {
+    match key::kinds(cells)? {
         Some(kinds) if kinds.shown != kind => Err(Stop::WrongType),
         _ => Ok(()),
     }
@@ -105,7 +101,6 @@ pub(super) fn call_error(stop: Stop) -> CallError {
         Stop::Type(TypeError::Stream(error)) => CallError::Stream(error),
         Stop::Type(TypeError::AnswerTooLarge) => CallError::TooLarge { what: "the answer".into() },
         Stop::Type(TypeError::TooLong) => CallError::StringTooLong,
-        Stop::Type(TypeError::Read(error)) => CallError::Storage(error.to_string()),
         Stop::Type(other) => CallError::Storage(other.to_string()),
     }
 }

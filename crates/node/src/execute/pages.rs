@@ -1,35 +1,31 @@
 //! A collection page by page, in the order of its elements' names.
 
 use api::{Outcome, Paged, Score};
+use cells::Family;
 use cells::types::key::Kind;
 use cells::types::map::Path;
 use cells::types::{Elements, map, zset};
-use cells::{Family, KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::outcomes::{Evaluated, expect_kind};
 
 /// After which name a page begins, and how many elements it has at most.
 type Window<'w> = (Option<&'w [u8]>, u64);
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    of: Paged,
-    (after, limit): Window<'_>,
-) -> Evaluated {
+pub(super) fn run(cells: &mut Reader<'_>, of: Paged, (after, limit): Window<'_>) -> Evaluated {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     match of {
         Paged::Set => {
-            expect_kind(cells, key, Kind::Set)?;
-            let mut members = Elements { cells, key, family: Family::SetMember };
+            expect_kind(cells, Kind::Set)?;
+            let mut members = Elements { cells, family: Family::SetMember };
             Ok(Outcome::Values(members.page(after, limit, |_| true)?))
         }
         Paged::Map => {
-            expect_kind(cells, key, Kind::Map)?;
+            expect_kind(cells, Kind::Map)?;
             let mut pairs = Vec::new();
-            for path in map::page(cells, key, after.map(Path::field).as_ref(), limit)? {
+            for path in map::page(cells, after.map(Path::field).as_ref(), limit)? {
                 if let [field] = path.components()?[..]
-                    && let Some(value) = map::get(cells, key, &path)?
+                    && let Some(value) = map::get(cells, &path)?
                 {
                     pairs.push((field.to_vec(), value));
                 }
@@ -37,10 +33,10 @@ pub(super) fn run<R: ReadCells>(
             Ok(Outcome::Pairs(pairs))
         }
         Paged::Zset => {
-            expect_kind(cells, key, Kind::Zset)?;
+            expect_kind(cells, Kind::Zset)?;
             let mut scored = Vec::new();
-            for member in zset::page(cells, key, after, limit)? {
-                if let Some(score) = zset::score(cells, key, &member)?.and_then(Score::new) {
+            for member in zset::page(cells, after, limit)? {
+                if let Some(score) = zset::score(cells, &member)?.and_then(Score::new) {
                     scored.push((member, score));
                 }
             }

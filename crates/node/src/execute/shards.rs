@@ -69,7 +69,9 @@ fn remove_counted(
         for (key, _) in keys {
             let key = KeyAddress { keyspace, key: &key };
             let mut draft = Draft::new(replica.next_dot());
-            key::delete(&mut replica.reader(store, now), key, &mut draft)
+            replica
+                .reader(store, key, now)
+                .and_then(|mut cells| key::delete(&mut cells, &mut draft))
                 .map_err(|error| CallError::Storage(error.to_string()))?;
             let minted = mint(replica, store, now, key, draft);
             ops.extend(minted.map_err(|error| replica_error(&error))?);
@@ -101,10 +103,10 @@ fn walk(
         storage::ScanControl::Continue
     });
     scanned.map_err(|error| replica_error(&error))?;
-    let mut reader = replica.reader(store, now);
     let mut keys = Vec::with_capacity(seen.len());
     for key in seen {
-        let shown = key::kinds(&mut reader, KeyAddress { keyspace, key: &key });
+        let cells = replica.reader(store, KeyAddress { keyspace, key: &key }, now);
+        let shown = cells.and_then(|mut cells| key::kinds(&mut cells));
         let shown = shown.map_err(|error| CallError::Storage(error.to_string()))?;
         if let Some(kinds) = shown {
             keys.push((key, word(kinds.shown)));

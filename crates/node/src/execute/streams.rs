@@ -11,7 +11,7 @@ use cells::types::key::Kind;
 use cells::types::stream::{Committed, Stream, Writers};
 use cells::types::zset::Toward;
 use cells::types::{Draft, TypeError, key};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
 use crate::cluster::levels::Owner;
@@ -69,23 +69,22 @@ fn owner_in_each_datacenter(cx: &Context, shard: u16) -> Option<Vec<NodeId>> {
     datacenters.into_values().map(best).collect()
 }
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn run(
+    cells: &mut Reader<'_>,
     (operation, replication): (&StreamOperation, StreamReplication),
     draft: &mut Draft,
 ) -> Evaluated {
     if let StreamOperation::Replace(copy) = operation {
-        key::delete(cells, key, draft)?;
+        key::delete(cells, draft)?;
         copy.write(draft);
         return Ok(Outcome::Done);
     }
-    expect_kind(cells, key, Kind::Stream)?;
-    Ok(run_on(&mut Stream::open(cells, key)?, operation, replication, draft)?)
+    expect_kind(cells, Kind::Stream)?;
+    Ok(run_on(&mut Stream::open(cells)?, operation, replication, draft)?)
 }
 
-fn run_on<R: ReadCells>(
-    stream: &mut Stream<'_, '_, R>,
+fn run_on(
+    stream: &mut Stream<'_, Reader<'_>>,
     operation: &StreamOperation,
     StreamReplication { writers, committed, fenced_beside }: StreamReplication,
     draft: &mut Draft,
@@ -134,8 +133,8 @@ fn run_on<R: ReadCells>(
     })
 }
 
-fn run_on_group<R: ReadCells>(
-    stream: &mut Stream<'_, '_, R>,
+fn run_on_group(
+    stream: &mut Stream<'_, Reader<'_>>,
     operation: &StreamOperation,
     draft: &mut Draft,
 ) -> Result<Outcome, TypeError> {

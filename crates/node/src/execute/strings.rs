@@ -5,42 +5,31 @@ use causality::Millis;
 use cells::types::counter::Observed;
 use cells::types::key::Kind;
 use cells::types::{Draft, key, string};
-use cells::{Family, KeyAddress, OwnedBody, OwnedOp, ReadCells};
+use cells::{Family, OwnedBody, OwnedOp, ReadCells};
+use replica::Reader;
 
 use super::bits;
 use super::contexts::Contexts;
 use super::outcomes::{Evaluated, Stop, count, expect_kind};
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &Operation,
-    draft: &mut Draft,
-) -> Evaluated {
+pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     if let Operation::Set { value, lifetime, condition } = operation {
-        return write(cells, key, value, (*lifetime, *condition), draft);
+        return write(cells, value, (*lifetime, *condition), draft);
     }
-    expect_kind(cells, key, Kind::String)?;
+    expect_kind(cells, Kind::String)?;
     match operation {
-        Operation::Increment { by } => {
-            Ok(Outcome::Integer(string::increment(cells, key, *by, draft)?))
-        }
-        _ => Ok(string::get(cells, key)?.map_or(Outcome::Nothing, Outcome::Value)),
+        Operation::Increment { by } => Ok(Outcome::Integer(string::increment(cells, *by, draft)?)),
+        _ => Ok(string::get(cells)?.map_or(Outcome::Nothing, Outcome::Value)),
     }
 }
 
 /// The string with every live version, and the context that names them.
-pub(super) fn siblings<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    contexts: Contexts<'_>,
-) -> Evaluated {
-    expect_kind(cells, key, Kind::String)?;
-    let shown = string::shown(cells, key)?;
+pub(super) fn siblings(cells: &mut Reader<'_>, contexts: Contexts<'_>) -> Evaluated {
+    expect_kind(cells, Kind::String)?;
+    let shown = string::shown(cells)?;
     let (value, expiry) = shown.map_or((None, None), |shown| (Some(shown.value), shown.expiry));
-    let versions = string::siblings(cells, key)?;
-    let context =
-        contexts.seal(versions.iter().map(|version| version.dot), &string::added(cells, key)?);
+    let versions = string::siblings(cells)?;
+    let context = contexts.seal(versions.iter().map(|version| version.dot), &string::added(cells)?);
     let own =
         |held: string::OwnedSibling| Sibling { dot: held.dot, time: held.time, value: held.value };
     let versions = versions.into_iter().map(own).collect();
@@ -48,19 +37,18 @@ pub(super) fn siblings<R: ReadCells>(
 }
 
 /// Writes over the versions that a client was shown, or removes them, and leaves all others.
-pub(super) fn resolve<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn resolve(
+    cells: &mut Reader<'_>,
     (value, lifetime): (Option<&[u8]>, Lifetime),
     shown: &string::Seen,
     draft: &mut Draft,
 ) -> Evaluated {
-    expect_kind(cells, key, Kind::String)?;
-    let expiry = expiry_after(cells, key, lifetime)?;
+    expect_kind(cells, Kind::String)?;
+    let expiry = expiry_after(cells, lifetime)?;
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
     match value.filter(|_| !has_ended) {
-        Some(value) => _ = string::resolve(cells, key, (value, expiry), shown, draft)?,
-        None => string::remove_observed(cells, key, shown, draft)?,
+        Some(value) => _ = string::resolve(cells, (value, expiry), shown, draft)?,
+        None => string::remove_observed(cells, shown, draft)?,
     }
     Ok(Outcome::Done)
 }
@@ -79,111 +67,100 @@ pub(super) fn next_context(
     Some(Outcome::Value(contexts.seal([minted.iter().find(is_value)?.dot], &Observed::default()).0))
 }
 
-fn expiry_after<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    lifetime: Lifetime,
-) -> Result<Option<Millis>, Stop> {
+fn expiry_after(cells: &mut Reader<'_>, lifetime: Lifetime) -> Result<Option<Millis>, Stop> {
     Ok(match lifetime {
         Lifetime::Forever => None,
-        Lifetime::Keep => key::expiry(cells, key)?,
+        Lifetime::Keep => key::expiry(cells)?,
         Lifetime::Until(at) => Some(at),
     })
 }
 
-fn write<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn write(
+    cells: &mut Reader<'_>,
     value: &[u8],
     (lifetime, condition): (Lifetime, SetCondition),
     draft: &mut Draft,
 ) -> Evaluated {
     let knows_own_votes =
-        condition == SetCondition::Always && key::is_absent_or_kind(cells, key, Kind::String)?;
-    let kinds = if knows_own_votes { None } else { key::kinds(cells, key)? };
+        condition == SetCondition::Always && key::is_absent_or_kind(cells, Kind::String);
+    let kinds = if knows_own_votes { None } else { key::kinds(cells)? };
     if !condition.holds(kinds.is_some()) {
         return Ok(Outcome::Nothing);
     }
-    let expiry = expiry_after(cells, key, lifetime)?;
+    let expiry = expiry_after(cells, lifetime)?;
     if kinds.is_some_and(|kinds| kinds.shown != Kind::String || !kinds.hidden.is_empty()) {
-        key::delete(cells, key, draft)?;
+        key::delete(cells, draft)?;
     }
     if expiry.is_some_and(|expiry| expiry <= cells.now()) {
-        key::delete(cells, key, draft)?;
+        key::delete(cells, draft)?;
     } else {
-        string::set(cells, key, value, expiry, draft)?;
+        string::set(cells, value, expiry, draft)?;
     }
     Ok(Outcome::Done)
 }
 
 /// Runs the operations beyond reading or writing the whole string.
-pub(super) fn run_more<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn run_more(
+    cells: &mut Reader<'_>,
     operation: &StringOperation,
     draft: &mut Draft,
 ) -> Evaluated {
-    expect_kind(cells, key, Kind::String)?;
+    expect_kind(cells, Kind::String)?;
     match operation {
         StringOperation::Exchange { value, lifetime, condition } => {
-            let before = string::get(cells, key)?;
-            write(cells, key, value, (*lifetime, *condition), draft)?;
+            let before = string::get(cells)?;
+            write(cells, value, (*lifetime, *condition), draft)?;
             Ok(Outcome::Optionals(vec![before]))
         }
         // The caller opens the context and calls `resolve` instead.
         StringOperation::Resolve { .. } => Err(Stop::BadContext),
-        StringOperation::IfEqual { expected, then } => match (string::get(cells, key)?, then) {
+        StringOperation::IfEqual { expected, then } => match (string::get(cells)?, then) {
             (None, _) => Ok(Outcome::Nothing),
             (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),
             (_, Some((value, lifetime))) => {
-                write(cells, key, value, (*lifetime, SetCondition::Always), draft)
+                write(cells, value, (*lifetime, SetCondition::Always), draft)
             }
-            (_, None) => Ok(key::delete(cells, key, draft).map(|_| Outcome::Done)?),
+            (_, None) => Ok(key::delete(cells, draft).map(|_| Outcome::Done)?),
         },
         StringOperation::Take => {
-            let before = string::get(cells, key)?;
-            key::delete(cells, key, draft)?;
+            let before = string::get(cells)?;
+            key::delete(cells, draft)?;
             Ok(before.map_or(Outcome::Nothing, Outcome::Value))
         }
-        StringOperation::Touch { lifetime } => touch(cells, key, *lifetime, draft),
+        StringOperation::Touch { lifetime } => touch(cells, *lifetime, draft),
         StringOperation::Range { start, end } => {
-            let value = string::get(cells, key)?.unwrap_or_default();
+            let value = string::get(cells)?.unwrap_or_default();
             Ok(Outcome::Value(slice(&value, *start, *end).to_vec()))
         }
-        StringOperation::Append { bytes } => size(string::append(cells, key, bytes, draft)?),
+        StringOperation::Append { bytes } => size(string::append(cells, bytes, draft)?),
         StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => {
-            size(string::get(cells, key)?.map_or(0, |value| value.len()))
+            size(string::get(cells)?.map_or(0, |value| value.len()))
         }
         StringOperation::Overwrite { offset, bytes } => {
             let offset = usize::try_from(*offset).unwrap_or(usize::MAX);
-            size(string::set_range(cells, key, offset, bytes, draft)?)
+            size(string::set_range(cells, offset, bytes, draft)?)
         }
         StringOperation::IncrementDecimal { by } => {
-            Ok(Outcome::Value(string::increment_decimal(cells, key, by, draft)?))
+            Ok(Outcome::Value(string::increment_decimal(cells, by, draft)?))
         }
-        StringOperation::SetBit { offset, bit } => bits::set(cells, key, (*offset, *bit), draft),
+        StringOperation::SetBit { offset, bit } => bits::set(cells, (*offset, *bit), draft),
         StringOperation::BitFields { steps } if operation.is_write() => {
-            bits::fields(cells, key, steps, draft)
+            bits::fields(cells, steps, draft)
         }
         StringOperation::GetBit { .. }
         | StringOperation::CountBits { .. }
         | StringOperation::FindBit { .. }
-        | StringOperation::BitFields { .. } => bits::read(cells, key, operation),
+        | StringOperation::BitFields { .. } => bits::read(cells, operation),
     }
 }
 
-fn touch<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    lifetime: Lifetime,
-    draft: &mut Draft,
-) -> Evaluated {
-    let Some(value) = string::get(cells, key)? else { return Ok(Outcome::Nothing) };
+fn touch(cells: &mut Reader<'_>, lifetime: Lifetime, draft: &mut Draft) -> Evaluated {
+    let Some(value) = string::get(cells)? else { return Ok(Outcome::Nothing) };
     match lifetime {
         Lifetime::Keep => {}
-        Lifetime::Forever => _ = key::persist(cells, key, draft)?,
-        Lifetime::Until(at) if at <= cells.now() => _ = key::delete(cells, key, draft)?,
-        Lifetime::Until(at) => _ = key::expire(cells, key, at, draft)?,
+        Lifetime::Forever => _ = key::persist(cells, draft)?,
+        Lifetime::Until(at) if at <= cells.now() => _ = key::delete(cells, draft)?,
+        Lifetime::Until(at) => _ = key::expire(cells, at, draft)?,
     }
     Ok(Outcome::Value(value))
 }

@@ -9,80 +9,73 @@ use api::{
     ZsetRange,
 };
 use cells::types::key::Kind;
-use cells::types::{Draft, Scores, TypeError, key, pick, set, zset};
-use cells::{KeyAddress, ReadCells};
+use cells::types::{Draft, TypeError, key, pick, set, zset};
 
 use super::outcomes::{Evaluated, Stop, count, each_once, expect_kind};
+use cells::ReadControl;
+use cells::types::pick::Ordered;
+use cells::types::zset::Toward;
 use ranges::Window;
+use replica::Reader;
 
 /// Members and their scores.
 type Scored = Vec<(Vec<u8>, Score)>;
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn run(
+    cells: &mut Reader<'_>,
     operation: &ZsetOperation,
     draft: &mut Draft,
 ) -> Evaluated {
     match operation {
-        ZsetOperation::Replace { members } => return replace(cells, key, members, draft),
-        ZsetOperation::All => return all(cells, key),
-        _ => expect_kind(cells, key, Kind::Zset)?,
+        ZsetOperation::Replace { members } => return replace(cells, members, draft),
+        ZsetOperation::All => return all(cells),
+        _ => expect_kind(cells, Kind::Zset)?,
     }
-    if operation.is_write() {
-        write(cells, key, operation, draft)
-    } else {
-        read(cells, key, operation)
-    }
+    if operation.is_write() { write(cells, operation, draft) } else { read(cells, operation) }
 }
 
-fn write<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &ZsetOperation,
-    draft: &mut Draft,
-) -> Evaluated {
+fn write(cells: &mut Reader<'_>, operation: &ZsetOperation, draft: &mut Draft) -> Evaluated {
     match operation {
         ZsetOperation::Add { members, rule, counted } => {
-            add(cells, key, members, (*rule, *counted), draft)
+            add(cells, members, (*rule, *counted), draft)
         }
         ZsetOperation::Increment { member, by, rule } => {
-            increment(cells, key, member, (*by, *rule), draft)
+            increment(cells, member, (*by, *rule), draft)
         }
         ZsetOperation::RemoveIn { range } => {
-            let found = ranges::select(cells, key, range, Window::whole(Order::Rising))?;
-            take(cells, key, found.iter().map(|(member, _)| member.as_slice()), draft)
+            let found = ranges::select(cells, range, Window::whole(Order::Rising))?;
+            take(cells, found.iter().map(|(member, _)| member.as_slice()), draft)
         }
         ZsetOperation::Pop { order, limit } => {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
             let window = Window { order: *order, skip: 0, limit: *limit };
-            let found = ranges::select(cells, key, &range, window)?;
-            take(cells, key, found.iter().map(|(member, _)| member.as_slice()), draft)?;
+            let found = ranges::select(cells, &range, window)?;
+            take(cells, found.iter().map(|(member, _)| member.as_slice()), draft)?;
             Ok(Outcome::Scored(found))
         }
-        ZsetOperation::Remove { members } => take(cells, key, each_once(members), draft),
+        ZsetOperation::Remove { members } => take(cells, each_once(members), draft),
         _ => unreachable!("what only reads is not written"),
     }
 }
 
-fn read<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>, operation: &ZsetOperation) -> Evaluated {
+fn read(cells: &mut Reader<'_>, operation: &ZsetOperation) -> Evaluated {
     match operation {
         ZsetOperation::Scores { members } => {
             let mut found = Vec::with_capacity(members.len());
             for member in members {
-                found.push(zset::score(cells, key, member)?.and_then(Score::new));
+                found.push(zset::score(cells, member)?.and_then(Score::new));
             }
             Ok(Outcome::Scores(found))
         }
-        ZsetOperation::CountIn { range } => Ok(count(ranges::count(cells, key, range)?)),
-        ZsetOperation::Rank { member, order } => ranges::rank(cells, key, member, *order),
+        ZsetOperation::CountIn { range } => Ok(count(ranges::count(cells, range)?)),
+        ZsetOperation::Rank { member, order } => ranges::rank(cells, member, *order),
         ZsetOperation::Range { range, order, skip, limit } => {
             let window = Window { order: *order, skip: *skip, limit: *limit };
-            Ok(Outcome::Scored(ranges::select(cells, key, range, window)?))
+            Ok(Outcome::Scored(ranges::select(cells, range, window)?))
         }
-        ZsetOperation::Ranges { ranges } => Ok(Outcome::Scored(ranges::join(cells, key, ranges)?)),
-        ZsetOperation::Pick { pick } => Ok(Outcome::Scored(choose(cells, key, *pick)?)),
-        _ => Ok(count(zset::count(cells, key)?)),
+        ZsetOperation::Ranges { ranges } => Ok(Outcome::Scored(ranges::join(cells, ranges)?)),
+        ZsetOperation::Pick { pick } => Ok(Outcome::Scored(choose(cells, *pick)?)),
+        _ => Ok(count(zset::count(cells)?)),
     }
 }
 
@@ -96,9 +89,8 @@ struct Additions<'m> {
     changed: u64,
 }
 
-fn add<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn add(
+    cells: &mut Reader<'_>,
     members: &[(Score, Vec<u8>)],
     (rule, counted): (ScoreRule, Counted),
     draft: &mut Draft,
@@ -107,7 +99,7 @@ fn add<R: ReadCells>(
     for (score, member) in members {
         let held = match additions.scores.get(member.as_slice()) {
             Some((_, next)) => *next,
-            None => zset::score(cells, key, member)?.and_then(Score::new),
+            None => zset::score(cells, member)?.and_then(Score::new),
         };
         if !allows(rule, held, *score) {
             continue;
@@ -119,7 +111,7 @@ fn add<R: ReadCells>(
     for (member, (_, next)) in &additions.scores {
         // An unchanged score is written too, so that it survives a concurrent removal.
         if let Some(next) = next {
-            zset::add(cells, key, member, next.get(), draft)?;
+            zset::add(cells, member, next.get(), draft)?;
         }
     }
     Ok(count(match counted {
@@ -128,14 +120,13 @@ fn add<R: ReadCells>(
     }))
 }
 
-fn increment<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn increment(
+    cells: &mut Reader<'_>,
     member: &[u8],
     (by, rule): (Score, ScoreRule),
     draft: &mut Draft,
 ) -> Evaluated {
-    let held = zset::score(cells, key, member)?.and_then(Score::new);
+    let held = zset::score(cells, member)?.and_then(Score::new);
     if rule.presence == Presence::Absent && held.is_some() {
         return Ok(Outcome::Scores(vec![None]));
     }
@@ -144,7 +135,7 @@ fn increment<R: ReadCells>(
     if !allows(rule, held, sum) {
         return Ok(Outcome::Scores(vec![None]));
     }
-    let score = zset::increment(cells, key, member, by.get(), draft)?;
+    let score = zset::increment(cells, member, by.get(), draft)?;
     Ok(Outcome::Scores(vec![Score::new(score)]))
 }
 
@@ -163,62 +154,82 @@ fn allows(rule: ScoreRule, held: Option<Score>, next: Score) -> bool {
 }
 
 /// Removes members; answers how many were there.
-fn take<'m, R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn take<'m>(
+    cells: &mut Reader<'_>,
     members: impl IntoIterator<Item = &'m [u8]>,
     draft: &mut Draft,
 ) -> Evaluated {
     let mut taken = 0;
     for member in members {
-        taken += u64::from(zset::remove(cells, key, member, draft)?);
+        taken += u64::from(zset::remove(cells, member, draft)?);
     }
     Ok(count(taken))
 }
 
 /// Whatever the key held, the sorted set takes its place.
-fn replace<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    members: &[(Score, Vec<u8>)],
-    draft: &mut Draft,
-) -> Evaluated {
-    key::delete(cells, key, draft)?;
+fn replace(cells: &mut Reader<'_>, members: &[(Score, Vec<u8>)], draft: &mut Draft) -> Evaluated {
+    key::delete(cells, draft)?;
     let members: BTreeMap<&[u8], Score> =
         members.iter().map(|(score, member)| (member.as_slice(), *score)).collect();
     for (member, score) in &members {
-        zset::add(cells, key, member, score.get(), draft)?;
+        zset::add(cells, member, score.get(), draft)?;
     }
     Ok(count(members.len() as u64))
 }
 
 /// Everything of a sorted set, in its order; members of a set have a score of one.
-fn all<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Evaluated {
-    let found = match key::kinds(cells, key)?.map(|kinds| kinds.shown) {
+fn all(cells: &mut Reader<'_>) -> Evaluated {
+    let found = match key::kinds(cells)?.map(|kinds| kinds.shown) {
         Some(Kind::Set) => {
             let one = Score::new(1.0).expect("one is a number");
-            set::members(cells, key)?.into_iter().map(|member| (member, one)).collect()
+            set::members(cells)?.into_iter().map(|member| (member, one)).collect()
         }
         Some(Kind::Zset) | None => {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
-            ranges::select(cells, key, &range, Window::whole(Order::Rising))?
+            ranges::select(cells, &range, Window::whole(Order::Rising))?
         }
         Some(_) => return Err(Stop::WrongType),
     };
     Ok(Outcome::Scored(found))
 }
 
-fn choose<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    pick: Pick,
-) -> Result<Scored, TypeError> {
-    let total = zset::count(cells, key)?;
+fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Scored, TypeError> {
+    let total = zset::count(cells)?;
     let mut rng = fastrand::Rng::with_seed(pick.seed);
-    let mut from = Scores { cells, key };
+    let mut from = ByScore(cells);
     let keys = match pick.amount {
         Amount::Distinct(wanted) => pick::distinct(&mut from, total, wanted, &mut rng),
         Amount::Repeated(wanted) => pick::repeated(&mut from, total, wanted, &mut rng),
     }?;
     Ok(keys.iter().filter_map(|key| ranges::split(key)).collect())
+}
+
+/// The members of a sorted set as an ordered collection of index keys.
+struct ByScore<'r, 'a>(&'r mut Reader<'a>);
+
+impl Ordered for ByScore<'_, '_> {
+    fn first_from(&mut self, place: &[u8]) -> Result<Option<Vec<u8>>, TypeError> {
+        let mut found = None;
+        self.0.scan_scores(Some(place), Toward::Up, |key| {
+            found = Some(key.to_vec());
+            ReadControl::Stop
+        })?;
+        Ok(found)
+    }
+
+    fn last_before(&mut self, place: Option<&[u8]>) -> Result<Option<Vec<u8>>, TypeError> {
+        let mut found = None;
+        self.0.scan_scores(place, Toward::Down, |key| {
+            if Some(key) == place {
+                return ReadControl::Continue;
+            }
+            found = Some(key.to_vec());
+            ReadControl::Stop
+        })?;
+        Ok(found)
+    }
+
+    fn walk(&mut self, visit: &mut dyn FnMut(&[u8]) -> ReadControl) -> Result<(), TypeError> {
+        self.0.scan_scores(None, Toward::Up, visit)
+    }
 }

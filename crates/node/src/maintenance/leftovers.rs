@@ -222,11 +222,11 @@ impl Walk {
         };
         let Some(replica) = cx.replicas.get_mut(shard) else { return (0, None) };
         let mut draft = Draft::new(replica.next_dot());
-        let mut stored = replica.stored_reader(&mut cx.store);
+        let Ok(mut stored) = replica.stored_reader(&mut cx.store, key) else { return (0, None) };
         let mut next = None;
         // Malformed cells are left to an operator.
         if found.has_expiry && known.is_leader {
-            match reap(&mut stored, key, from, limits, &mut draft) {
+            match reap(&mut stored, from, limits, &mut draft) {
                 Ok(more) => next = more,
                 Err(_) => return (0, None),
             }
@@ -235,7 +235,7 @@ impl Walk {
             let sealed = replica.sealed();
             let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
             let window = (from.unwrap_or_default(), LOOKED_AT_MAX);
-            let Ok(swept) = sweep(&mut stored, key, window, fate, &mut draft) else {
+            let Ok(swept) = sweep(&mut stored, window, fate, &mut draft) else {
                 return (0, None);
             };
             next = next.into_iter().chain(swept.next).min();

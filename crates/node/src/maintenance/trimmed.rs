@@ -47,9 +47,9 @@ impl TrimmedStreams {
         }
         let Some(replica) = cx.replicas.get(shard) else { return };
         let mut draft = Draft::new(replica.next_dot());
-        let mut reader = replica.reader(&mut cx.store, time);
         // Unreadable rows are left to verification.
-        if Stream::open(&mut reader, key).and_then(|mut one| one.reclaim(&mut draft)).is_ok() {
+        let Ok(mut reader) = replica.reader(&mut cx.store, key, time) else { return };
+        if Stream::open(&mut reader).and_then(|mut one| one.reclaim(&mut draft)).is_ok() {
             let is_more = leaves_trimmed(&draft);
             if mint_unawaited(cx, shard, key, draft) > 0 && is_more {
                 self.insert((keyspace, key.key.to_vec()));

@@ -87,10 +87,10 @@ impl Node<dyn Store> {
         let chosen = tries.filter_map(|_| {
             let replica = self.cx.replicas.get(*rng.choice(&shards)?)?;
             let found = replica.random_keys(&mut self.cx.store, time, rng.u64(..), looks).ok()?;
-            let mut reader = replica.reader(&mut self.cx.store, time);
             found.into_iter().min_by_key(|(keyspace, key)| {
-                key::approximate_write_time(&mut reader, KeyAddress { keyspace: *keyspace, key })
-                    .ok()
+                let key = KeyAddress { keyspace: *keyspace, key };
+                let mut cells = replica.reader(&mut self.cx.store, key, time).ok()?;
+                key::approximate_write_time(&mut cells).ok()
             })
         });
         chosen.take(count).collect()

@@ -53,12 +53,13 @@ impl Node<dyn Store> {
         let mut trace = Trace { shard, owners, versions: None, is_cut_off: false };
         if let Some(replica) = self.cx.replicas.get_mut(shard) {
             let mut versions = Vec::new();
-            let read =
-                replica.reader(&mut self.cx.store, time).scan(key, &[], &mut |column, cell| {
+            let read = replica.reader(&mut self.cx.store, key, time).and_then(|mut cells| {
+                cells.scan_prefix(&[], |column, cell| {
                     versions.extend(traced_versions(column, cell));
                     let is_enough = versions.len() > VERSIONS_COUNT_MAX;
-                    if is_enough { ReadControl::Stop } else { ReadControl::Continue }
-                });
+                    Ok(if is_enough { ReadControl::Stop } else { ReadControl::Continue })
+                })
+            });
             trace.is_cut_off = versions.len() > VERSIONS_COUNT_MAX;
             versions.truncate(VERSIONS_COUNT_MAX);
             // A read error gives `None`, which is not the same as no versions.

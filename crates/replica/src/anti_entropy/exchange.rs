@@ -14,7 +14,7 @@ use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart}
 use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
 use crate::format::layout::put_group;
-use crate::format::{decode_cell, decode_record, record_cell};
+use crate::format::{decode_record, record_cell};
 use crate::mutation::Mutation;
 use crate::read::inspect::entry_id;
 use crate::replica::{Condition, Replica};
@@ -254,7 +254,7 @@ impl Replica {
             return Ok(true);
         }
         let row = self.read_row(store, cell)?;
-        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let held = self.decode_row(&row)?;
         Ok(held.gone.contains(&dot))
     }
 
@@ -329,7 +329,7 @@ impl Replica {
         // what superseded them in the same group, or has it.
         let is_trusted = self.condition != Condition::Quarantined;
         let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
-        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let held = self.decode_row(&row)?;
         let mut members = Vec::with_capacity(dots.len());
         let mut record = Vec::new();
         for dot in dots {

@@ -171,9 +171,7 @@ mod tests {
             false => (vec![number[3] % 4], Family::SetMember.column(&number)),
         };
         let key = KeyAddress { keyspace: Keyspace(1), key: &key };
-        let removed = replica
-            .reader(store, Millis(1))
-            .read(key, &column, |cell| cell.live.iter().map(|one| one.dot).collect());
+        let removed = replica.reader(store, key, Millis(1)).unwrap().live_dots(&column);
         let insert = Some((b"v".to_vec(), None));
         let change = Change { column, removed: removed.unwrap(), insert };
         replica.mint(store, Millis(1), key, change).unwrap();

@@ -65,7 +65,10 @@ impl Replica {
                 let is_counted = self.is_counter_field(store, key, field.subkey);
                 (count + u64::from(is_counted)).checked_sub(u64::from(field.was_counted))
             }
-            None => map::count_counter_fields(&mut self.stored_reader(store), key).ok(),
+            None => {
+                let cells = self.stored_reader(store, key);
+                cells.and_then(|mut cells| map::count_counter_fields(&mut cells)).ok()
+            }
         };
         if count == metadata.counter_fields() {
             return Ok(());
@@ -76,6 +79,7 @@ impl Replica {
 
     /// Malformed cells count, so that their key is not taken for deleted.
     fn is_counter_field(&self, store: &mut dyn Store, key: KeyAddress<'_>, subkey: &[u8]) -> bool {
-        map::is_counter_field(&mut self.stored_reader(store), key, subkey).unwrap_or(true)
+        let cells = self.stored_reader(store, key);
+        cells.and_then(|mut cells| map::is_counter_field(&mut cells, subkey)).unwrap_or(true)
     }
 }

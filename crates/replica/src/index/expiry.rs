@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 
 use causality::Millis;
-use cells::types::{KeyExpiry, key};
+use cells::types::KeyExpiry;
 use cells::{CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{
     Index, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
 };
@@ -43,9 +42,9 @@ impl Replica {
             self.expirations(store, (Some(from), until), count_max)?
         {
             let address = KeyAddress { keyspace, key: &key };
-            let mut shows = |now| key::exists(&mut self.reader(store, now), address);
+            let mut exists = |now| self.exists(store, address, now);
             // Malformed cells are left to verification.
-            if shows(at.minus(1)) == Ok(true) && shows(until) == Ok(false) {
+            if exists(at.minus(1)) == Ok(true) && exists(until) == Ok(false) {
                 ended.insert((keyspace, key));
             }
         }
@@ -107,23 +106,23 @@ impl Replica {
         group: &[u8],
         listed: Listed,
     ) -> Result<(), ReplicaError> {
-        let column = [Family::KeyExpiry as u8];
-        let Some(bytes) = store.get(Row { shard: self.shard, group, column: &column })? else {
-            return Ok(());
-        };
-        let record = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
-        // A malformed record hides nothing.
-        let moments = KeyExpiry::of(&record)
-            .map(|key_expiry| key_expiry.moments())
-            .ok()
-            .into_iter()
-            .flatten();
-        drop(record);
-        for moment in moments {
+        for moment in self.read_key_expiry(store, group)?.iter().flat_map(KeyExpiry::moments) {
             put_key_expiry_column(moment, key, &mut self.scratch.index);
             self.list(store, Index::KeyExpiry, listed)?;
         }
         Ok(())
+    }
+
+    /// Reads a key's expiry record. A malformed one counts as absent: the key's data is worth more
+    /// than its expiry.
+    pub(crate) fn read_key_expiry(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+    ) -> Result<Option<KeyExpiry>, ReplicaError> {
+        let at = Row { shard: self.shard, group, column: &[Family::KeyExpiry as u8] };
+        let Some(bytes) = store.get(at)? else { return Ok(None) };
+        Ok(KeyExpiry::of(&self.decode_row(bytes)?).ok())
     }
 }
 

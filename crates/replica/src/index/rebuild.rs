@@ -56,8 +56,9 @@ impl Replica {
             ScanControl::Continue
         })?;
         stale.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
-        let members = zset::members(&mut self.stored_reader(store), key).unwrap_or_default();
-        for (member, score) in members {
+        let members =
+            self.stored_reader(store, key).and_then(|mut cells| zset::members(&mut cells));
+        for (member, score) in members.unwrap_or_default() {
             store.put(Row { shard, group, column: &score_column(score, &member) }, &[])?;
             metadata.raise(SCORE_COLUMN);
         }

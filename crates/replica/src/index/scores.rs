@@ -102,12 +102,12 @@ impl Replica {
 
     /// The score from all live versions, ignoring the key's expiry.
     fn score_of(&self, store: &mut dyn Store, key: KeyAddress<'_>, member: &[u8]) -> Option<f64> {
-        zset::score(&mut self.stored_reader(store), key, member).ok().flatten()
+        zset::score(&mut self.stored_reader(store, key).ok()?, member).ok()?
     }
 }
 
 impl Reader<'_> {
-    /// Visits the stored index of the reader's current key, including members of an expired key.
+    /// Visits the stored index of the reader's key, including members of an expired key.
     pub(crate) fn visit_scores(
         &mut self,
         from: Option<&[u8]>,

@@ -7,12 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Millis, SKEW_BOUND_MS};
-use cells::types::key;
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::METADATA_COLUMN;
 use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
@@ -158,9 +156,8 @@ impl Replica {
     pub(crate) fn finish_count(&self, store: &mut dyn Store, mut builder: TotalsBuilder) -> Totals {
         builder.end_key();
         let TotalsBuilder { mut totals, unsure, .. } = builder;
-        let mut reader = self.stored_reader(store);
         for (keyspace, key) in unsure {
-            if key::exists(&mut reader, KeyAddress { keyspace, key: &key }).unwrap_or(true) {
+            if self.is_stored(store, KeyAddress { keyspace, key: &key }) {
                 totals.note_key(keyspace, Listed::Yes);
             }
         }
@@ -182,11 +179,9 @@ impl Replica {
         let until = now.plus(SKEW_BOUND_MS);
         let ending = self.expirations(store, (None, until), EXPIRED_MAX)?.into_iter();
         let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
-        let mut reader = self.reader(store, now);
         let mut ended = 0;
         for (_, key) in ending.iter().filter(|(of, _)| *of == keyspace) {
-            let shows = key::exists(&mut reader, KeyAddress { keyspace, key }).unwrap_or(true);
-            ended += u64::from(!shows);
+            ended += u64::from(self.exists(store, KeyAddress { keyspace, key }, now) == Ok(false));
         }
         Ok(stored.saturating_sub(ended))
     }
@@ -267,10 +262,7 @@ impl Replica {
             Existence::Present => true,
             Existence::Absent if family == Some(Family::Register) => false,
             Existence::Absent => self.has_register(store, group)?,
-            // A key with malformed cells counts as existing.
-            Existence::Unsure => {
-                key::exists(&mut self.stored_reader(store), address.key).unwrap_or(true)
-            }
+            Existence::Unsure => self.is_stored(store, address.key),
         };
         Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
     }
@@ -293,7 +285,7 @@ impl Replica {
         let Some(bytes) = store.get(Row { shard: self.shard, group, column: &column })? else {
             return Ok(false);
         };
-        let cell = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+        let cell = self.decode_row(bytes)?;
         Ok(!cell.live.is_empty())
     }
 

@@ -1,6 +1,6 @@
 //! Limits how much one command may read.
 
-use cells::{ReadControl, ReadError};
+use cells::TypeError;
 
 /// The cost of an element that is handed to a data type, and of a row that is only passed.
 pub(super) const ELEMENT: u64 = 8;
@@ -22,15 +22,15 @@ impl Budget {
         self.0.map(|cost| cost / ELEMENT)
     }
 
-    /// Runs `visit` if its cost fits; stops the scan otherwise.
+    /// Spends a cost; returns whether it fitted.
     #[inline]
-    pub(super) fn spend(&mut self, cost: u64, visit: impl FnOnce() -> ReadControl) -> ReadControl {
+    pub(super) fn spend(&mut self, cost: u64) -> bool {
         self.0 = self.0.and_then(|left| left.checked_sub(cost));
-        if self.0.is_some() { visit() } else { ReadControl::Stop }
+        self.0.is_some()
     }
 
     #[inline]
-    pub(super) fn check(self) -> Result<(), ReadError> {
-        self.0.map(drop).ok_or_else(|| ReadError("too many elements".into()))
+    pub(super) fn check(self) -> Result<(), TypeError> {
+        self.0.map(drop).ok_or_else(|| TypeError::Read("too many elements".into()))
     }
 }

@@ -1,33 +1,34 @@
-//! What a data type sees of this replica: live versions that have not expired at a given time.
+//! What a data type sees of one key: live versions that have not expired at a given time.
 //!
 //! Reading changes nothing. A version is hidden when its own expiry has passed, or when its key has
 //! expired and the version is older than that: a write after the expiry starts the key afresh.
 
 use causality::{Clock, Millis};
-use cells::types::KeyExpiry;
 use cells::types::counter::Part;
 use cells::types::zset::{self, Toward};
-use cells::{Cell, Families, Family, KeyAddress, Keyspace, ReadCells, ReadControl, ReadError};
+use cells::types::{KeyExpiry, key};
+use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError, Version};
 use storage::{Row, ScanControl, Store};
 
 use super::budget::{BYTES_PER_ROW, Budget, ELEMENT, ROW};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{GROUP_PREFIX_SIZE, REGISTER, is_cell_column, put_group};
+use crate::format::layout::{REGISTER, is_cell_column, put_group};
 use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::SCORE_COLUMN;
 use crate::replica::Replica;
 
-/// A view of one replica at a moment.
+/// A view of one key of a replica at a moment.
 #[derive(Debug)]
 pub struct Reader<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) store: &'a mut dyn Store,
-    now: Millis,
+    pub(crate) group: Vec<u8>,
+    metadata: KeyMetadata,
+    families: Families,
+    expiries: Expiries,
     /// Nothing is hidden.
     shows_all: bool,
-    pub(crate) group: Vec<u8>,
-    here: Option<CurrentKey>,
     budget: Budget,
 }
 
@@ -36,74 +37,62 @@ pub struct Reader<'a> {
 #[derive(Debug)]
 pub struct LastGroup(Vec<u8>);
 
-/// The reader's current key; its group is in the reader.
+/// What hides versions of the key.
 #[derive(Debug)]
-struct CurrentKey {
-    keyspace: Keyspace,
-    metadata: KeyMetadata,
-    /// There may be a string's register, which the metadata does not count.
-    may_be_string: bool,
-    hidden: Hidden,
-}
-
-impl CurrentKey {
-    /// The key's families according to its metadata row. A family is certainly visible unless the
-    /// key's expiry can hide it or its versions expire individually.
-    fn families(&self) -> Families {
-        let can_hide = self.hidden.hides_any();
-        let string = if self.may_be_string { Families::PLAIN } else { Families::NONE };
-        self.metadata.families().fold(string, |known, family| {
-            let ends_alone = matches!(family, Family::Register | Family::MapField);
-            if can_hide || ends_alone {
-                known.with_possible(family)
-            } else {
-                known.with_certain(family)
-            }
-        })
-    }
-}
-
-/// What hides versions of one key at one moment.
-#[derive(Debug)]
-struct Hidden {
+struct Expiries {
     now: Millis,
-    /// The key's expiry record, if it has one.
-    key_expiry: Option<KeyExpiry>,
+    /// The key's expiry record, if it has one that can hide anything by now.
+    record: Option<KeyExpiry>,
 }
 
-impl Hidden {
-    /// Whether the key's expiry can hide anything at all.
-    fn hides_any(&self) -> bool {
-        self.key_expiry.as_ref().is_some_and(|key_expiry| key_expiry.has_expired(self.now))
-    }
+type Visit<'v> = dyn FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError> + 'v;
+type VisitScore<'v> = dyn FnMut(&[u8]) -> ReadControl + 'v;
 
-    fn hides(&self, column: &[u8], version: &cells::Version<'_>) -> bool {
-        let family = column.first().and_then(|byte| Family::from_byte(*byte));
-        let has_ended = || match (&self.key_expiry, family) {
-            (Some(key_expiry), Some(family)) => key_expiry.hides(family, version, self.now),
-            _ => false,
-        };
-        version.is_expired(self.now) || has_ended()
-    }
-
-    /// Removes the hidden versions from a cell.
+impl Expiries {
+    /// Removes the expired versions from a cell.
     fn hide(&self, column: &[u8], cell: &mut Cell<'_>) {
-        cell.live.retain(|version| !self.hides(column, version));
+        let expired_with_key =
+            |version: &Version<'_>| match (&self.record, Family::of_column(column)) {
+                (Some(record), Some(family)) => record.hides(family, version, self.now),
+                _ => false,
+            };
+        cell.live.retain(|version| !version.is_expired(self.now) && !expired_with_key(version));
     }
 }
 
 impl Replica {
-    /// Returns a view of this replica at `now`.
-    pub fn reader<'a>(&'a self, store: &'a mut dyn Store, now: Millis) -> Reader<'a> {
-        Reader {
-            replica: self,
-            store,
-            now,
-            shows_all: false,
-            group: Vec::new(),
-            here: None,
-            budget: Budget::of(u64::MAX),
-        }
+    /// Returns a view of a key at `now`.
+    ///
+    /// # Errors
+    /// The key's metadata or expiry cannot be read.
+    pub fn reader<'a>(
+        &'a self,
+        store: &'a mut dyn Store,
+        key: KeyAddress<'_>,
+        now: Millis,
+    ) -> Result<Reader<'a>, TypeError> {
+        Ok(Reader::open(self, store, key, Some(now), Vec::new())?)
+    }
+
+    /// As [`Self::reader`], with the group of [`Self::lend_group`], which saves hashing if the key
+    /// is the same.
+    pub fn reader_over<'a>(
+        &'a self,
+        store: &'a mut dyn Store,
+        key: KeyAddress<'_>,
+        now: Millis,
+        group: LastGroup,
+    ) -> Result<Reader<'a>, TypeError> {
+        Ok(Reader::open(self, store, key, Some(now), group.0)?)
+    }
+
+    /// As [`Self::reader`], but shows all stored data, expired or not: for housekeeping.
+    pub fn stored_reader<'a>(
+        &'a self,
+        store: &'a mut dyn Store,
+        key: KeyAddress<'_>,
+    ) -> Result<Reader<'a>, TypeError> {
+        Ok(Reader::open(self, store, key, None, Vec::new())?)
     }
 
     /// Lends the group of the key that was written last to a reader.
@@ -116,23 +105,62 @@ impl Replica {
         self.scratch.group = group.0;
     }
 
-    /// Reads all stored data, expired or not: for housekeeping.
-    pub fn stored_reader<'a>(&'a self, store: &'a mut dyn Store) -> Reader<'a> {
-        Reader { shows_all: true, ..self.reader(store, Millis(0)) }
+    /// Returns whether a key exists at `now`.
+    pub(crate) fn exists(
+        &self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+        now: Millis,
+    ) -> Result<bool, TypeError> {
+        key::exists(&mut self.reader(store, key, now)?)
+    }
+
+    /// Returns whether a key exists, ignoring expiry. One with malformed cells does.
+    pub(crate) fn is_stored(&self, store: &mut dyn Store, key: KeyAddress<'_>) -> bool {
+        self.stored_reader(store, key).and_then(|mut cells| key::exists(&mut cells)).unwrap_or(true)
     }
 }
 
-impl Reader<'_> {
-    /// Reuses an earlier group buffer, which saves hashing if the key is the same.
-    #[must_use]
-    pub fn over(self, group: LastGroup) -> Self {
-        Self { group: group.0, ..self }
+impl<'a> Reader<'a> {
+    /// Reads the key's metadata row and expiry record; rows cannot change while a reader exists.
+    /// Without a time nothing is hidden.
+    fn open(
+        replica: &'a Replica,
+        store: &'a mut dyn Store,
+        key: KeyAddress<'_>,
+        now: Option<Millis>,
+        mut group: Vec<u8>,
+    ) -> Result<Self, ReplicaError> {
+        put_group(key, &mut group);
+        let metadata = replica.read_metadata(store, &group)?;
+        let mut expiries = Expiries { now: now.unwrap_or_default(), record: None };
+        if metadata.count(Family::KeyExpiry) > 0
+            && let Some(now) = now
+        {
+            expiries.record =
+                replica.read_key_expiry(store, &group)?.filter(|record| record.has_expired(now));
+        }
+        // The metadata does not count a string's register.
+        let register = Row { shard: replica.shard, group: &group, column: REGISTER };
+        let may_be_string = metadata.is_empty() || store.get(register)?.is_some();
+        let mut families = if may_be_string { Families::PLAIN } else { Families::NONE };
+        for family in metadata.families() {
+            // A family is certainly visible unless its versions expire, with the key or alone.
+            let may_expire =
+                expiries.record.is_some() || matches!(family, Family::Register | Family::MapField);
+            families = if may_expire {
+                families.with_possible(family)
+            } else {
+                families.with_certain(family)
+            };
+        }
+        let (shows_all, budget) = (now.is_none(), Budget::of(u64::MAX));
+        Ok(Self { replica, store, group, metadata, families, expiries, shows_all, budget })
     }
 
     /// Limits how many elements its scans may visit in all.
-    #[must_use]
-    pub fn with_budget(self, count: u64) -> Self {
-        Self { budget: Budget::of(count), ..self }
+    pub const fn set_budget(&mut self, count: u64) {
+        self.budget = Budget::of(count);
     }
 
     /// How many more they may visit; `None` once a scan has failed for that reason.
@@ -141,73 +169,97 @@ impl Reader<'_> {
         self.budget.elements_left()
     }
 
-    /// Runs a scan of the score index within the budget.
-    fn budgeted(
-        &mut self,
-        scan: impl FnOnce(&mut Self, &mut Budget) -> Result<(), ReplicaError>,
-    ) -> Result<(), ReadError> {
-        let mut budget = self.budget;
-        scan(self, &mut budget)?;
-        self.budget = budget;
-        budget.check()
-    }
-
     /// Returns the group buffer, for [`Replica::keep_group`].
     #[must_use]
     pub fn into_group(self) -> LastGroup {
         LastGroup(self.group)
     }
 
-    /// Makes a key current: reads its metadata row and expiry record. Rows cannot change while a
-    /// reader exists, so this is free for the same key.
-    fn enter(&mut self, key: KeyAddress<'_>) -> Result<(), ReplicaError> {
-        let is_here = self.here.as_ref().is_some_and(|here| {
-            here.keyspace == key.keyspace && self.group.get(GROUP_PREFIX_SIZE..) == Some(key.key)
-        });
-        if is_here {
-            return Ok(());
-        }
-        self.here = None;
-        put_group(key, &mut self.group);
-        let metadata = self.replica.read_metadata(self.store, &self.group)?;
-        let mut hidden = Hidden { now: self.now, key_expiry: None };
-        if metadata.count(Family::KeyExpiry) > 0 && !self.shows_all {
-            hidden.key_expiry = self.read_key_expiry()?;
-        }
-        let at = Row { shard: self.replica.shard, group: &self.group, column: REGISTER };
-        let may_be_string = metadata.is_empty() || self.store.get(at)?.is_some();
-        self.here = Some(CurrentKey { keyspace: key.keyspace, metadata, may_be_string, hidden });
+    /// Visits the members of a sorted set by their [index keys](zset::index_key), from one on
+    /// (inclusive) or from the end, rising or falling.
+    ///
+    /// # Errors
+    /// Reading failed, or `Malformed` cells.
+    pub fn scan_scores(
+        &mut self,
+        from: Option<&[u8]>,
+        toward: Toward,
+        mut visit: impl FnMut(&[u8]) -> ReadControl,
+    ) -> Result<(), TypeError> {
+        let Some(keys) = self.unexpired_index()? else {
+            return self
+                .within_budget(visit, |reader, visit| reader.visit_scores(from, toward, visit));
+        };
+        let keys = keys.iter().map(Vec::as_slice);
+        let goes_on = |key| visit(key) == ReadControl::Continue;
+        match toward {
+            Toward::Up => keys.filter(|key| from.is_none_or(|from| *key >= from)).all(goes_on),
+            Toward::Down => {
+                keys.rev().filter(|key| from.is_none_or(|from| *key <= from)).all(goes_on)
+            }
+        };
         Ok(())
     }
 
-    fn read_key_expiry(&mut self) -> Result<Option<KeyExpiry>, ReplicaError> {
-        let column = Family::KeyExpiry.column(&[]);
-        let at = Row { shard: self.replica.shard, group: &self.group, column: &column };
-        let Some(bytes) = self.store.get(at)? else { return Ok(None) };
-        let cell = decode_cell(bytes).map_err(|s| self.replica.damaged("row", s))?;
-        // A malformed record hides nothing: the key's data is worth more than its expiry.
-        Ok(KeyExpiry::of(&cell).ok())
+    /// As [`Self::scan_scores`], from a rank on, rising.
+    pub fn scan_ranks(
+        &mut self,
+        from: u64,
+        mut visit: impl FnMut(&[u8]) -> ReadControl,
+    ) -> Result<(), TypeError> {
+        let Some(keys) = self.unexpired_index()? else {
+            return self.within_budget(visit, |reader, visit| reader.visit_ranks(from, visit));
+        };
+        let from = usize::try_from(from).unwrap_or(usize::MAX);
+        keys.iter().skip(from).all(|key| visit(key) == ReadControl::Continue);
+        Ok(())
     }
 
-    fn here(&self) -> &CurrentKey {
-        self.here.as_ref().expect("a key was entered")
+    /// Counts the members of a sorted set before an index key.
+    ///
+    /// # Errors
+    /// Reading failed, or `Malformed` cells.
+    pub fn count_before(&mut self, index_key: &[u8]) -> Result<u64, TypeError> {
+        match self.unexpired_index()? {
+            Some(keys) => Ok(keys.partition_point(|key| key.as_slice() < index_key) as u64),
+            None => Ok(self.rank_of(index_key)?),
+        }
+    }
+
+    /// The stored index by score ignores expiry. If some members have expired, this returns the
+    /// index keys of the others, in order.
+    fn unexpired_index(&mut self) -> Result<Option<Vec<Vec<u8>>>, TypeError> {
+        if !self.has_hidden_cells()? {
+            return Ok(None);
+        }
+        let members = zset::members(self)?;
+        Ok(Some(members.iter().map(|(member, score)| zset::index_key(*score, member)).collect()))
+    }
+
+    /// Runs a scan of the score index, and charges the budget for each member visited.
+    fn within_budget(
+        &mut self,
+        mut visit: impl FnMut(&[u8]) -> ReadControl,
+        scan: impl FnOnce(&mut Self, &mut VisitScore<'_>) -> Result<(), ReplicaError>,
+    ) -> Result<(), TypeError> {
+        let mut budget = self.budget;
+        scan(self, &mut |key| if budget.spend(ELEMENT) { visit(key) } else { ReadControl::Stop })?;
+        self.budget = budget;
+        budget.check()
     }
 
     /// Whether the key's expiry hides stored cells, which its counts and its index include.
     fn has_hidden_cells(&mut self) -> Result<bool, ReplicaError> {
-        let hidden = &self.here.as_ref().expect("a key was entered").hidden;
-        let Some(record) = hidden.key_expiry.as_ref().filter(|_| hidden.hides_any()) else {
-            return Ok(false);
-        };
-        let (expired, mut is_found) = (record.expired_at(self.now), false);
+        let Expiries { now, record: Some(record) } = &self.expiries else { return Ok(false) };
+        let (expired, mut is_found) = (record.expired_at(*now), false);
         if self.replica.reused_keys.holds_none(&self.group, &expired) {
             return Ok(false);
         }
         let from = Row { shard: self.replica.shard, group: &self.group, column: REGISTER };
         self.store.scan_group(from, &mut |column, bytes| {
-            let Some(family) = Family::from_byte(column[0]) else { return ScanControl::Stop };
+            let Some(family) = Family::of_column(column) else { return ScanControl::Stop };
             let is_hidden = |cell: Cell<'_>| {
-                cell.live.iter().any(|version| record.hides(family, version, hidden.now))
+                cell.live.iter().any(|version| record.hides(family, version, *now))
             };
             is_found = decode_cell(bytes).map_or(true, is_hidden);
             if is_found { ScanControl::Stop } else { ScanControl::Continue }
@@ -221,190 +273,104 @@ impl Reader<'_> {
     /// Visits the visible cells whose columns have a prefix, each at a `cost` to the budget.
     fn visit_visible(
         &mut self,
-        (prefix, from): (&[u8], &[u8]),
-        direction: Direction,
+        prefix: &[u8],
+        from: &[u8],
+        toward: Toward,
         cost: u64,
-        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReadError> {
-        let budget = &mut self.budget;
-        let mut failed = Ok(());
-        let replica = self.replica;
-        let hidden = &self.here.as_ref().expect("a key was entered").hidden;
-        let mut look = |column: &[u8], bytes: &[u8]| {
-            if !column.starts_with(prefix) {
-                return ScanControl::Stop;
-            }
+        visit: &mut Visit<'_>,
+    ) -> Result<(), TypeError> {
+        let mut visit_row = |column: &[u8], bytes: &[u8]| {
+            let Some(subkey) = column.strip_prefix(prefix) else { return Ok(ReadControl::Stop) };
             if !is_cell_column(column) {
                 // After the cells are derived rows, one per member of a sorted set.
-                let is_behind = column.first() >= Some(&SCORE_COLUMN);
-                return if is_behind { ScanControl::Stop } else { ScanControl::Continue };
+                let is_past = column.first() >= Some(&SCORE_COLUMN);
+                return Ok(if is_past { ReadControl::Stop } else { ReadControl::Continue });
             }
-            match decode_cell(bytes) {
-                Ok(mut cell) => {
-                    hidden.hide(column, &mut cell);
-                    let control = match cell.live.is_empty() {
-                        true => budget.spend(ROW, || ReadControl::Continue),
-                        false => budget.spend(cost, || visit(column, &cell)),
-                    };
-                    match control {
-                        ReadControl::Stop => ScanControl::Stop,
-                        ReadControl::Continue => ScanControl::Continue,
-                    }
-                }
-                Err(source) => {
-                    failed = Err(replica.damaged("row", source));
-                    ScanControl::Stop
-                }
+            let mut cell = self.replica.decode_row(bytes)?;
+            self.expiries.hide(column, &mut cell);
+            let is_visible = !cell.live.is_empty();
+            if !self.budget.spend(if is_visible { cost } else { ROW }) {
+                return Ok(ReadControl::Stop);
+            }
+            if is_visible { visit(subkey, &cell) } else { Ok(ReadControl::Continue) }
+        };
+        let mut failed = Ok(());
+        let mut step = |column: &[u8], bytes: &[u8]| match visit_row(column, bytes) {
+            Ok(ReadControl::Continue) => ScanControl::Continue,
+            last => {
+                failed = last.map(drop);
+                ScanControl::Stop
             }
         };
         let from = from.min(&[SCORE_COLUMN]);
-        let at = Row { shard: replica.shard, group: &self.group, column: from };
-        let scanned = match direction {
-            Direction::Up => self.store.scan_group(at, &mut look),
-            Direction::Down => self.store.scan_group_back(at, &mut look),
+        let at = Row { shard: self.replica.shard, group: &self.group, column: from };
+        let scanned = match toward {
+            Toward::Up => self.store.scan_group(at, &mut step),
+            Toward::Down => self.store.scan_group_back(at, &mut step),
         };
-        scanned.map_err(ReplicaError::from).and(failed)?;
-        self.budget.check()
-    }
-
-    fn count_visible(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
-        self.enter(key)?;
-        let may_expire = family == Family::MapField && self.here().metadata.has_expiring_fields();
-        if !may_expire && !self.has_hidden_cells()? {
-            return Ok(self.here().metadata.count(family));
-        }
-        // Some of the cells may have expired: look at each.
-        let mut count = 0;
-        let from = family.column(&[]);
-        self.visit_visible((&from, &from), Direction::Up, ROW, &mut |_, _| {
-            count += 1;
-            ReadControl::Continue
-        })?;
-        Ok(count)
+        scanned.map_err(ReplicaError::from)?;
+        failed.and(self.budget.check())
     }
 }
 
-#[derive(Clone, Copy)]
-enum Direction {
-    Up,
-    Down,
-}
-
-impl From<ReplicaError> for ReadError {
+impl From<ReplicaError> for TypeError {
     fn from(error: ReplicaError) -> Self {
-        Self(error.to_string())
+        Self::Read(error.to_string())
     }
 }
 
 impl ReadCells for Reader<'_> {
-    fn read<T>(
-        &mut self,
-        key: KeyAddress<'_>,
-        column: &[u8],
-        see: impl FnOnce(&Cell<'_>) -> T,
-    ) -> Result<T, ReadError> {
-        self.enter(key)?;
-        let replica = self.replica;
-        let at = Row { shard: replica.shard, group: &self.group, column };
+    fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError> {
+        let at = Row { shard: self.replica.shard, group: &self.group, column };
         let bytes = self.store.get(at).map_err(ReplicaError::from)?;
         let Some(bytes) = bytes else { return Ok(see(&Cell::default())) };
         // A command can name one large element many times.
         if bytes.len() >= BYTES_PER_ROW && column != REGISTER {
-            self.budget.spend((bytes.len() / BYTES_PER_ROW) as u64, || ReadControl::Continue);
+            self.budget.spend((bytes.len() / BYTES_PER_ROW) as u64);
             self.budget.check()?;
         }
-        let mut cell = decode_cell(bytes).map_err(|source| replica.damaged("row", source))?;
-        self.here.as_ref().expect("a key was entered").hidden.hide(column, &mut cell);
+        let mut cell = self.replica.decode_row(bytes)?;
+        self.expiries.hide(column, &mut cell);
         Ok(see(&cell))
     }
 
     fn scan(
         &mut self,
-        key: KeyAddress<'_>,
+        prefix: &[u8],
         from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReadError> {
-        self.scan_prefix(key, (&[], from), visit)
-    }
-
-    fn scan_prefix(
-        &mut self,
-        key: KeyAddress<'_>,
-        range: (&[u8], &[u8]),
-        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReadError> {
-        self.enter(key)?;
-        self.visit_visible(range, Direction::Up, ELEMENT, visit)
+        mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
+    ) -> Result<(), TypeError> {
+        assert!(from.starts_with(prefix), "a scan starts inside its prefix");
+        self.visit_visible(prefix, from, Toward::Up, ELEMENT, &mut visit)
     }
 
     fn scan_back(
         &mut self,
-        key: KeyAddress<'_>,
         from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &Cell<'_>) -> ReadControl,
-    ) -> Result<(), ReadError> {
-        self.enter(key)?;
-        self.visit_visible((&[], from), Direction::Down, ELEMENT, visit)
+        mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
+    ) -> Result<(), TypeError> {
+        self.visit_visible(&[], from, Toward::Down, ELEMENT, &mut visit)
     }
 
-    fn count(&mut self, key: KeyAddress<'_>, family: Family) -> Result<u64, ReadError> {
-        self.count_visible(key, family)
-    }
-
-    fn scan_scores(
-        &mut self,
-        key: KeyAddress<'_>,
-        from: Option<&[u8]>,
-        toward: Toward,
-        visit: &mut dyn FnMut(&[u8]) -> ReadControl,
-    ) -> Result<(), ReadError> {
-        self.enter(key)?;
-        if self.has_hidden_cells()? {
-            // The index ignores expiry: read the visible members instead.
-            return zset::sort_and_visit(self, key, from, toward, visit);
+    fn count(&mut self, family: Family) -> Result<u64, TypeError> {
+        let may_expire = family == Family::MapField && self.metadata.has_expiring_fields();
+        if !may_expire && !self.has_hidden_cells()? {
+            return Ok(self.metadata.count(family));
         }
-        self.budgeted(|reader, budget| {
-            reader.visit_scores(from, toward, &mut |at| budget.spend(ELEMENT, || visit(at)))
-        })
+        // Some of the cells may have expired: look at each.
+        let (mut count, prefix) = (0, [family as u8]);
+        self.visit_visible(&prefix, &prefix, Toward::Up, ROW, &mut |_, _| {
+            count += 1;
+            Ok(ReadControl::Continue)
+        })?;
+        Ok(count)
     }
 
-    fn scan_ranks(
-        &mut self,
-        key: KeyAddress<'_>,
-        from: u64,
-        visit: &mut dyn FnMut(&[u8]) -> ReadControl,
-    ) -> Result<(), ReadError> {
-        self.enter(key)?;
-        if self.has_hidden_cells()? {
-            return zset::skip_and_visit(self, key, from, visit);
-        }
-        self.budgeted(|reader, budget| {
-            reader.visit_ranks(from, &mut |at| budget.spend(ELEMENT, || visit(at)))
-        })
-    }
-
-    fn count_before(&mut self, key: KeyAddress<'_>, place: &[u8]) -> Result<u64, ReadError> {
-        self.enter(key)?;
-        if self.has_hidden_cells()? {
-            return zset::walk_to(self, key, place);
-        }
-        self.rank_of(place).map_err(ReadError::from)
-    }
-
-    fn count_scores(&mut self, key: KeyAddress<'_>) -> Result<u64, ReadError> {
-        self.enter(key)?;
-        if self.has_hidden_cells()? {
-            return zset::count_visible(self, key);
-        }
-        Ok(self.here().metadata.count_scores())
-    }
-
-    fn cardinality(&mut self, key: KeyAddress<'_>, part: Part) -> Result<Option<u64>, ReadError> {
-        self.enter(key)?;
+    fn cardinality(&mut self, part: Part) -> Result<Option<u64>, TypeError> {
         if part == Part::String || self.has_hidden_cells()? {
             return Ok(None);
         }
-        let metadata = &self.here().metadata;
+        let metadata = &self.metadata;
         Ok(match part {
             Part::Zset => Some(metadata.count_scores()),
             Part::Map if self.shows_all || !metadata.has_expiring_fields() => {
@@ -414,15 +380,13 @@ impl ReadCells for Reader<'_> {
         })
     }
 
-    fn families(&mut self, key: KeyAddress<'_>) -> Result<Families, ReadError> {
-        self.enter(key)?;
-        Ok(self.here().families())
+    fn families(&self) -> Families {
+        self.families
     }
 
     fn written_since(&self, moment: Millis) -> Clock {
-        let replica = self.replica;
-        let is_late = replica.time.newest().millis() >= moment;
-        if is_late { replica.whole_clock() } else { Clock::new() }
+        let is_late = self.replica.time.newest().millis() >= moment;
+        if is_late { self.replica.whole_clock() } else { Clock::new() }
     }
 
     fn has_all(&self, clock: &Clock) -> bool {
@@ -430,6 +394,6 @@ impl ReadCells for Reader<'_> {
     }
 
     fn now(&self) -> Millis {
-        self.now
+        self.expiries.now
     }
 }

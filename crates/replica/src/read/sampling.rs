@@ -31,10 +31,9 @@ impl Replica {
                 found.push((keyspace, key.to_vec()));
                 if found.len() < count_max { ScanControl::Continue } else { ScanControl::Stop }
             })?;
-            let mut reader = self.reader(store, now);
             // A deleted or expired key may still have rows.
             found.retain(|(keyspace, key)| {
-                key::exists(&mut reader, KeyAddress { keyspace: *keyspace, key }).unwrap_or(false)
+                self.exists(store, KeyAddress { keyspace: *keyspace, key }, now) == Ok(true)
             });
             if !found.is_empty() {
                 break;
@@ -56,13 +55,10 @@ impl Replica {
             keys.push(key.to_vec());
             if keys.len() < SAMPLED_COUNT_MAX { ScanControl::Continue } else { ScanControl::Stop }
         });
-        let mut reader = self.reader(store, now);
         for key in keys.iter().map(|key| KeyAddress { keyspace, key }) {
-            if key::exists(&mut reader, key) == Ok(true)
-                && !matches!(
-                    key::expiry(&mut reader, key).map(&mut *visit),
-                    Ok(ScanControl::Continue)
-                )
+            let Ok(mut cells) = self.reader(store, key, now) else { continue };
+            if key::exists(&mut cells) == Ok(true)
+                && key::expiry(&mut cells).map(&mut *visit) != Ok(ScanControl::Continue)
             {
                 return ScanControl::Stop;
             }
@@ -84,12 +80,11 @@ impl Replica {
         let of_clients = |keyspace| keyspace != Keyspace::OWN;
         let expirations =
             self.expirations_in(store, of_clients, (Some(now), Millis(u64::MAX)), count_max)?;
-        let mut reader = self.reader(store, now);
         let shown = expirations.into_iter().take(count_max).filter(|ending| {
             let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };
+            let Ok(mut cells) = self.reader(store, key, now) else { return false };
             // A field's expiry is not an expiry of its key.
-            key::exists(&mut reader, key).unwrap_or(false)
-                && key::expiry(&mut reader, key).is_ok_and(|expiry| expiry.is_some())
+            key::exists(&mut cells) == Ok(true) && matches!(key::expiry(&mut cells), Ok(Some(_)))
         });
         Ok(shown.map(|ending| (ending.at, ending.keyspace, ending.key)).collect())
     }

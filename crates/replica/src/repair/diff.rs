@@ -12,7 +12,6 @@ use storage::Store;
 use wire::shard::{CellsRequest, LostVersion, StateCell, StateVersion, VersionList};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::split_group;
 use crate::replica::Replica;
 use crate::snapshot::Snapshot;
@@ -46,7 +45,7 @@ impl Replica {
         let (rows, cut) = RangeScan::new(&nothing, query).read(store, self.shard)?;
         let mut cells = Vec::with_capacity(rows.len());
         for (group, column, bytes) in &rows {
-            let held = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+            let held = self.decode_row(bytes)?;
             let versions = held.live.iter().map(|one| state_version(one, query.detail)).collect();
             let gone = causality::Dots::new();
             cells.push(StateCell { cell: address_of(group, column), versions, gone });
@@ -100,7 +99,7 @@ impl Replica {
         let (rows, _): (Vec<SnapshotRow>, Cut) = picker.read(store, self.shard)?;
         let mut live = Live::new();
         for (group, column, bytes) in &rows {
-            let held = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+            let held = self.decode_row(bytes)?;
             let versions = held.live.iter().map(|one| (one.dot, one.expiry)).collect();
             live.insert(address_of(group, column), versions);
         }

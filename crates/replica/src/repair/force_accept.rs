@@ -37,7 +37,7 @@ impl Replica {
             self.state.floors.insert(actor, counters.highest());
         }
         for (cell, row) in &cells {
-            let held = decode_cell(row).map_err(|source| self.damaged("row", source))?;
+            let held = self.decode_row(row)?;
             self.replace_cell(store, cell.borrow(), &Cell::default(), &held)?;
         }
         self.state.has_losses = false;

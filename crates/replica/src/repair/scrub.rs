@@ -12,7 +12,7 @@ use storage::{EntryId, Store};
 use wire::shard::{Reinstate, StateVersion, Summary};
 
 use crate::error::ReplicaError;
-use crate::format::{decode_cell, record_cell};
+use crate::format::record_cell;
 use crate::index::totals::{Totals, TotalsBuilder};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
@@ -159,7 +159,7 @@ impl Replica {
     ) -> Result<Reinstate, ReplicaError> {
         self.check_serving()?;
         let bytes = self.read_row(store, cell.borrow())?;
-        let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+        let held = self.decode_row(&bytes)?;
         let version = held
             .version(dot)
             .ok_or(ReplicaError::NotReinstated { dot, why: "the sender does not hold it" })?;
@@ -200,7 +200,7 @@ impl Replica {
             return refuse("it has expired");
         }
         let bytes = self.read_row(store, offered.cell.borrow())?;
-        let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+        let old = self.decode_row(&bytes)?;
         if old.version(dot).is_some() {
             return refuse("it is not lost here");
         }

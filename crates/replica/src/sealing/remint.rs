@@ -16,7 +16,7 @@ use cells::{Body, CellAddress, Insert, Op, OwnedBody, OwnedOp, Version};
 use storage::Store;
 
 use crate::error::ReplicaError;
-use crate::format::{decode_cell, decode_record};
+use crate::format::decode_record;
 use crate::read::inspect::entry_id;
 use crate::replica::Replica;
 
@@ -114,7 +114,7 @@ impl Replica {
         dot: Dot,
     ) -> Result<(), ReplicaError> {
         let row = self.read_row(store, cell)?;
-        let old = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let old = self.decode_row(&row)?;
         let mut new = old.clone();
         new.live.retain(|version| version.dot != dot);
         self.replace_cell(store, cell, &old, &new)
@@ -161,7 +161,7 @@ impl Replica {
         let old = decode_record(dot, &record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
         let row = self.read_row(store, old.cell)?;
-        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let held = self.decode_row(&row)?;
         let mut superseded = Dots::from_slice(old.removed);
         let body = match (old.body, held.version(dot)) {
             (Body::Clear(covered), _) => Body::Clear(covered),

@@ -14,7 +14,6 @@ use storage::{ScanControl, Store};
 use wire::shard::{CellsResponse, SnapshotOpened, StateCell};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{is_cell_column, scan_keys};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
@@ -155,7 +154,7 @@ impl Replica {
         let mut theirs = taking.opened.applied.clone();
         taking.opened.sealed.add_to(&mut theirs);
         for (address, mine) in self.cells_to_join(store, &taking)? {
-            let old = decode_cell(&mine).map_err(|source| self.damaged("row", source))?;
+            let old = self.decode_row(&mine)?;
             let received = taking.staged(&address);
             let new = self.join(address.borrow(), &old, received, |dot| theirs.contains(dot));
             self.replace_cell(store, address.borrow(), &old, &new)?;

@@ -14,7 +14,6 @@ use wire::shard::{
 };
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{first_group, is_cell_column, put_group, scan_keys, split_group};
 use crate::mutation::Mutation;
 use crate::repair::scrub::Scrubbed;
@@ -72,7 +71,7 @@ impl Replica {
         }
         for cell in self.cells_with_gone(store)? {
             let bytes = self.read_row(store, cell.borrow())?;
-            let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let held = self.decode_row(&bytes)?;
             let digest = snapshot_digest_of_gone(cell.borrow(), &held.gone);
             tree.add(cell.borrow().key.hash(), Digest(digest));
         }
@@ -104,7 +103,7 @@ impl Replica {
         let mut cells = Vec::with_capacity(rows.len());
         for (group, column, bytes) in rows {
             let (key, _) = split_group(&group).expect("the picker keeps rows of client keys");
-            let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let held = self.decode_row(&bytes)?;
             cells.push(StateCell {
                 cell: CellAddress { key, column: &column }.into(),
                 versions: held.live.iter().map(|v| state_version(v, query.detail)).collect(),

@@ -11,7 +11,7 @@ use storage::{EntryId, Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::put_group;
-use crate::format::{decode_cell, decode_record, encode_cell, encode_record};
+use crate::format::{decode_record, encode_cell, encode_record};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 use crate::state::DurableState;
@@ -195,7 +195,7 @@ impl Replica {
         at: Row<'_>,
     ) -> Result<Cell<'s>, ReplicaError> {
         match store.get(at)? {
-            Some(bytes) => decode_cell(bytes).map_err(|source| self.damaged("row", source)),
+            Some(bytes) => self.decode_row(bytes),
             None => Ok(Cell::default()),
         }
     }

@@ -51,7 +51,7 @@ impl Replica {
         let mut survivors = Vec::new();
         for (column, bytes) in &scanned.others {
             let address = CellAddress { key, column };
-            let mut cell = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+            let mut cell = self.decode_row(bytes)?;
             self.replace_cell(store, address, &cell, &Cell::default())?;
             if address.family().is_none_or(cells::Family::is_clearable) {
                 cell.live.retain(|version| !covered.contains(version.dot));

@@ -66,7 +66,7 @@ impl Replica {
             return Ok(());
         }
         for (cell, bytes) in self.pick_covered(store, clear, range)? {
-            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let old = self.decode_row(&bytes)?;
             let mut new = old.clone();
             new.live.retain(|version| !clear.covered.contains(version.dot));
             self.replace_cell(store, cell.borrow(), &old, &new)?;

@@ -11,7 +11,6 @@ use cells::{Body, Op, OwnedCellAddress};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{Index, read_expiry_column};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
@@ -73,7 +72,7 @@ impl Replica {
         }
         for cell in self.cells_expired_by(store, horizon)? {
             let bytes = self.read_row(store, cell.borrow())?;
-            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let old = self.decode_row(&bytes)?;
             let mut new = old.clone();
             new.live.retain(|version| !version.is_expired(horizon));
             self.replace_cell(store, cell.borrow(), &old, &new)?;

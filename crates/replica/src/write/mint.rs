@@ -13,7 +13,6 @@ use cells::{
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::put_group;
 use crate::replica::Replica;
 
@@ -161,7 +160,7 @@ impl Replica {
         let Some(bytes) = store.get(at)? else { return Ok(Cell::default()) };
         row.clear();
         row.extend_from_slice(bytes);
-        decode_cell(row).map_err(|source| self.damaged("row", source))
+        self.decode_row(row)
     }
 }
 

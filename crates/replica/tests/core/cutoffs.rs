@@ -27,8 +27,8 @@ impl Side {
         let key = key.to_le_bytes();
         let key = KeyAddress { keyspace: Keyspace(1), key: &key };
         let mut draft = Draft::new(self.replica.next_dot());
-        let mut reader = self.replica.reader(&mut self.store, now);
-        string::set(&mut reader, key, b"value", None, &mut draft).unwrap();
+        let mut reader = self.replica.reader(&mut self.store, key, now).unwrap();
+        string::set(&mut reader, b"value", None, &mut draft).unwrap();
         self.replica.mint(&mut self.store, now, key, draft.changes()[0].clone()).unwrap()
     }
 }

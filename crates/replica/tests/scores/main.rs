@@ -5,7 +5,7 @@
 use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
 use cells::types::{Draft, key};
-use cells::{KeyAddress, Keyspace, ReadCells as _, ReadControl};
+use cells::{KeyAddress, Keyspace, ReadControl};
 use replica::{Reader, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
 use wire::shard::OpsResponse;
@@ -28,14 +28,14 @@ impl Side {
     /// One random command on the sorted set.
     fn act(&mut self, now: Millis, rng: &mut fastrand::Rng) {
         let mut draft = Draft::new(self.replica.next_dot());
-        let mut reader = self.replica.reader(&mut self.store, now);
+        let mut reader = self.replica.reader(&mut self.store, KEY, now).unwrap();
         let member = [b'a' + rng.u8(0..6)];
         let score = f64::from(rng.i32(-4..4)) / 2.0;
         match rng.u8(0..10) {
-            0..=4 => _ = zset::add(&mut reader, KEY, &member, score, &mut draft).unwrap(),
-            5 | 6 => _ = zset::increment(&mut reader, KEY, &member, score, &mut draft).unwrap(),
-            7 | 8 => _ = zset::remove(&mut reader, KEY, &member, &mut draft).unwrap(),
-            _ => _ = key::delete(&mut reader, KEY, &mut draft).unwrap(),
+            0..=4 => _ = zset::add(&mut reader, &member, score, &mut draft).unwrap(),
+            5 | 6 => _ = zset::increment(&mut reader, &member, score, &mut draft).unwrap(),
+            7 | 8 => _ = zset::remove(&mut reader, &member, &mut draft).unwrap(),
+            _ => _ = key::delete(&mut reader, &mut draft).unwrap(),
         }
         if draft.clears_key() {
             self.replica.mint_clear(&mut self.store, now, KEY).unwrap();
@@ -53,14 +53,14 @@ impl Side {
     }
 
     fn check(&mut self, seed: u64) {
-        let mut reader = self.replica.reader(&mut self.store, Millis(0));
-        let mut expected: Vec<(f64, Vec<u8>)> = zset::members(&mut reader, KEY)
+        let mut reader = self.replica.reader(&mut self.store, KEY, Millis(0)).unwrap();
+        let mut expected: Vec<(f64, Vec<u8>)> = zset::members(&mut reader)
             .unwrap()
             .into_iter()
             .map(|(member, score)| (score, member))
             .collect();
         expected.sort_by(|left, right| left.partial_cmp(right).unwrap());
-        assert_eq!(reader.count_scores(KEY).unwrap(), expected.len() as u64, "seed {seed}");
+        assert_eq!(zset::count(&mut reader).unwrap(), expected.len() as u64, "seed {seed}");
         assert_eq!(walk(&mut reader, None, Toward::Up), expected, "seed {seed}");
         let middle = zset::index_key(0.5, b"c");
         let is_behind =
@@ -81,7 +81,7 @@ fn walk(reader: &mut Reader<'_>, from: Option<&[u8]>, toward: Toward) -> Vec<(f6
         found.push((score, member.to_vec()));
         ReadControl::Continue
     };
-    reader.scan_scores(KEY, from, toward, &mut note).unwrap();
+    reader.scan_scores(from, toward, &mut note).unwrap();
     found
 }
 
@@ -117,29 +117,29 @@ fn ranks_stay_correct_under_adds_and_removals() {
         for _ in 0..1_000 {
             let member = rng.u16(..8_000).to_be_bytes();
             let mut draft = Draft::new(side.replica.next_dot());
-            let mut reader = side.replica.reader(&mut side.store, now);
+            let mut reader = side.replica.reader(&mut side.store, KEY, now).unwrap();
             if rng.u8(..8) < 2 + round / 6 * 4 {
-                zset::remove(&mut reader, KEY, &member, &mut draft).unwrap();
+                zset::remove(&mut reader, &member, &mut draft).unwrap();
             } else {
                 let score = f64::from(rng.i32(-50..50));
-                zset::add(&mut reader, KEY, &member, score, &mut draft).unwrap();
+                zset::add(&mut reader, &member, score, &mut draft).unwrap();
             }
             for change in draft.changes() {
                 side.replica.mint(&mut side.store, now, KEY, change.clone()).unwrap();
             }
         }
-        let mut reader = side.replica.reader(&mut side.store, now);
-        let members = zset::members(&mut reader, KEY).unwrap();
+        let mut reader = side.replica.reader(&mut side.store, KEY, now).unwrap();
+        let members = zset::members(&mut reader).unwrap();
         for _ in 0..20 {
             let rank = rng.usize(..members.len());
             let place = zset::index_key(members[rank].1, &members[rank].0);
-            assert_eq!(reader.count_before(KEY, &place).unwrap(), rank as u64);
+            assert_eq!(reader.count_before(&place).unwrap(), rank as u64);
             let mut found = None;
             let mut note = |place: &[u8]| {
                 found = Some(place.to_vec());
                 ReadControl::Stop
             };
-            reader.scan_ranks(KEY, rank as u64, &mut note).unwrap();
+            reader.scan_ranks(rank as u64, &mut note).unwrap();
             assert_eq!(found, Some(place));
         }
     }

@@ -39,7 +39,7 @@ impl Side {
     }
 
     fn act_on(&mut self, key: KeyAddress<'_>, now: Millis, rng: &mut Rng) {
-        self.run(key, now, |cells, draft| write(cells, key, rng, draft));
+        self.run(key, now, |cells, draft| write(cells, rng, draft));
     }
 
     fn run(
@@ -49,7 +49,7 @@ impl Side {
         command: impl FnOnce(&mut replica::Reader<'_>, &mut Draft) -> Result<(), TypeError>,
     ) {
         let mut draft = Draft::new(self.replica.next_dot());
-        command(&mut self.replica.reader(&mut self.store, now), &mut draft).unwrap();
+        command(&mut self.replica.reader(&mut self.store, key, now).unwrap(), &mut draft).unwrap();
         if draft.clears_key() {
             self.replica.mint_clear(&mut self.store, now, key).unwrap();
         }
@@ -67,31 +67,31 @@ impl Side {
 
     /// The visible keys.
     fn shown(&mut self, now: Millis) -> BTreeSet<(Keyspace, Vec<u8>)> {
-        let mut reader = self.replica.reader(&mut self.store, now);
         let all = KEYSPACES.iter().flat_map(|keyspace| KEYS.map(|key| (*keyspace, key)));
         let shown = all.filter(|(keyspace, key)| {
-            key::exists(&mut reader, KeyAddress { keyspace: *keyspace, key }).unwrap()
+            let key = KeyAddress { keyspace: *keyspace, key };
+            key::exists(&mut self.replica.reader(&mut self.store, key, now).unwrap()).unwrap()
         });
         shown.map(|(keyspace, key)| (keyspace, key.to_vec())).collect()
     }
 
     /// Lengths and pages, which use key metadata and seeks, agree with a scan of all cells.
     fn check_collections(&mut self, now: Millis, key: KeyAddress<'_>, context: &str) {
-        let cells = &mut self.replica.reader(&mut self.store, now);
-        let fields = map::below(cells, key, &map::Path::default()).unwrap();
+        let cells = &mut self.replica.reader(&mut self.store, key, now).unwrap();
+        let fields = map::below(cells, &map::Path::default()).unwrap();
         let fields: Vec<_> = fields.into_iter().map(|(path, _)| path).collect();
-        let members = zset::members(cells, key).unwrap();
+        let members = zset::members(cells).unwrap();
         let mut members: Vec<_> = members.into_iter().map(|(member, _)| member).collect();
         members.sort();
-        let scanned = [fields.len(), members.len(), set::members(cells, key).unwrap().len()];
-        let counted = [map::count(cells, key), zset::count(cells, key), set::count(cells, key)];
+        let scanned = [fields.len(), members.len(), set::members(cells).unwrap().len()];
+        let counted = [map::count(cells), zset::count(cells), set::count(cells)];
         assert_eq!(counted.map(Result::unwrap), scanned.map(|count| count as u64), "{context}");
         for at in 0..=fields.len() {
-            let page = map::page(cells, key, fields[..at].last(), 2).unwrap();
+            let page = map::page(cells, fields[..at].last(), 2).unwrap();
             assert!(page.iter().eq(fields[at..].iter().take(2)), "{context}");
         }
         for at in 0..=members.len() {
-            let page = zset::page(cells, key, members[..at].last().map(Vec::as_slice), 2).unwrap();
+            let page = zset::page(cells, members[..at].last().map(Vec::as_slice), 2).unwrap();
             assert!(page.iter().eq(members[at..].iter().take(2)), "{context}");
         }
     }
@@ -109,32 +109,27 @@ impl Side {
     }
 }
 
-fn write<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    rng: &mut Rng,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
+fn write<R: ReadCells>(cells: &mut R, rng: &mut Rng, draft: &mut Draft) -> Result<(), TypeError> {
     let member = ["", "m", "mm", "n", "lo"][rng.usize(..5)].as_bytes().to_vec();
     let end = cells.now().plus(rng.u64(1..4_000));
     match rng.u8(..24) {
-        0 => string::set(cells, key, b"text", None, draft)?,
-        1 => string::set(cells, key, b"text", Some(end), draft)?,
-        2 => _ = string::increment(cells, key, 1, draft).ok(),
-        3 => _ = set::add(cells, key, &member, draft)?,
-        4 | 5 => _ = set::remove(cells, key, &member, draft)?,
-        6 => _ = map::increment(cells, key, &map::Path::field(&member), 1, draft)?,
-        7 => _ = map::remove(cells, key, &map::Path::field(&member), draft)?,
-        8 => _ = zset::increment(cells, key, &member, 1.5, draft)?,
-        9 => _ = zset::remove(cells, key, &member, draft)?,
-        10 | 11 => _ = key::expire(cells, key, end, draft)?,
-        12 => _ = key::persist(cells, key, draft)?,
-        13 => _ = map::set(cells, key, &map::Path::field(&member), b"1", draft)?,
-        14 => _ = map::increment(cells, key, &map::Path::field(&member), -1, draft)?,
-        15 => _ = zset::add(cells, key, &member, 2.0, draft)?,
-        16 | 17 => _ = zset::increment(cells, key, &member, 1.0, draft)?,
-        18..=20 => (0..30).try_for_each(|byte| set::add(cells, key, &[byte], draft).map(|_| ()))?,
-        _ => _ = key::delete(cells, key, draft)?,
+        0 => string::set(cells, b"text", None, draft)?,
+        1 => string::set(cells, b"text", Some(end), draft)?,
+        2 => _ = string::increment(cells, 1, draft).ok(),
+        3 => _ = set::add(cells, &member, draft)?,
+        4 | 5 => _ = set::remove(cells, &member, draft)?,
+        6 => _ = map::increment(cells, &map::Path::field(&member), 1, draft)?,
+        7 => _ = map::remove(cells, &map::Path::field(&member), draft)?,
+        8 => _ = zset::increment(cells, &member, 1.5, draft)?,
+        9 => _ = zset::remove(cells, &member, draft)?,
+        10 | 11 => _ = key::expire(cells, end, draft)?,
+        12 => _ = key::persist(cells, draft)?,
+        13 => _ = map::set(cells, &map::Path::field(&member), b"1", draft)?,
+        14 => _ = map::increment(cells, &map::Path::field(&member), -1, draft)?,
+        15 => _ = zset::add(cells, &member, 2.0, draft)?,
+        16 | 17 => _ = zset::increment(cells, &member, 1.0, draft)?,
+        18..=20 => (0..30).try_for_each(|byte| set::add(cells, &[byte], draft).map(|_| ()))?,
+        _ => _ = key::delete(cells, draft)?,
     }
     Ok(())
 }
@@ -235,22 +230,19 @@ fn a_key_that_is_reused_after_its_expiry_uses_its_index_until_an_old_write_arriv
     let ([mut side, mut late], start) = ([1, 2].map(Side::new), Millis(1_000_000));
     let now = start.plus(60_000);
     let add = |side: &mut Side, now, member: u8| {
-        side.run(BUSY_KEY, now, |cells, draft| {
-            zset::add(cells, BUSY_KEY, &[member], 1.0, draft).map(drop)
-        });
+        side.run(BUSY_KEY, now, |cells, draft| zset::add(cells, &[member], 1.0, draft).map(drop));
     };
     add(&mut side, start, 0);
     add(&mut late, start, 200);
-    side.run(BUSY_KEY, start, |cells, draft| {
-        key::expire(cells, BUSY_KEY, start.plus(1), draft).map(drop)
-    });
+    side.run(BUSY_KEY, start, |cells, draft| key::expire(cells, start.plus(1), draft).map(drop));
     (1..=100).for_each(|member| add(&mut side, now, member));
     let count = |side: &mut Side, budget| {
-        zset::count(&mut side.replica.reader(&mut side.store, now).with_budget(budget), BUSY_KEY)
-            .ok()
+        let mut cells = side.replica.reader(&mut side.store, BUSY_KEY, now).unwrap();
+        cells.set_budget(budget);
+        zset::count(&mut cells).ok()
     };
     assert_eq!(count(&mut side, 10), None, "the expired member is still stored");
-    side.run(BUSY_KEY, start, |cells, draft| zset::remove(cells, BUSY_KEY, &[0], draft).map(drop));
+    side.run(BUSY_KEY, start, |cells, draft| zset::remove(cells, &[0], draft).map(drop));
     assert_eq!(count(&mut side, 10), Some(100));
     side.pull(now, &mut late);
     assert_eq!(count(&mut side, 1_000), Some(100));

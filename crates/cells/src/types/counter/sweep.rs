@@ -3,9 +3,8 @@
 use causality::Dot;
 
 use super::{Amounts, Entry, Part, split_birth};
-use crate::types::walk::walk_from;
 use crate::types::{Draft, TypeError};
-use crate::{Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Family, ReadCells, ReadControl};
 
 /// What may be deleted of a counter's birth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,15 +34,14 @@ pub struct Swept {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn sweep<R: ReadCells>(
-    stored: &mut R,
-    key: KeyAddress<'_>,
+pub fn sweep(
+    stored: &mut impl ReadCells,
     (from, visit_max): (&[u8], usize),
     fate: impl Fn(Dot) -> Fate,
     draft: &mut Draft,
 ) -> Result<Swept, TypeError> {
     let (mut swept, mut found, mut left) = (Swept::default(), Vec::new(), visit_max);
-    walk_from(stored, key, &[], from, &mut |column, _| {
+    stored.scan(&[], from, |column, _| {
         if left == 0 {
             swept.next = Some(column.to_vec());
             return Ok(ReadControl::Stop);
@@ -55,7 +53,7 @@ pub fn sweep<R: ReadCells>(
     })?;
     for (part, column) in found {
         let (_, birth) = split_birth(&column[1..], part.count())?;
-        let entry = read_entry(stored, key, part, &column[1..])?;
+        let entry = read_entry(stored, part, &column[1..])?;
         // The entry goes first, and its floor in a later sweep.
         if column[0] == part.count() as u8 {
             if fate(birth) != Fate::Kept && entry.is_reset() {
@@ -72,25 +70,23 @@ pub fn sweep<R: ReadCells>(
 }
 
 /// Resets one entry, named by its column without the family.
-pub(crate) fn reset_entry<R: ReadCells>(
-    stored: &mut R,
-    key: KeyAddress<'_>,
+pub(crate) fn reset_entry(
+    stored: &mut impl ReadCells,
     part: Part,
     name: &[u8],
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    read_entry(stored, key, part, name)?.reset(part.floor().column(name), draft);
+    read_entry(stored, part, name)?.reset(part.floor().column(name), draft);
     Ok(())
 }
 
-pub(super) fn read_entry<R: ReadCells>(
-    stored: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn read_entry(
+    stored: &mut impl ReadCells,
     part: Part,
     name: &[u8],
 ) -> Result<Entry, TypeError> {
     let mut read = |family: Family| {
-        stored.read(key, &family.column(name), |cell| {
+        stored.read(&family.column(name), |cell| {
             Amounts::of(cell, family).map(|amounts| (amounts, cell.dots()))
         })
     };

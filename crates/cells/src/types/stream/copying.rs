@@ -69,7 +69,7 @@ impl StreamCopy {
     }
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Reads all of the stream.
     pub fn copy(&mut self) -> Result<StreamCopy, TypeError> {
         let starts = self.starts(|_| Some(StreamId::ZERO));

@@ -118,7 +118,7 @@ pub(super) fn grow(size: &mut usize, entry: &Entry) -> Result<(), StreamError> {
     if *size > ANSWER_SIZE_MAX { Err(StreamError::AnswerTooLarge) } else { Ok(()) }
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Appends an entry and trims; returns its id and how many entries were trimmed. Refuses an id
     /// that is not above the last one.
     pub fn add(
@@ -239,35 +239,31 @@ impl<R: ReadCells> Stream<'_, '_, R> {
             Toward::Up => one.cmp(other),
             Toward::Down => other.cmp(one),
         };
-        let mut control = Ok(ReadControl::Continue);
-        while control == Ok(ReadControl::Continue) {
+        let mut control = ReadControl::Continue;
+        while control == ReadControl::Continue {
             heads.sort_unstable_by(|one, other| order(other, one));
             let Some(head) = heads.pop() else { break };
             let trimmed = self.trimmed.through_in(head.node);
             let tails = &self.tails;
-            let mut step = |column: &[u8], cell: &Cell<'_>| {
+            let step = |column: &[u8], cell: &Cell<'_>| {
                 let is_shown = |place: &EntryAddress| place.node == head.node && place.id > trimmed;
                 let Some(place) = EntryAddress::of(column).filter(is_shown) else {
-                    return ReadControl::Stop;
+                    return Ok(ReadControl::Stop);
                 };
                 if heads.last().is_some_and(|next| order(next, &place).is_lt()) {
                     heads.push(place);
-                    return ReadControl::Stop;
+                    return Ok(ReadControl::Stop);
                 }
-                control = visit(place, cell);
+                control = visit(place, cell)?;
                 let is_last = toward == Toward::Up && tails.iter().any(|tail| tail.place == place);
-                if is_last {
-                    ReadControl::Stop
-                } else {
-                    control.clone().unwrap_or(ReadControl::Stop)
-                }
+                Ok(if is_last { ReadControl::Stop } else { control })
             };
             match toward {
-                Toward::Up => self.cells.scan(self.key, &head.column(), &mut step)?,
-                Toward::Down => self.cells.scan_back(self.key, &head.column(), &mut step)?,
+                Toward::Up => self.cells.scan(&[], &head.column(), step)?,
+                Toward::Down => self.cells.scan_back(&head.column(), step)?,
             }
         }
-        control.map(|_| ())
+        Ok(())
     }
 
     /// Finds the partitions, with one seek each.
@@ -285,10 +281,10 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     /// The last stored entry up to a place, of that partition or an earlier one.
     pub(super) fn last_up_to(&mut self, place: EntryAddress) -> Result<Option<Tail>, TypeError> {
         let mut found = None;
-        self.cells.scan_back(self.key, &place.column(), &mut |column, cell| {
+        self.cells.scan_back(&place.column(), |column, cell| {
             let dot = cell.winner().map(|version| version.dot);
             found = EntryAddress::of(column).zip(dot).map(|(place, dot)| Tail { place, dot });
-            ReadControl::Stop
+            Ok(ReadControl::Stop)
         })?;
         Ok(found)
     }

@@ -106,7 +106,7 @@ impl Consumer {
     }
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Creates a group, and the stream if there is none. Refuses a name that is taken.
     pub fn create_group(
         &mut self,

@@ -107,7 +107,7 @@ impl Extent {
     }
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Describes the stream.
     pub fn info(&mut self) -> Result<StreamInfo, TypeError> {
         self.expect_stream()?;

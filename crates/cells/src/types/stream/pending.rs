@@ -10,7 +10,6 @@ use codec::{coded_enum, coded_struct};
 use super::entries::grow;
 use super::groups::{below, group_column};
 use super::{Consumer, Entry, IdRange, MALFORMED, Merge, PENDING, Stream, StreamId};
-use crate::types::walk::walk_from;
 use crate::types::{Draft, TypeError};
 use crate::{ReadCells, ReadControl};
 
@@ -101,7 +100,7 @@ pub(super) fn column(group: &[u8], id: StreamId, which: u8) -> Vec<u8> {
     column
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Records that entries were delivered to a consumer for the first time.
     pub fn add_pending(
         &mut self,
@@ -245,7 +244,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     ) -> Result<(), TypeError> {
         let (prefix, from) = (below(PENDING, group), column(group, first, FIRST));
         let mut held: Option<Pending> = None;
-        walk_from(self.cells, self.key, &prefix, &from, &mut |rest, cell| {
+        self.cells.scan(&prefix, &from, |rest, cell| {
             let next = Pending::of(cell)?.ok_or(MALFORMED)?;
             if rest.last() == Some(&FIRST) {
                 if held.take().is_some_and(|held| visit(held) == ReadControl::Stop) {

@@ -75,7 +75,7 @@ pub fn leaves_trimmed(draft: &Draft) -> bool {
     draft.changes().iter().any(|change| change.column == TRIMMED && change.insert.is_some())
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Trims as if the entry `added` were already appended; returns how many are removed.
     pub fn trim(
         &mut self,
@@ -112,14 +112,14 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         let (mut dots, mut count) = (Clock::new(), 0);
         let mut range: Option<(EntryAddress, EntryAddress)> = None;
         let from = EntryAddress { id: StreamId::ZERO, node }.column();
-        self.cells.scan(self.key, &from, &mut |column, cell| {
+        self.cells.scan(&[], &from, |column, cell| {
             let place =
                 EntryAddress::of(column).filter(|place| place.node == node && place.id <= id);
-            let Some(place) = place else { return ReadControl::Stop };
+            let Some(place) = place else { return Ok(ReadControl::Stop) };
             cell.live.iter().for_each(|version| _ = dots.insert(version.dot));
             range.get_or_insert((place, place)).1 = place;
             count += 1;
-            if count < RECLAIMED_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop }
+            Ok(if count < RECLAIMED_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop })
         })?;
         if let Some((first, last)) = range {
             draft.clear_range((&first.column(), &last.column()), dots);

@@ -60,7 +60,7 @@ impl Merge for StreamId {
     }
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Returns the entries after an id, as far as no earlier entry can still arrive, and whether
     /// more were withheld. A `new` watermark is used and stored for later readers.
     pub fn read(

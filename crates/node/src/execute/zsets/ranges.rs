@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use api::{Bound, LexBound, Order, Outcome, Score, ZsetRange};
+use cells::ReadControl;
 use cells::types::zset::Toward;
 use cells::types::{TypeError, zset};
-use cells::{KeyAddress, ReadCells, ReadControl};
+use replica::Reader;
 
 use super::Scored;
 use crate::execute::outcomes::{Evaluated, Stop};
@@ -40,23 +41,22 @@ struct Span<'r> {
 }
 
 /// Returns the members of a range.
-pub(super) fn select<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(super) fn select(
+    cells: &mut Reader<'_>,
     range: &ZsetRange,
     window: Window,
 ) -> Result<Scored, TypeError> {
     let mut found = Vec::new();
     if let ZsetRange::Rank { start, stop } = range {
-        return by_rank(cells, key, (*start, *stop), window);
+        return by_rank(cells, (*start, *stop), window);
     }
     let mut skip = window.skip;
     let mut left = window.limit;
     if left == 0 {
         return Ok(found);
     }
-    let Some(span) = span(cells, key, range)? else { return Ok(found) };
-    visit(cells, key, &span, window.order, &mut |index_key| {
+    let Some(span) = span(cells, range)? else { return Ok(found) };
+    visit(cells, &span, window.order, &mut |index_key| {
         if skip > 0 {
             skip -= 1;
             return ControlFlow::Continue(());
@@ -69,50 +69,37 @@ pub(super) fn select<R: ReadCells>(
 }
 
 /// Counts the members of a range.
-pub(super) fn count<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    range: &ZsetRange,
-) -> Result<u64, TypeError> {
-    let Some(span) = span(cells, key, range)? else { return Ok(0) };
+pub(super) fn count(cells: &mut Reader<'_>, range: &ZsetRange) -> Result<u64, TypeError> {
+    let Some(span) = span(cells, range)? else { return Ok(0) };
     let most = if span.among.is_some() { u64::MAX } else { NEAR };
     let mut count = 0;
-    visit(cells, key, &span, Order::Rising, &mut |_| {
+    visit(cells, &span, Order::Rising, &mut |_| {
         count += 1;
         if count == most { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;
     if count < most {
         return Ok(count);
     }
-    let until_end = cells.count_before(key, &span.end)?;
-    Ok(until_end.saturating_sub(cells.count_before(key, &span.start)?))
+    let until_end = cells.count_before(&span.end)?;
+    Ok(until_end.saturating_sub(cells.count_before(&span.start)?))
 }
 
 /// Counts the members before one.
-pub(super) fn rank<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    member: &[u8],
-    order: Order,
-) -> Evaluated {
-    let Some(score) = zset::score(cells, key, member)? else { return Ok(Outcome::Nothing) };
+pub(super) fn rank(cells: &mut Reader<'_>, member: &[u8], order: Order) -> Evaluated {
+    let Some(score) = zset::score(cells, member)? else { return Ok(Outcome::Nothing) };
     let place = zset::index_key(score, member);
     let before = match order {
-        Order::Rising => cells.count_before(key, &place).map_err(TypeError::from)?,
-        Order::Falling => count_behind(cells, key, &place)?,
+        Order::Rising => cells.count_before(&place)?,
+        Order::Falling => count_behind(cells, &place)?,
     };
     let score = Score::new(score).ok_or(Stop::NotAScore)?;
     Ok(Outcome::Rank(before, score))
 }
 
 /// Counts the members after an existing one.
-fn count_behind<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    place: &[u8],
-) -> Result<u64, TypeError> {
+fn count_behind(cells: &mut Reader<'_>, place: &[u8]) -> Result<u64, TypeError> {
     let (mut behind, mut is_near) = (0, false);
-    cells.scan_scores(key, None, Toward::Down, &mut |here| {
+    cells.scan_scores(None, Toward::Down, |here| {
         is_near = here == place;
         if is_near || behind == NEAR {
             return ReadControl::Stop;
@@ -123,22 +110,18 @@ fn count_behind<R: ReadCells>(
     if is_near {
         return Ok(behind);
     }
-    let until = cells.count_before(key, place)?.saturating_add(1);
-    Ok(cells.count_scores(key)?.saturating_sub(until))
+    let until = cells.count_before(place)?.saturating_add(1);
+    Ok(zset::count(cells)?.saturating_sub(until))
 }
 
 /// Returns the members of several ranges of scores, each once, range by range.
-pub(super) fn join<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    ranges: &[(Score, Score)],
-) -> Result<Scored, TypeError> {
+pub(super) fn join(cells: &mut Reader<'_>, ranges: &[(Score, Score)]) -> Result<Scored, TypeError> {
     let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
     for (min, max) in ranges {
         let (min, max) = (Bound::Included(*min), Bound::Included(*max));
         let range = ZsetRange::Score { min, max };
-        let Some(span) = span(cells, key, &range)? else { return Ok(found) };
-        visit(cells, key, &span, Order::Rising, &mut |index_key| {
+        let Some(span) = span(cells, &range)? else { return Ok(found) };
+        visit(cells, &span, Order::Rising, &mut |index_key| {
             if seen.insert(index_key.to_vec()) {
                 found.extend(split(index_key));
             }
@@ -161,13 +144,12 @@ const fn toward(order: Order) -> Toward {
     }
 }
 
-fn by_rank<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn by_rank(
+    cells: &mut Reader<'_>,
     (start, stop): (i64, i64),
     window: Window,
 ) -> Result<Scored, TypeError> {
-    let total = cells.count_scores(key)?;
+    let total = zset::count(cells)?;
     let from_front = |rank: i64| {
         let back = rank.unsigned_abs();
         if rank < 0 { total.checked_sub(back) } else { Some(back) }
@@ -184,11 +166,8 @@ fn by_rank<R: ReadCells>(
         Order::Falling => (last, first),
     };
     let is_end_near = behind < before.min(NEAR);
-    let mut found = if is_end_near {
-        walk_back(cells, key, behind, wanted)?
-    } else {
-        walk(cells, key, before, wanted)?
-    };
+    let mut found =
+        if is_end_near { walk_back(cells, behind, wanted)? } else { walk(cells, before, wanted)? };
     if is_end_near != (window.order == Order::Falling) {
         found.reverse();
     }
@@ -196,14 +175,9 @@ fn by_rank<R: ReadCells>(
 }
 
 /// Returns members in ascending order, from a rank on.
-fn walk<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    from: u64,
-    wanted: u64,
-) -> Result<Scored, TypeError> {
+fn walk(cells: &mut Reader<'_>, from: u64, wanted: u64) -> Result<Scored, TypeError> {
     let (mut left, mut found) = (wanted, Vec::new());
-    cells.scan_ranks(key, from, &mut |place| {
+    cells.scan_ranks(from, |place| {
         found.extend(split(place));
         left -= 1;
         if left == 0 { ReadControl::Stop } else { ReadControl::Continue }
@@ -212,14 +186,9 @@ fn walk<R: ReadCells>(
 }
 
 /// Returns members in descending order, after skipping some from the end.
-fn walk_back<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    skipped: u64,
-    wanted: u64,
-) -> Result<Scored, TypeError> {
+fn walk_back(cells: &mut Reader<'_>, skipped: u64, wanted: u64) -> Result<Scored, TypeError> {
     let (mut at, mut found) = (0, Vec::new());
-    cells.scan_scores(key, None, Toward::Down, &mut |place| {
+    cells.scan_scores(None, Toward::Down, |place| {
         if at >= skipped {
             found.extend(split(place));
         }
@@ -230,16 +199,15 @@ fn walk_back<R: ReadCells>(
 }
 
 /// Visits the index keys of a range.
-fn visit<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn visit(
+    cells: &mut Reader<'_>,
     span: &Span<'_>,
     order: Order,
     visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
 ) -> Result<(), TypeError> {
     let Span { start, end, among } = span;
     let from = if order == Order::Rising { start } else { end };
-    cells.scan_scores(key, Some(from), toward(order), &mut |place| {
+    cells.scan_scores(Some(from), toward(order), |place| {
         if place < start.as_slice() || (place >= end.as_slice() && order == Order::Rising) {
             return ReadControl::Stop;
         }
@@ -271,11 +239,7 @@ fn holds(min: &LexBound, max: &LexBound, member: &[u8]) -> bool {
 }
 
 /// Finds where a range lies; `None` when the set is empty.
-fn span<'r, R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    range: &'r ZsetRange,
-) -> Result<Option<Span<'r>>, TypeError> {
+fn span<'r>(cells: &mut Reader<'_>, range: &'r ZsetRange) -> Result<Option<Span<'r>>, TypeError> {
     let (start, end) = match range {
         ZsetRange::Rank { .. } => (Vec::new(), END.to_vec()),
         ZsetRange::Score { min, max } => {
@@ -290,7 +254,7 @@ fn span<'r, R: ReadCells>(
             (start, end)
         }
         ZsetRange::Lex { min, max } => {
-            let Some((least, greatest)) = ends(cells, key)? else { return Ok(None) };
+            let Some((least, greatest)) = ends(cells)? else { return Ok(None) };
             if least != greatest {
                 let (start, end) = (Vec::new(), END.to_vec());
                 return Ok(Some(Span { start, end, among: Some((min, max)) }));
@@ -331,10 +295,10 @@ fn behind(score: f64) -> Vec<u8> {
 }
 
 /// Returns the least and the greatest score.
-fn ends<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<(f64, f64)>, TypeError> {
+fn ends(cells: &mut Reader<'_>) -> Result<Option<(f64, f64)>, TypeError> {
     let mut found = [None, None];
     for (place, toward) in found.iter_mut().zip([Toward::Up, Toward::Down]) {
-        cells.scan_scores(key, None, toward, &mut |index_key| {
+        cells.scan_scores(None, toward, |index_key| {
             *place = zset::split_index_key(index_key).map(|(score, _)| score);
             ReadControl::Stop
         })?;
