@@ -183,12 +183,9 @@ pub(crate) fn view_everything(replica: &Replica, store: &mut MemoryStore) {
     let _ = string::get(&mut reader);
     let _ = string::siblings(&mut reader);
     let _ = set::members(&mut reader);
-    let _ = cells::types::Elements { cells: &mut reader, family: Family::SetMember }.page(
-        Some(b"m"),
-        3,
-        |_| true,
-    );
-    let _ = map::below(&mut reader, &map::Path::default());
+    let _ = cells::types::Elements { cells: &mut reader, family: Family::SetMember }
+        .page(Some(b"m"), 3);
+    let _ = map::fields(&mut reader);
     let _ = zset::members(&mut reader);
     let _ = list::range(&mut reader, -100, 100);
     let _ = (set::count(&mut reader), map::count(&mut reader));

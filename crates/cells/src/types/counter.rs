@@ -22,7 +22,7 @@ mod sweep;
 use std::collections::BTreeMap;
 
 use causality::{Actor, Dot, Dots};
-use codec::{DecodeError, Reader, put_varint};
+use codec::{DecodeError, Reader, put_slice, put_varint};
 use smallvec::SmallVec;
 
 use super::pick::Ordered;
@@ -282,10 +282,6 @@ pub fn tally(cells: &mut impl ReadCells, part: Part, subkey: &[u8]) -> Result<Ta
         return Ok(tally);
     }
     cells.scan_prefix(&part.count().column(subkey), |rest, cell| {
-        if rest.len() != BIRTH_SIZE {
-            // The entry of a field further down the same path.
-            return Ok(ReadControl::Continue);
-        }
         let counted = Amounts::of(cell, part.count())?;
         let birth = read_birth(rest, part.count())?;
         let entry = tally.entry(birth);
@@ -364,9 +360,6 @@ fn read_floors(
     tally: &mut Tally,
 ) -> Result<(), TypeError> {
     cells.scan_prefix(&part.floor().column(subkey), |rest, cell| {
-        if rest.len() != BIRTH_SIZE {
-            return Ok(ReadControl::Continue);
-        }
         // A floor without an entry has nothing to hide.
         if let Ok(at) = tally.find(read_birth(rest, part.floor())?) {
             let entry = &mut tally.entries[at].1;
@@ -395,13 +388,26 @@ pub fn split_birth(subkey: &[u8], family: Family) -> Result<(&[u8], Dot), TypeEr
     Ok((&subkey[..at], read_birth(&subkey[at..], family)?))
 }
 
+/// Returns the subkey for the name of a field or member: its length, then its bytes. So no name's
+/// entries lie among those of another.
+pub(crate) fn name_subkey(name: &[u8]) -> Vec<u8> {
+    let mut subkey = Vec::with_capacity(name.len() + 2);
+    put_slice(&mut subkey, name);
+    subkey
+}
+
+/// Decodes a [`name_subkey`].
+pub(crate) fn read_name(subkey: &[u8], family: Family) -> Result<&[u8], TypeError> {
+    let mut reader = Reader::new(subkey);
+    let name = reader.slice("name", subkey.len()).ok();
+    name.filter(|_| reader.is_empty()).ok_or(TypeError::Malformed(family))
+}
+
 fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
-    let mut reader = Reader::new(bytes);
-    let mut number = || reader.array().map(u64::from_be_bytes);
-    let birth = number().and_then(|bits| Ok(Dot::new(Actor::from_bits(bits), number()?)));
-    birth
-        .and_then(|birth| reader.finish().map(|()| birth))
-        .map_err(|_| TypeError::Malformed(family))
+    let ([actor, counter], []) = bytes.as_chunks() else {
+        return Err(TypeError::Malformed(family));
+    };
+    Ok(Dot::new(Actor::from_bits(u64::from_be_bytes(*actor)), u64::from_be_bytes(*counter)))
 }
 
 /// Splits an amount into its digits without trailing decimal zeros, and the number of decimal

@@ -14,23 +14,18 @@ pub struct Elements<'r, R> {
 }
 
 impl<R: ReadCells> Elements<'_, R> {
-    /// Returns at most `limit` subkeys greater than `after` that match `fits`, in bytewise order.
+    /// Returns at most `limit` subkeys greater than `after`, in bytewise order.
     ///
     /// # Errors
     /// Reading failed.
-    pub fn page(
-        &mut self,
-        after: Option<&[u8]>,
-        limit: usize,
-        fits: impl Fn(&[u8]) -> bool,
-    ) -> Result<Vec<Vec<u8>>, TypeError> {
+    pub fn page(&mut self, after: Option<&[u8]>, limit: usize) -> Result<Vec<Vec<u8>>, TypeError> {
         let mut found = Vec::new();
         let (prefix, from) = ([self.family as u8], self.family.column(after.unwrap_or_default()));
         self.cells.scan(&prefix, &from, |subkey, _| {
             if found.len() == limit {
                 return Ok(ReadControl::Stop);
             }
-            if Some(subkey) != after && fits(subkey) {
+            if Some(subkey) != after {
                 found.push(subkey.to_vec());
             }
             Ok(ReadControl::Continue)

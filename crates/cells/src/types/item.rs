@@ -1,6 +1,8 @@
 //! Addresses a single value of a key: its string, a map field or a set member.
 
-use super::{map, register};
+use codec::put_slice;
+
+use super::register;
 use crate::{Family, Version};
 
 /// One item of a key.
@@ -31,7 +33,7 @@ impl Item<'_> {
         out.push(self.family() as u8);
         match self {
             Self::String => {}
-            Self::Field(name) => map::put_component(out, name),
+            Self::Field(name) => put_slice(out, name),
             Self::Member(name) => out.extend_from_slice(name),
         }
     }

@@ -1,83 +1,34 @@
 //! The map: fields that are registers, counters, or both; writing wins over a concurrent removal.
 //!
-//! A field is named by its path, so maps nest without a limit: every component of the path is
-//! written with its length before it, and what lies below a path begins with the path's bytes.
-//! A field that was only ever incremented has no register; it is there as long as an increment of
-//! it has not been reset.
+//! A field's subkey is its name with the length before it. A field that was only ever incremented
+//! has no register; it is there as long as an increment of it has not been reset.
 
 use std::collections::BTreeMap;
 
 use causality::{Dot, HybridTime, Millis};
-use codec::{Reader, put_slice};
 
-use super::counter::{self, Part};
+use super::counter::{self, Part, name_subkey};
 use super::number::{self, Number, ValueAddress};
 use super::{Draft, Elements, TypeError, register};
 use crate::{Family, ReadCells, ReadControl};
 
-/// The most bytes of one component of a path.
-const COMPONENT_SIZE_MAX: usize = 1 << 30;
-
-/// The name of a field.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Path(Vec<u8>);
-
-impl Path {
-    /// The path of a top-level field.
-    #[must_use]
-    pub fn field(name: &[u8]) -> Self {
-        Self::default().child(name)
-    }
-
-    /// Creates a path from the subkey of a field's cell.
-    #[must_use]
-    pub const fn from_subkey(subkey: Vec<u8>) -> Self {
-        Self(subkey)
-    }
-
-    /// Returns the subkey of the field's cell.
-    #[must_use]
-    pub fn subkey(&self) -> &[u8] {
-        &self.0
-    }
-
-    /// The path of a field nested under this one.
-    #[must_use]
-    pub fn child(mut self, name: &[u8]) -> Self {
-        put_component(&mut self.0, name);
-        self
-    }
-
-    /// Returns the components.
-    ///
-    /// # Errors
-    /// `Malformed` paths.
-    pub fn components(&self) -> Result<Vec<&[u8]>, TypeError> {
-        let mut reader = Reader::new(&self.0);
-        let mut components = Vec::new();
-        while !reader.is_empty() {
-            let component = reader.slice("path", COMPONENT_SIZE_MAX);
-            components.push(component.map_err(|_| TypeError::Malformed(Family::MapField))?);
-        }
-        Ok(components)
-    }
-
-    fn address(&self) -> ValueAddress<'_> {
-        ValueAddress { register: Family::MapField, part: Part::Map, subkey: &self.0 }
-    }
-}
-
-/// Appends one component to a path.
-pub(crate) fn put_component(path: &mut Vec<u8>, name: &[u8]) {
-    put_slice(path, name);
+/// A field with its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field {
+    /// Its name.
+    pub name: Vec<u8>,
+    /// Its value.
+    pub value: Vec<u8>,
+    /// Its last write; `None` if it has only increments.
+    pub written: Option<(HybridTime, Dot)>,
 }
 
 /// Returns a field's value.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn get(cells: &mut impl ReadCells, path: &Path) -> Result<Option<Vec<u8>>, TypeError> {
-    path.address().show(cells)
+pub fn get(cells: &mut impl ReadCells, field: &[u8]) -> Result<Option<Vec<u8>>, TypeError> {
+    address(&name_subkey(field)).show(cells)
 }
 
 /// Writes a field; returns whether it was new. Each field may occur only once per draft.
@@ -86,11 +37,11 @@ pub fn get(cells: &mut impl ReadCells, path: &Path) -> Result<Option<Vec<u8>>, T
 /// Reading failed, or `Malformed` cells.
 pub fn set(
     cells: &mut impl ReadCells,
-    path: &Path,
+    field: &[u8],
     value: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.address().write(cells, value, draft)
+    address(&name_subkey(field)).write(cells, value, draft)
 }
 
 /// Writes a field with an expiry, or removes it when that has passed.
@@ -99,14 +50,17 @@ pub fn set(
 /// Reading failed, or `Malformed` cells.
 pub fn set_until(
     cells: &mut impl ReadCells,
-    path: &Path,
-    (value, expiry): (&[u8], Option<Millis>),
+    field: &[u8],
+    value: &[u8],
+    expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     if expiry.is_some_and(|at| at <= cells.now()) {
-        return remove(cells, path, draft).map(|_| ());
+        return remove(cells, field, draft).map(|_| ());
     }
-    path.address().replace(&Number { expiry, ..path.address().read(cells)? }, value, draft);
+    let subkey = name_subkey(field);
+    let number = Number { expiry, ..address(&subkey).read(cells)? };
+    address(&subkey).replace(&number, value, draft);
     Ok(())
 }
 
@@ -117,16 +71,17 @@ pub fn set_until(
 /// Reading failed, or `Malformed` cells.
 pub fn expire(
     cells: &mut impl ReadCells,
-    path: &Path,
+    field: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let number = path.address().read(cells)?;
+    let subkey = name_subkey(field);
+    let number = address(&subkey).read(cells)?;
     let Some(value) = number.show() else { return Ok(()) };
     if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
-        return set_until(cells, path, (&value, expiry), draft);
+        return set_until(cells, field, &value, expiry, draft);
     }
-    register::touch(cells, &path.address().column(), expiry, draft).map(|_| ())
+    register::touch(cells, &address(&subkey).column(), expiry, draft).map(|_| ())
 }
 
 /// Returns the expiry of a field, if there is such a field.
@@ -135,9 +90,9 @@ pub fn expire(
 /// Reading failed, or `Malformed` cells.
 pub fn expiry(
     cells: &mut impl ReadCells,
-    path: &Path,
+    field: &[u8],
 ) -> Result<Option<Option<Millis>>, TypeError> {
-    let Number { written, expiry, tally, .. } = path.address().read(cells)?;
+    let Number { written, expiry, tally, .. } = address(&name_subkey(field)).read(cells)?;
     Ok((written.is_some() || tally.total().is_some()).then_some(expiry))
 }
 
@@ -160,10 +115,10 @@ pub fn has_expiries(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
 /// Reading failed, or `Malformed` cells.
 pub fn remove(
     cells: &mut impl ReadCells,
-    path: &Path,
+    field: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    path.address().remove(cells, draft)
+    address(&name_subkey(field)).remove(cells, draft)
 }
 
 /// Adds an integer to a field; returns the sum. An absent field counts as zero.
@@ -172,12 +127,13 @@ pub fn remove(
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
 pub fn increment(
     cells: &mut impl ReadCells,
-    path: &Path,
+    field: &[u8],
     by: i64,
     draft: &mut Draft,
 ) -> Result<i64, TypeError> {
-    let number = path.address().read(cells)?;
-    path.address().add_integer(&number, by, draft)
+    let subkey = name_subkey(field);
+    let number = address(&subkey).read(cells)?;
+    address(&subkey).add_integer(&number, by, draft)
 }
 
 /// Adds a decimal number to a field; returns the sum. An absent field counts as zero.
@@ -186,58 +142,43 @@ pub fn increment(
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
 pub fn increment_decimal(
     cells: &mut impl ReadCells,
-    path: &Path,
+    field: &[u8],
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let number = path.address().read(cells)?;
-    path.address().add_decimal(&number, by, draft)
+    let subkey = name_subkey(field);
+    let number = address(&subkey).read(cells)?;
+    address(&subkey).add_decimal(&number, by, draft)
 }
 
-/// Returns every field at or below a path with its value; the empty path is the whole map.
+/// Returns every field, in the order of their subkeys.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn below(cells: &mut impl ReadCells, path: &Path) -> Result<Vec<(Path, Vec<u8>)>, TypeError> {
-    let fields = ranked_below(cells, path)?;
-    Ok(fields.into_iter().map(|(path, value, _)| (path, value)).collect())
-}
-
-/// Orders fields by their last write; those with only increments sort last.
-pub type Rank = (bool, Option<(HybridTime, Dot)>);
-
-/// A field, its value and when it was written.
-pub type Ranked = (Path, Vec<u8>, Rank);
-
-/// The same as [`below`], with when each field was written last.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn ranked_below(cells: &mut impl ReadCells, path: &Path) -> Result<Vec<Ranked>, TypeError> {
-    type Written = (Vec<u8>, (HybridTime, Dot));
-    let mut written: BTreeMap<Vec<u8>, Option<Written>> = BTreeMap::new();
-    let column = Family::MapField.column(&path.0);
-    cells.scan_prefix(&column, |rest, cell| {
+pub fn fields(cells: &mut impl ReadCells) -> Result<Vec<Field>, TypeError> {
+    let mut registers = BTreeMap::new();
+    cells.scan_prefix(&[Family::MapField as u8], |subkey, cell| {
         let winner = register::winner(cell)?;
         let winner = winner.map(|winner| (winner.value.to_vec(), (winner.time, winner.dot)));
-        written.insert([&path.0, rest].concat(), winner);
+        registers.insert(subkey.to_vec(), winner);
         Ok(ReadControl::Continue)
     })?;
     let tallies = counter::tallies(cells, Part::Map)?;
-    for subkey in tallies.keys().filter(|subkey| subkey.starts_with(&path.0)) {
-        written.entry(subkey.clone()).or_default();
+    for subkey in tallies.keys() {
+        registers.entry(subkey.clone()).or_default();
     }
-    let nothing = counter::Tally::default();
-    let fields = written.into_iter().filter_map(|(subkey, written)| {
+    let (mut fields, nothing) = (Vec::new(), counter::Tally::default());
+    for (subkey, register) in registers {
+        let (value, written) = register.unzip();
         let tally = tallies.get(&subkey).unwrap_or(&nothing);
-        let (value, rank) = written.unzip();
-        let value = number::show(value.as_deref(), tally)?;
-        Some((Path(subkey), value, (rank.is_none(), rank)))
-    });
-    Ok(fields.collect())
+        if let Some(value) = number::show(value.as_deref(), tally) {
+            fields.push(Field { name: name_of(&subkey)?, value, written });
+        }
+    }
+    Ok(fields)
 }
 
-/// Counts the fields of the whole map.
+/// Counts the fields.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -248,25 +189,31 @@ pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
     }
 }
 
-/// Returns up to `limit` top-level fields after one, in the order of their subkeys.
+/// Returns the names of up to `limit` fields after one, in the order of their subkeys.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn page(
     cells: &mut impl ReadCells,
-    after: Option<&Path>,
+    after: Option<&[u8]>,
     limit: usize,
-) -> Result<Vec<Path>, TypeError> {
-    let after = after.map(Path::subkey);
-    let fits = |subkey: &[u8]| {
-        Some(subkey) != after && Path(subkey.to_vec()).components().is_ok_and(|all| all.len() == 1)
-    };
-    let mut subkeys = Elements { cells, family: Family::MapField }.page(after, limit, fits)?;
-    let from = after.unwrap_or_default();
+) -> Result<Vec<Vec<u8>>, TypeError> {
+    let after = after.map(name_subkey);
+    let after = after.as_deref();
+    let mut subkeys = Elements { cells, family: Family::MapField }.page(after, limit)?;
+    let (from, fits) = (after.unwrap_or_default(), |subkey: &[u8]| Some(subkey) != after);
     subkeys.extend(counter::page(cells, Part::Map, (&[], from), limit, fits)?);
     subkeys.sort_unstable();
     subkeys.dedup();
-    Ok(subkeys.into_iter().take(limit).map(Path).collect())
+    subkeys.iter().take(limit).map(|subkey| name_of(subkey)).collect()
+}
+
+/// Returns the name of the field with a subkey.
+///
+/// # Errors
+/// A `Malformed` subkey.
+pub fn name_of(subkey: &[u8]) -> Result<Vec<u8>, TypeError> {
+    counter::read_name(subkey, Family::MapField).map(<[u8]>::to_vec)
 }
 
 /// Whether a field has increments that were not reset, and no register.
@@ -291,4 +238,8 @@ pub fn count_counter_fields(cells: &mut impl ReadCells) -> Result<u64, TypeError
         }
     }
     Ok(count)
+}
+
+const fn address(subkey: &[u8]) -> ValueAddress<'_> {
+    ValueAddress { register: Family::MapField, part: Part::Map, subkey }
 }

@@ -6,9 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use codec::{Reader, put_slice};
-
-use super::counter::{self, Part, Tally};
+use super::counter::{self, Part, Tally, name_subkey, read_name};
 use super::pick::Ordered;
 use super::{Draft, Elements, Fixed, TypeError};
 use crate::{Cell, Family, ReadCells, ReadControl};
@@ -74,14 +72,6 @@ pub fn visible_score(cell: &Cell<'_>, tally: &Tally) -> Result<Option<f64>, Type
     })
 }
 
-/// Returns the subkey under which the increments of a member are kept.
-#[must_use]
-pub fn count_subkey(member: &[u8]) -> Vec<u8> {
-    let mut subkey = Vec::with_capacity(member.len() + 2);
-    put_slice(&mut subkey, member);
-    subkey
-}
-
 /// Returns the member whose score a cell is part of; `None` for cells of other types.
 ///
 /// # Errors
@@ -91,7 +81,7 @@ pub fn member_of(column: &[u8]) -> Result<Option<&[u8]>, TypeError> {
     match Family::from_byte(*byte) {
         Some(Family::ZsetMember) => Ok(Some(subkey)),
         Some(family @ (Family::ZsetCount | Family::ZsetFloor)) => {
-            read_member(counter::split_birth(subkey, family)?.0).map(Some)
+            read_name(counter::split_birth(subkey, family)?.0, Family::ZsetCount).map(Some)
         }
         _ => Ok(None),
     }
@@ -102,7 +92,7 @@ pub fn member_of(column: &[u8]) -> Result<Option<&[u8]>, TypeError> {
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn score(cells: &mut impl ReadCells, member: &[u8]) -> Result<Option<f64>, TypeError> {
-    let tally = counter::tally(cells, Part::Zset, &count_subkey(member))?;
+    let tally = counter::tally(cells, Part::Zset, &name_subkey(member))?;
     cells.read(&Family::ZsetMember.column(member), |cell| visible_score(cell, &tally))?
 }
 
@@ -121,7 +111,7 @@ pub fn add(
         return Err(TypeError::NotANumber);
     }
     let column = Family::ZsetMember.column(member);
-    let subkey = count_subkey(member);
+    let subkey = name_subkey(member);
     let removed = cells.live_dots(&column)?;
     let tally = counter::tally(cells, Part::Zset, &subkey)?;
     let is_new = removed.is_empty() && tally.total().is_none();
@@ -141,7 +131,7 @@ pub fn increment(
     by: f64,
     draft: &mut Draft,
 ) -> Result<f64, TypeError> {
-    let subkey = count_subkey(member);
+    let subkey = name_subkey(member);
     let tally = counter::tally(cells, Part::Zset, &subkey)?;
     let column = Family::ZsetMember.column(member);
     let shown = cells.read(&column, |cell| visible_score(cell, &tally))??;
@@ -176,7 +166,7 @@ pub fn remove(
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
     let column = Family::ZsetMember.column(member);
-    let subkey = count_subkey(member);
+    let subkey = name_subkey(member);
     let removed = cells.live_dots(&column)?;
     let tally = counter::tally(cells, Part::Zset, &subkey)?;
     let was_there = !removed.is_empty() || tally.total().is_some();
@@ -216,18 +206,17 @@ pub fn page(
     after: Option<&[u8]>,
     limit: usize,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
-    let mut members =
-        Elements { cells, family: Family::ZsetMember }.page(after, limit, |_| true)?;
+    let mut members = Elements { cells, family: Family::ZsetMember }.page(after, limit)?;
     // Counters are stored by the length of the name first: each length is a sorted run.
     let (family, mut next_run) = (Family::ZsetCount, Vec::new());
     while let Some(first) = (Elements { cells, family }).first_from(&next_run)? {
         let (subkey, _) = counter::split_birth(&first, family)?;
-        let size = read_member(subkey)?.len();
+        let size = read_name(subkey, Family::ZsetCount)?.len();
         let (prefix, start) = (&subkey[..subkey.len() - size], after.unwrap_or_default());
         let from = [prefix, &start[..size.min(start.len())]].concat();
         let fits = |subkey: &[u8]| subkey.get(prefix.len()..) > after;
         for subkey in counter::page(cells, Part::Zset, (prefix, &from), limit, fits)? {
-            members.push(read_member(&subkey)?.to_vec());
+            members.push(read_name(&subkey, Family::ZsetCount)?.to_vec());
         }
         next_run = prefix.to_vec();
         *next_run.last_mut().expect("a varint ends in a byte below 128") += 1;
@@ -252,16 +241,9 @@ pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
 /// Reads the increments of every member, by member.
 fn tallies(cells: &mut impl ReadCells) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
     let by_subkey = counter::tallies(cells, Part::Zset)?.into_iter();
-    let named = by_subkey.map(|(subkey, tally)| Ok((read_member(&subkey)?.to_vec(), tally)));
+    let named = by_subkey
+        .map(|(subkey, tally)| Ok((read_name(&subkey, Family::ZsetCount)?.to_vec(), tally)));
     named.collect()
-}
-
-fn read_member(subkey: &[u8]) -> Result<&[u8], TypeError> {
-    let mut reader = Reader::new(subkey);
-    let member = reader.slice("member", subkey.len());
-    member
-        .and_then(|member| reader.finish().map(|()| member))
-        .map_err(|_| TypeError::Malformed(Family::ZsetCount))
 }
 
 fn read_score(payload: &[u8]) -> Result<f64, TypeError> {

@@ -1,7 +1,6 @@
 //! Random commands on each type, recorded for the reference model.
 
 use cells::types::list::{End, Side};
-use cells::types::map::Path;
 use cells::types::{Draft, TypeError, key, list, map, set, sketch, string, zset};
 
 use crate::cluster::{Cluster, View};
@@ -110,7 +109,7 @@ fn write(
     match of {
         Type::String => string::set(view, &text, None, draft),
         Type::Set => set::add(view, &name, draft).map(drop),
-        Type::Map => map::set(view, &Path::field(&name), &text, draft).map(drop),
+        Type::Map => map::set(view, &name, &text, draft).map(drop),
         Type::Zset => zset::add(view, &name, value as f64, draft).map(drop),
         Type::List => list::push(view, End::Back, &[&text, &name], draft),
 
@@ -127,7 +126,7 @@ fn count(
 ) -> Result<(), TypeError> {
     let name = name(element);
     match of {
-        Type::Map => map::increment(view, &Path::field(&name), by, draft).map(drop),
+        Type::Map => map::increment(view, &name, by, draft).map(drop),
         Type::Zset => zset::increment(view, &name, by as f64, draft).map(drop),
         _ => string::increment(view, by, draft).map(drop),
     }
@@ -138,7 +137,7 @@ fn remove(of: Type, element: u8, view: &mut View<'_>, draft: &mut Draft) -> Resu
     match of {
         Type::String => string::remove(view, draft).map(drop),
         Type::Set => set::remove(view, &name, draft).map(drop),
-        Type::Map => map::remove(view, &Path::field(&name), draft).map(drop),
+        Type::Map => map::remove(view, &name, draft).map(drop),
         Type::Zset => zset::remove(view, &name, draft).map(drop),
         Type::List => list::pop(view, End::Front, 1 + element as usize, draft).map(drop),
         Type::Sketch => key::delete(view, draft).map(drop),

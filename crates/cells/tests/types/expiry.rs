@@ -136,18 +136,17 @@ fn a_collection_expires_as_a_whole_and_can_be_recreated() {
 fn a_delete_does_not_resurrect_expired_fields() {
     let mut cluster = Cluster::new(1);
     for member in 0..9 {
-        let path = map::Path::field(&[member]);
-        cluster.run(0, |v, d| map::increment(v, &path, 1, d)).unwrap();
-        cluster.run(0, |v, d| map::set(v, &path.clone().child(b"x"), b"v", d)).unwrap();
+        cluster.run(0, |v, d| map::increment(v, &[member], 1, d)).unwrap();
+        cluster.run(0, |v, d| map::set(v, &[member, b'x'], b"v", d)).unwrap();
     }
     cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
     cluster.set_time(3_000);
     for member in 0..9 {
-        cluster.run(0, |v, d| map::set(v, &map::Path::field(&[member]), b"n", d)).unwrap();
+        cluster.run(0, |v, d| map::set(v, &[member], b"n", d)).unwrap();
     }
     assert_eq!(cluster.query(0, |view| map::count(view)), 9);
     assert!(cluster.run(0, |v, d| key::delete(v, d)).unwrap());
-    assert_eq!(cluster.query(0, |view| map::below(view, &map::Path::default())), []);
+    assert_eq!(cluster.query(0, |view| map::fields(view)), []);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use causality::{Actor, Dot, Incarnation, Millis, NodeId};
 use cells::types::list::{self, End};
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::{Draft, between, key, register, set, sketch, string, zset};
 
 use crate::cluster::Cluster;
@@ -45,10 +45,10 @@ fn counters_and_their_floors() {
 #[test]
 fn fields_and_members() {
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| map::set(v, &Path::field(b"ab").child(b"c"), b"v", d)).unwrap();
-    check(&cluster, &[7, 2, b'a', b'b', 1, b'c'], &[0, b'v']);
+    cluster.run(0, |v, d| map::set(v, b"ab", b"v", d)).unwrap();
+    check(&cluster, &[7, 2, b'a', b'b'], &[0, b'v']);
     let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| map::increment(v, &Path::field(b"ab"), 1, d)).unwrap();
+    cluster.run(0, |v, d| map::increment(v, b"ab", 1, d)).unwrap();
     check(&cluster, &[&[8, 2, b'a', b'b'][..], &BIRTH].concat(), &[0, 1, 0, 0]);
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();

@@ -2,7 +2,7 @@
 
 use cells::types::key::{self, Kind};
 use cells::types::list::{self, End};
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::{set, sketch, string, zset};
 
 use crate::cluster::Cluster;
@@ -27,9 +27,9 @@ fn a_key_reports_its_type_and_disappears_with_its_last_element() {
     cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::Set));
     cluster.run(0, |v, d| set::remove(v, b"m", d)).unwrap();
-    cluster.run(0, |v, d| map::increment(v, &Path::field(b"f"), 1, d)).unwrap();
+    cluster.run(0, |v, d| map::increment(v, b"f", 1, d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::Map));
-    cluster.run(0, |v, d| map::remove(v, &Path::field(b"f"), d)).unwrap();
+    cluster.run(0, |v, d| map::remove(v, b"f", d)).unwrap();
     cluster.run(0, |v, d| zset::increment(v, b"m", 1.0, d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::Zset));
     cluster.run(0, |v, d| zset::remove(v, b"m", d)).unwrap();

@@ -3,7 +3,7 @@
 use causality::Millis;
 use cells::types::key::{self, Kind};
 use cells::types::list::{self, End};
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::{set, sketch, string, zset};
 
 use crate::cluster::Cluster;
@@ -102,43 +102,41 @@ fn a_set_add_wins_over_a_concurrent_removal() {
 
 #[test]
 fn maps_merge_by_field_and_writing_wins_over_a_concurrent_removal() {
-    let (f, g) = (Path::field(b"f"), Path::field(b"g"));
     let mut cluster = two_with(|cluster| {
-        cluster.run(0, |view, draft| map::set(view, &f, b"1", draft)).unwrap();
+        cluster.run(0, |view, draft| map::set(view, b"f", b"1", draft)).unwrap();
     });
-    cluster.run(0, |view, draft| map::remove(view, &f, draft)).unwrap();
-    cluster.run(0, |view, draft| map::set(view, &g, b"3", draft)).unwrap();
-    cluster.run(1, |view, draft| map::set(view, &f, b"2", draft)).unwrap();
+    cluster.run(0, |view, draft| map::remove(view, b"f", draft)).unwrap();
+    cluster.run(0, |view, draft| map::set(view, b"g", b"3", draft)).unwrap();
+    cluster.run(1, |view, draft| map::set(view, b"f", b"2", draft)).unwrap();
     let cluster = settled(cluster);
-    let fields = cluster.query(0, |view| map::below(view, &Path::default()));
-    assert_eq!(fields, [(f, b"2".to_vec()), (g, b"3".to_vec())]);
+    let fields = cluster.query(0, |view| map::fields(view));
+    let fields: Vec<_> = fields.into_iter().flat_map(|field| [field.name, field.value]).collect();
+    assert_eq!(strings(fields), "f 2 g 3");
 }
 
 #[test]
 fn map_fields_and_scores_add_up_concurrent_increments() {
-    let field = Path::field(b"f");
     let mut cluster = Cluster::new(2);
     for (at, by) in [(0, 2), (1, 3), (0, -1)] {
-        cluster.run(at, |view, draft| map::increment(view, &field, by, draft)).unwrap();
+        cluster.run(at, |view, draft| map::increment(view, b"f", by, draft)).unwrap();
         let by = by as f64 + 0.5;
         cluster.run(at, |view, draft| zset::increment(view, b"m", by, draft)).unwrap();
     }
     let cluster = settled(cluster);
-    assert_eq!(cluster.query(0, |view| map::get(view, &field)), Some(b"4".to_vec()));
+    assert_eq!(cluster.query(0, |view| map::get(view, b"f")), Some(b"4".to_vec()));
     assert_eq!(cluster.query(0, |view| zset::score(view, b"m")), Some(5.5));
 }
 
 #[test]
 fn only_the_concurrent_increment_survives_a_field_removal() {
-    let field = Path::field(b"f");
     let mut cluster = two_with(|cluster| {
-        cluster.run(0, |view, draft| map::set(view, &field, b"10", draft)).unwrap();
-        cluster.run(0, |view, draft| map::increment(view, &field, 5, draft)).unwrap();
+        cluster.run(0, |view, draft| map::set(view, b"f", b"10", draft)).unwrap();
+        cluster.run(0, |view, draft| map::increment(view, b"f", 5, draft)).unwrap();
     });
-    assert!(cluster.run(0, |view, draft| map::remove(view, &field, draft)).unwrap());
-    cluster.run(1, |view, draft| map::increment(view, &field, 2, draft)).unwrap();
+    assert!(cluster.run(0, |view, draft| map::remove(view, b"f", draft)).unwrap());
+    cluster.run(1, |view, draft| map::increment(view, b"f", 2, draft)).unwrap();
     let cluster = settled(cluster);
-    assert_eq!(cluster.query(0, |view| map::get(view, &field)), Some(b"2".to_vec()));
+    assert_eq!(cluster.query(0, |view| map::get(view, b"f")), Some(b"2".to_vec()));
     assert_eq!(cluster.query(0, |view| map::count(view)), 1);
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::{set, string, zset};
 use cells::{Family, OwnedBody};
 
@@ -166,7 +166,7 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
         };
         let shown = cluster.query(0, |view| match of {
             Type::String => Ok(if element == 0 { text(string::get(view)?) } else { None }),
-            Type::Map => Ok(text(map::get(view, &Path::field(&name))?)),
+            Type::Map => Ok(text(map::get(view, &name)?)),
             Type::Zset => Ok(zset::score(view, &name)?.map(|score| score as i64)),
             _ => Ok(set::contains(view, &name)?.then_some(0)),
         });
@@ -181,7 +181,7 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
         }
         Type::Map => {
             assert_eq!(cluster.query(0, |view| map::count(view)), count, "seed {seed}");
-            let fields = cluster.query(0, |view| map::below(view, &Path::default()));
+            let fields = cluster.query(0, |view| map::fields(view));
             assert_eq!(fields.len() as u64, count, "seed {seed}");
         }
         Type::Zset => {

@@ -1,7 +1,7 @@
 //! Strings and map fields without races: numbers, bytes, contexts.
 
 use causality::Dot;
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::register::{SIBLING_COUNT_MAX, SIBLING_COUNT_WARN, SiblingCount};
 use cells::types::{TypeError, string};
 
@@ -56,12 +56,11 @@ fn the_value_is_exact_when_increments_alone_overflow() {
 #[test]
 fn ten_tenths_add_up_to_one() {
     let mut cluster = Cluster::new(1);
-    let path = Path::field(b"f");
     for _ in 0..10 {
-        cluster.run(0, |v, d| map::increment_decimal(v, &path, b"0.1", d)).unwrap();
+        cluster.run(0, |v, d| map::increment_decimal(v, b"f", b"0.1", d)).unwrap();
     }
-    assert_eq!(cluster.query(0, |view| map::get(view, &path)), Some(b"1".to_vec()));
-    assert_eq!(cluster.run(0, |v, d| map::increment(v, &path, 1, d)), Ok(2));
+    assert_eq!(cluster.query(0, |view| map::get(view, b"f")), Some(b"1".to_vec()));
+    assert_eq!(cluster.run(0, |v, d| map::increment(v, b"f", 1, d)), Ok(2));
 }
 
 #[test]
@@ -221,32 +220,4 @@ fn too_many_siblings_cause_a_warning_and_then_an_error() {
     let (count, limit) = (SIBLING_COUNT_MAX + 1, SIBLING_COUNT_MAX);
     assert_eq!(refused, Err(TypeError::Siblings { count, limit }));
     assert_eq!(cluster.query(0, |view| string::siblings(view)).len(), SIBLING_COUNT_MAX);
-}
-
-#[test]
-fn maps_nest_by_path() {
-    let mut cluster = Cluster::new(1);
-    let user = Path::field(b"user");
-    let name = user.clone().child(b"name");
-    let visits = user.clone().child(b"visits").child(b"2026");
-    cluster.run(0, |v, d| map::set(v, &name, b"starling", d)).unwrap();
-    cluster.run(0, |v, d| map::increment(v, &visits, 2, d)).unwrap();
-    cluster.run(0, |v, d| map::increment(v, &user, 5, d)).unwrap();
-    cluster.run(0, |v, d| map::set(v, &Path::field(b"usernames"), b"x", d)).unwrap();
-    assert_eq!(name.components().unwrap(), [b"user".as_slice(), b"name"]);
-    let mut below = cluster.query(0, |view| map::below(view, &user));
-    below.sort();
-    let value = |text: &str| text.as_bytes().to_vec();
-    assert_eq!(
-        below,
-        [(user.clone(), value("5")), (name, value("starling")), (visits, value("2"))]
-    );
-    assert_eq!(cluster.query(0, |view| map::get(view, &user)), Some(value("5")));
-    assert_eq!(cluster.query(0, |view| map::count(view)), 4);
-    let fields = cluster.query(0, |view| map::below(view, &user));
-    assert_eq!(fields.len(), 3);
-    for (field, _) in &fields {
-        assert_eq!(cluster.run(0, |v, d| map::remove(v, field, d)), Ok(true));
-    }
-    assert_eq!(cluster.query(0, |view| map::count(view)), 1);
 }

@@ -57,7 +57,7 @@ fn every_cell_maps_to_its_member_and_the_member_to_its_score() {
     }
     assert_eq!(zset::member_of(&Family::SetMember.column(b"m")), Ok(None));
     let score = cluster.query(0, |view| {
-        let tally = tally(view, Part::Zset, &zset::count_subkey(b"m"))?;
+        let tally = tally(view, Part::Zset, &[1, b'm'])?;
         let column = Family::ZsetMember.column(b"m");
         cells::ReadCells::read(view, &column, |cell| zset::visible_score(cell, &tally))?
     });

@@ -46,7 +46,7 @@ impl Honest {
             3 => zset::add(&mut cells, &member, score, &mut draft).map(drop),
             4 => zset::increment(&mut cells, &member, score, &mut draft).map(drop),
             5 => list::push(&mut cells, list::End::Back, &[&member], &mut draft),
-            6 => map::increment(&mut cells, &map::Path::field(&member), 2, &mut draft).map(drop),
+            6 => map::increment(&mut cells, &member, 2, &mut draft).map(drop),
             7 => key::expire(&mut cells, end, &mut draft).map(drop),
             _ => string::set(&mut cells, &member, rng.bool().then_some(end), &mut draft),
         };

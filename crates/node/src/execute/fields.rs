@@ -9,7 +9,6 @@ use api::{
 use causality::Millis;
 use cells::ReadCells;
 use cells::types::key::Kind;
-use cells::types::map::Path;
 use cells::types::{Draft, TypeError, map};
 use replica::Reader;
 
@@ -35,10 +34,9 @@ pub(super) fn run(
         _ => {}
     }
     for field in fields {
-        let path = Path::field(field);
         let before = match changed.get(field.as_slice()) {
             Some(expiry) => expiry.is_none_or(|at| at > now).then_some(*expiry),
-            None => map::expiry(cells, &path)?,
+            None => map::expiry(cells, field)?,
         };
         let (number, after) = before.map_or((NO_FIELD, None), |before| step(action, before, now));
         if before.is_some_and(|before| before != after) {
@@ -46,7 +44,7 @@ pub(super) fn run(
         }
         numbers.push(number);
         if matches!(action, FieldAction::Touch(_)) {
-            let value = map::get(cells, &path)?.filter(|_| before.is_some());
+            let value = map::get(cells, field)?.filter(|_| before.is_some());
             size += value.as_ref().map_or(0, Vec::len);
             values.push(value);
         }
@@ -55,7 +53,7 @@ pub(super) fn run(
         }
     }
     for (field, expiry) in changed {
-        map::expire(cells, &Path::field(field), expiry, draft)?;
+        map::expire(cells, field, expiry, draft)?;
     }
     Ok(if values.is_empty() { Outcome::Integers(numbers) } else { Outcome::Optionals(values) })
 }
@@ -87,15 +85,14 @@ fn set(
 ) -> Evaluated {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for (field, value) in fields.iter().zip(values).rev().filter(|(field, _)| seen.insert(*field)) {
-        let path = Path::field(field);
-        let before = map::expiry(cells, &path)?;
+        let before = map::expiry(cells, field)?;
         if !condition.holds(before.is_some()) {
             return Ok(integer(false));
         }
-        writes.push((path, value, lifetime.after(before.flatten())));
+        writes.push((field, value, lifetime.after(before.flatten())));
     }
-    for (path, value, expiry) in writes.into_iter().rev() {
-        map::set_until(cells, &path, (value, expiry), draft)?;
+    for (field, value, expiry) in writes.into_iter().rev() {
+        map::set_until(cells, field, value, expiry, draft)?;
     }
     Ok(integer(true))
 }
@@ -104,6 +101,6 @@ fn all_expiries(cells: &mut Reader<'_>) -> Result<Vec<i64>, TypeError> {
     if !map::has_expiries(cells)? {
         return Ok(Vec::new());
     }
-    let fields = maps::all_as_written(cells)?.into_iter().map(|(field, _)| Path::field(&field));
-    fields.map(|path| Ok(number_of(map::expiry(cells, &path)?.flatten()))).collect()
+    let fields = maps::all_as_written(cells)?;
+    fields.iter().map(|(field, _)| Ok(number_of(map::expiry(cells, field)?.flatten()))).collect()
 }

@@ -2,7 +2,7 @@
 
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::{AnswerSize, Draft, Elements, TypeError, pick};
 use cells::{Family, ReadCells};
 use replica::Reader;
@@ -30,7 +30,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             last.sort_unstable_by_key(|(at, _)| *at);
             let mut count = 0;
             for (_, (field, value)) in last {
-                count += i64::from(map::set(cells, &Path::field(field), value, draft)?);
+                count += i64::from(map::set(cells, field, value, draft)?);
             }
             Ok(Outcome::Integer(count))
         }
@@ -38,7 +38,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             let mut values = Vec::with_capacity(fields.len());
             let mut size = AnswerSize::default();
             for field in fields {
-                let value = map::get(cells, &Path::field(field))?;
+                let value = map::get(cells, field)?;
                 size.add(value.as_ref().map_or(0, Vec::len))?;
                 values.push(value);
             }
@@ -47,24 +47,23 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
         Operation::MapRemove { fields } => {
             let mut count = 0;
             for field in each_once(fields) {
-                count += i64::from(map::remove(cells, &Path::field(field), draft)?);
+                count += i64::from(map::remove(cells, field, draft)?);
             }
             Ok(Outcome::Integer(count))
         }
         Operation::MapIncrement { field, by } => {
-            let sum = map::increment(cells, &Path::field(field), *by, draft)?;
+            let sum = map::increment(cells, field, *by, draft)?;
             Ok(Outcome::Integer(sum))
         }
         Operation::MapSetAbsent { field, value } => {
-            let path = Path::field(field);
-            let is_absent = map::get(cells, &path)?.is_none();
+            let is_absent = map::get(cells, field)?.is_none();
             if is_absent {
-                map::set(cells, &path, value, draft)?;
+                map::set(cells, field, value, draft)?;
             }
             Ok(integer(is_absent))
         }
         Operation::MapIncrementDecimal { field, by } => {
-            Ok(Outcome::Value(map::increment_decimal(cells, &Path::field(field), by, draft)?))
+            Ok(Outcome::Value(map::increment_decimal(cells, field, by, draft)?))
         }
         Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, *pick)?)),
         Operation::MapCount => Ok(count(map::count(cells)?)),
@@ -73,28 +72,14 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
 }
 
 /// Returns the fields of a small map in the order in which they were written last, as clients
-/// expect; those of a larger one as [`all`] does.
+/// expect; those of a larger one in the order of their subkeys.
 pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
-    let mut fields = map::ranked_below(cells, &Path::default())?;
+    let mut fields = map::fields(cells)?;
     if fields.len() <= ORDERED_COUNT_MAX {
-        fields.sort_by_key(|(_, _, rank)| *rank);
+        // Fields that have only increments come last.
+        fields.sort_by_key(|field| (field.written.is_none(), field.written));
     }
-    flat(fields.into_iter().map(|(path, value, _)| (path, value)))
-}
-
-/// Returns the fields of the key's own map: those of nested maps have no place in a flat reply.
-pub(super) fn all(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
-    flat(map::below(cells, &Path::default())?)
-}
-
-fn flat(fields: impl IntoIterator<Item = (Path, Vec<u8>)>) -> Result<Pairs, TypeError> {
-    let mut pairs = Vec::new();
-    for (path, value) in fields {
-        if let [field] = path.components()?[..] {
-            pairs.push((field.to_vec(), value));
-        }
-    }
-    Ok(pairs)
+    Ok(fields.into_iter().map(|field| (field.name, field.value)).collect())
 }
 
 fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
@@ -102,21 +87,21 @@ fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
     let mut rng = fastrand::Rng::with_seed(pick.seed);
     if map::count(cells)? != written {
         // Fields that were only ever incremented are found by reading everything.
-        return choose_among(&all(cells)?, pick.amount, &mut rng);
+        let all = map::fields(cells)?.into_iter().map(|field| (field.name, field.value));
+        return choose_among(&all.collect(), pick.amount, &mut rng);
     }
     let mut from = Elements { cells, family: Family::MapField };
-    let paths = match pick.amount {
+    let subkeys = match pick.amount {
         Amount::Distinct(wanted) => pick::distinct(&mut from, written, wanted, &mut rng),
         Amount::Repeated(wanted) => pick::repeated(&mut from, written, wanted, &mut rng),
     }?;
-    let mut pairs = Vec::with_capacity(paths.len());
+    let mut pairs = Vec::with_capacity(subkeys.len());
     let mut size = AnswerSize::default();
-    for path in paths.into_iter().map(Path::from_subkey) {
-        if let [field] = path.components()?[..]
-            && let Some(value) = map::get(cells, &path)?
-        {
+    for subkey in subkeys {
+        let field = map::name_of(&subkey)?;
+        if let Some(value) = map::get(cells, &field)? {
             size.add(value.len())?;
-            pairs.push((field.to_vec(), value));
+            pairs.push((field, value));
         }
     }
     Ok(pairs)

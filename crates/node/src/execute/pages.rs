@@ -3,7 +3,6 @@
 use api::{Outcome, Paged, Score};
 use cells::Family;
 use cells::types::key::Kind;
-use cells::types::map::Path;
 use cells::types::{Elements, map, zset};
 use replica::Reader;
 
@@ -18,17 +17,13 @@ pub(super) fn run(cells: &mut Reader<'_>, of: Paged, (after, limit): Window<'_>)
         Paged::Set => {
             expect_kind(cells, Kind::Set)?;
             let mut members = Elements { cells, family: Family::SetMember };
-            Ok(Outcome::Values(members.page(after, limit, |_| true)?))
+            Ok(Outcome::Values(members.page(after, limit)?))
         }
         Paged::Map => {
             expect_kind(cells, Kind::Map)?;
             let mut pairs = Vec::new();
-            for path in map::page(cells, after.map(Path::field).as_ref(), limit)? {
-                if let [field] = path.components()?[..]
-                    && let Some(value) = map::get(cells, &path)?
-                {
-                    pairs.push((field.to_vec(), value));
-                }
+            for field in map::page(cells, after, limit)? {
+                pairs.extend(map::get(cells, &field)?.map(|value| (field, value)));
             }
             Ok(Outcome::Pairs(pairs))
         }

@@ -78,8 +78,8 @@ impl Side {
     /// Lengths and pages, which use key metadata and seeks, agree with a scan of all cells.
     fn check_collections(&mut self, now: Millis, key: KeyAddress<'_>, context: &str) {
         let cells = &mut self.replica.reader(&mut self.store, key, now).unwrap();
-        let fields = map::below(cells, &map::Path::default()).unwrap();
-        let fields: Vec<_> = fields.into_iter().map(|(path, _)| path).collect();
+        let fields = map::fields(cells).unwrap();
+        let fields: Vec<_> = fields.into_iter().map(|field| field.name).collect();
         let members = zset::members(cells).unwrap();
         let mut members: Vec<_> = members.into_iter().map(|(member, _)| member).collect();
         members.sort();
@@ -87,7 +87,7 @@ impl Side {
         let counted = [map::count(cells), zset::count(cells), set::count(cells)];
         assert_eq!(counted.map(Result::unwrap), scanned.map(|count| count as u64), "{context}");
         for at in 0..=fields.len() {
-            let page = map::page(cells, fields[..at].last(), 2).unwrap();
+            let page = map::page(cells, fields[..at].last().map(Vec::as_slice), 2).unwrap();
             assert!(page.iter().eq(fields[at..].iter().take(2)), "{context}");
         }
         for at in 0..=members.len() {
@@ -118,14 +118,14 @@ fn write<R: ReadCells>(cells: &mut R, rng: &mut Rng, draft: &mut Draft) -> Resul
         2 => _ = string::increment(cells, 1, draft).ok(),
         3 => _ = set::add(cells, &member, draft)?,
         4 | 5 => _ = set::remove(cells, &member, draft)?,
-        6 => _ = map::increment(cells, &map::Path::field(&member), 1, draft)?,
-        7 => _ = map::remove(cells, &map::Path::field(&member), draft)?,
+        6 => _ = map::increment(cells, &member, 1, draft)?,
+        7 => _ = map::remove(cells, &member, draft)?,
         8 => _ = zset::increment(cells, &member, 1.5, draft)?,
         9 => _ = zset::remove(cells, &member, draft)?,
         10 | 11 => _ = key::expire(cells, end, draft)?,
         12 => _ = key::persist(cells, draft)?,
-        13 => _ = map::set(cells, &map::Path::field(&member), b"1", draft)?,
-        14 => _ = map::increment(cells, &map::Path::field(&member), -1, draft)?,
+        13 => _ = map::set(cells, &member, b"1", draft)?,
+        14 => _ = map::increment(cells, &member, -1, draft)?,
         15 => _ = zset::add(cells, &member, 2.0, draft)?,
         16 | 17 => _ = zset::increment(cells, &member, 1.0, draft)?,
         18..=20 => (0..30).try_for_each(|byte| set::add(cells, &[byte], draft).map(|_| ()))?,
