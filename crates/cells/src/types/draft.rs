@@ -6,7 +6,7 @@
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
 
-use crate::{Change, Family};
+use crate::{Change, Family, ReadCells, TypeError};
 
 /// Changes of one key that are minted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +111,32 @@ impl Draft {
         if !removed.is_empty() {
             self.push(Change { column, removed, insert: None });
         }
+    }
+
+    /// Adds a change that supersedes the visible versions of a cell; returns whether it had none.
+    pub(crate) fn overwrite(
+        &mut self,
+        cells: &mut impl ReadCells,
+        column: Vec<u8>,
+        payload: Vec<u8>,
+        expiry: Option<Millis>,
+    ) -> Result<bool, TypeError> {
+        let removed = cells.live_dots(&column)?;
+        let is_new = removed.is_empty();
+        self.insert(column, removed, payload, expiry);
+        Ok(is_new)
+    }
+
+    /// Adds a change that removes the visible versions of a cell; returns whether it had any.
+    pub(crate) fn delete(
+        &mut self,
+        cells: &mut impl ReadCells,
+        column: Vec<u8>,
+    ) -> Result<bool, TypeError> {
+        let removed = cells.live_dots(&column)?;
+        let was_there = !removed.is_empty();
+        self.remove(column, removed);
+        Ok(was_there)
     }
 
     /// Requires the changes to get times after `moment`.

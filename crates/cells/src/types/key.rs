@@ -8,7 +8,7 @@ use causality::{Dots, HybridTime, Millis};
 use smallvec::SmallVec;
 
 use super::counter::{Part, has_any, reset_entry, tallies};
-use super::{Draft, KeyExpiry, TypeError, key_expiry, string};
+use super::{Draft, KeyExpiry, TypeError, key_expiry, register, string};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
@@ -342,7 +342,7 @@ fn change_expiry(
     if !exists(cells)? {
         return Ok(false);
     }
-    string::touch(cells, end, draft)?;
+    register::touch(cells, &Family::Register.column(&[]), end, draft)?;
     let now = cells.now();
     let record = KeyExpiry::read(cells)?;
     if record.expiry(now) != end && (end.is_none() || needs_expiry_record(cells)?) {

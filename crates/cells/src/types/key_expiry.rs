@@ -154,6 +154,19 @@ impl KeyExpiry {
         }
     }
 
+    /// Gives the key an expiry, or none, unless it has that already.
+    pub(crate) fn set(
+        cells: &mut impl ReadCells,
+        expiry: Option<Millis>,
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
+        let record = Self::read(cells)?;
+        if record.expiry(cells.now()) != expiry {
+            record.change(cells, expiry, draft);
+        }
+        Ok(())
+    }
+
     /// Removes the record. It must not hide any stored version.
     pub(crate) fn forget(&self, draft: &mut Draft) {
         draft.remove(Family::KeyExpiry.column(&[]), self.dots.clone());

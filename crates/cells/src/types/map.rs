@@ -81,7 +81,7 @@ pub fn expire(
     if number.tally.total().is_some() || expiry.is_some_and(|at| at <= cells.now()) {
         return set_until(cells, field, &value, expiry, draft);
     }
-    register::touch(cells, &address(&subkey).column(), expiry, draft).map(|_| ())
+    register::touch(cells, &address(&subkey).column(), expiry, draft)
 }
 
 /// Returns the expiry of a field, if there is such a field.

@@ -57,12 +57,10 @@ impl ValueAddress<'_> {
         value: &[u8],
         draft: &mut Draft,
     ) -> Result<bool, TypeError> {
-        let removed = cells.live_dots(&self.column())?;
+        let is_new = draft.overwrite(cells, self.column(), register::write_payload(value), None)?;
         let tally = counter::tally(cells, self.part, self.subkey)?;
-        let is_new = removed.is_empty() && tally.total().is_none();
-        draft.insert(self.column(), removed, register::write_payload(value), None);
         tally.reset(self.part, self.subkey, draft);
-        Ok(is_new)
+        Ok(is_new && tally.total().is_none())
     }
 
     /// Removes the value and resets the observed increments; returns whether it existed.
@@ -71,7 +69,7 @@ impl ValueAddress<'_> {
         cells: &mut impl ReadCells,
         draft: &mut Draft,
     ) -> Result<bool, TypeError> {
-        let was_written = register::remove(cells, &self.column(), draft)?;
+        let was_written = draft.delete(cells, self.column())?;
         let tally = counter::tally(cells, self.part, self.subkey)?;
         tally.reset(self.part, self.subkey, draft);
         Ok(was_written || tally.total().is_some())

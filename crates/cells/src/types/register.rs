@@ -17,8 +17,6 @@ use smallvec::SmallVec;
 use super::{Draft, TypeError};
 use crate::{Cell, Family, ReadCells, Version};
 
-/// The number of concurrent values at which the writer is warned.
-pub const SIBLING_COUNT_WARN: usize = 10;
 /// A write that would leave more concurrent values than this is refused.
 pub const SIBLING_COUNT_MAX: usize = 100;
 
@@ -38,15 +36,6 @@ pub struct Sibling<'a> {
     pub value: &'a [u8],
     /// The write that gave the value: itself, or the one it touches.
     origin: (HybridTime, Dot),
-}
-
-/// How many siblings a register has after a write.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SiblingCount {
-    /// Below [`SIBLING_COUNT_WARN`].
-    Few,
-    /// At or above [`SIBLING_COUNT_WARN`]: a client writes without contexts.
-    Many(usize),
 }
 
 impl<'a> Sibling<'a> {
@@ -124,67 +113,7 @@ pub(crate) fn put_write(value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(value);
 }
 
-/// Overwrites all locally live versions.
-///
-/// # Errors
-/// Reading failed.
-pub fn write(
-    cells: &mut impl ReadCells,
-    column: &[u8],
-    value: &[u8],
-    expiry: Option<Millis>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    let removed = cells.live_dots(column)?;
-    draft.insert(column.to_vec(), removed, write_payload(value), expiry);
-    Ok(())
-}
-
-/// Supersedes exactly the versions in the client's context, including those that have not arrived
-/// here yet. All others stay as siblings.
-///
-/// # Errors
-/// `Siblings` when too many would stay.
-pub fn resolve(
-    cells: &mut impl ReadCells,
-    column: &[u8],
-    value: (&[u8], Option<Millis>),
-    context: &[Dot],
-    draft: &mut Draft,
-) -> Result<SiblingCount, TypeError> {
-    let live = cells.live_dots(column)?;
-    let count = 1 + live.iter().filter(|dot| !context.contains(dot)).count();
-    if count > SIBLING_COUNT_MAX {
-        return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
-    }
-    draft.insert(column.to_vec(), context_dots(context), write_payload(value.0), value.1);
-    Ok(if count >= SIBLING_COUNT_WARN { SiblingCount::Many(count) } else { SiblingCount::Few })
-}
-
-/// The dots of a context, in order and each once.
-pub(crate) fn context_dots(context: &[Dot]) -> Dots {
-    let mut dots = Dots::from_slice(context);
-    dots.sort_unstable();
-    dots.dedup();
-    dots
-}
-
-/// Removes everything that is live here; returns whether there was anything.
-///
-/// # Errors
-/// Reading failed.
-pub fn remove(
-    cells: &mut impl ReadCells,
-    column: &[u8],
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    let removed = cells.live_dots(column)?;
-    let was_there = !removed.is_empty();
-    draft.remove(column.to_vec(), removed);
-    Ok(was_there)
-}
-
-/// Sets the expiry of every live value; returns whether any changed.
+/// Sets the expiry of every live value.
 ///
 /// # Errors
 /// `Malformed` payloads.
@@ -193,16 +122,15 @@ pub fn touch(
     column: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
-) -> Result<bool, TypeError> {
+) -> Result<(), TypeError> {
     let touched = cells.read(column, |cell| {
         let siblings = siblings(cell)?;
         let others = siblings.iter().filter(|sibling| sibling.expiry != expiry);
         let copies = others.map(|sibling| (sibling.dot, sibling.touch_payload()));
         Ok::<Vec<_>, TypeError>(copies.collect())
     })??;
-    let has_any = !touched.is_empty();
     for (dot, payload) in touched {
         draft.insert(column.to_vec(), Dots::from_slice(&[dot]), payload, expiry);
     }
-    Ok(has_any)
+    Ok(())
 }

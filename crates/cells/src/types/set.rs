@@ -15,11 +15,7 @@ pub fn add(
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let column = Family::SetMember.column(member);
-    let removed = cells.live_dots(&column)?;
-    let is_new = removed.is_empty();
-    draft.insert(column, removed, Vec::new(), None);
-    Ok(is_new)
+    draft.overwrite(cells, Family::SetMember.column(member), Vec::new(), None)
 }
 
 /// As [`add`], for a key of which the draft removes nothing: a member stays as it is when no other
@@ -47,11 +43,7 @@ pub fn remove(
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let column = Family::SetMember.column(member);
-    let removed = cells.live_dots(&column)?;
-    let was_there = !removed.is_empty();
-    draft.remove(column, removed);
-    Ok(was_there)
+    draft.delete(cells, Family::SetMember.column(member))
 }
 
 /// Returns whether a member is there.

@@ -254,14 +254,12 @@ impl<'r, R: ReadCells> Stream<'r, R> {
         value: &impl Coded,
         draft: &mut Draft,
     ) -> Result<(), TypeError> {
-        let seen = self.cells.live_dots(&column)?;
-        draft.insert(column, seen, value.to_bytes(), None);
-        Ok(())
+        draft.overwrite(self.cells, column, value.to_bytes(), None).map(|_| ())
     }
 
     /// Empties a cell; returns whether it held anything.
     fn remove(&mut self, column: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
-        super::register::remove(self.cells, column, draft)
+        draft.delete(self.cells, column.to_vec())
     }
 
     fn remove_all(&mut self, prefix: &[u8], draft: &mut Draft) -> Result<(), TypeError> {

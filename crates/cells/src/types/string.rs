@@ -4,11 +4,11 @@
 //! increments it saw. An expiry lives in the register's version; increments expire with the key's
 //! own record, so that one made by a replica that does not know the expiry expires all the same.
 
-use causality::{Dot, HybridTime, Millis};
+use causality::{Dot, Dots, HybridTime, Millis};
 
 use super::counter::{Observed, Part};
 use super::number::{Number, ValueAddress};
-use super::register::SiblingCount;
+use super::register::SIBLING_COUNT_MAX;
 use super::{Draft, KeyExpiry, TypeError, counter, register};
 use crate::{Family, ReadCells};
 
@@ -85,7 +85,7 @@ pub fn set(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    register::write(cells, &ADDRESS.column(), value, expiry, draft)?;
+    draft.overwrite(cells, ADDRESS.column(), register::write_payload(value), expiry)?;
     reset(cells, draft)
 }
 
@@ -98,6 +98,16 @@ pub struct Seen {
     pub added: Observed,
 }
 
+impl Seen {
+    /// The dots in order, each once.
+    fn sorted_dots(&self) -> Dots {
+        let mut dots = Dots::from_slice(&self.dots);
+        dots.sort_unstable();
+        dots.dedup();
+        dots
+    }
+}
+
 /// Returns the increments that were not reset.
 ///
 /// # Errors
@@ -106,20 +116,26 @@ pub fn added(cells: &mut impl ReadCells) -> Result<Observed, TypeError> {
     Ok(counter::tally(cells, Part::String, &[])?.observed())
 }
 
-/// Overwrites exactly the versions that the client has read. Later increments are kept.
+/// Overwrites exactly the versions that the client has read, including those that have not arrived
+/// here yet. All others stay as siblings, and later increments are kept.
 ///
 /// # Errors
 /// `Siblings` when too many would stay; reading failed, or `Malformed` cells.
 pub fn resolve(
     cells: &mut impl ReadCells,
-    value: (&[u8], Option<Millis>),
+    value: &[u8],
+    expiry: Option<Millis>,
     seen: &Seen,
     draft: &mut Draft,
-) -> Result<SiblingCount, TypeError> {
-    check_size(value.0.len())?;
-    let crowd = register::resolve(cells, &ADDRESS.column(), value, &seen.dots, draft)?;
-    reset_seen(cells, &seen.added, draft)?;
-    Ok(crowd)
+) -> Result<(), TypeError> {
+    check_size(value.len())?;
+    let live = cells.live_dots(&ADDRESS.column())?;
+    let count = 1 + live.iter().filter(|dot| !seen.dots.contains(dot)).count();
+    if count > SIBLING_COUNT_MAX {
+        return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
+    }
+    draft.insert(ADDRESS.column(), seen.sorted_dots(), register::write_payload(value), expiry);
+    reset_seen(cells, &seen.added, draft)
 }
 
 /// Removes exactly the versions that the client has read. Later increments are kept.
@@ -131,7 +147,7 @@ pub fn remove_observed(
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    draft.remove(ADDRESS.column(), register::context_dots(&seen.dots));
+    draft.remove(ADDRESS.column(), seen.sorted_dots());
     reset_seen(cells, &seen.added, draft)
 }
 
@@ -143,7 +159,7 @@ fn reset_seen(
 ) -> Result<(), TypeError> {
     seen.reset(cells, draft)?;
     if counter::tally(cells, Part::String, &[])?.total().is_some() {
-        remove_counter_expiry(cells, draft)?;
+        KeyExpiry::set(cells, None, draft)?;
     }
     Ok(())
 }
@@ -162,8 +178,7 @@ pub fn edit(
     let mut value = number.show().unwrap_or_default();
     change(&mut value)?;
     check_size(value.len())?;
-    draft.insert(ADDRESS.column(), number.dots, register::write_payload(&value), expiry);
-    number.tally.reset(Part::String, &[], draft);
+    ADDRESS.replace(&Number { expiry, ..number }, &value, draft);
     Ok(value.len())
 }
 
@@ -234,23 +249,6 @@ pub fn increment_decimal(
     Ok(sum)
 }
 
-/// Removes the string and resets the observed increments; returns whether it existed.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn remove(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, TypeError> {
-    ADDRESS.remove(cells, draft)
-}
-
-/// Sets or removes the register's expiry.
-pub(crate) fn touch(
-    cells: &mut impl ReadCells,
-    expiry: Option<Millis>,
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    register::touch(cells, &ADDRESS.column(), expiry, draft)
-}
-
 /// The register's expiry; or the key's, if the string has only increments.
 fn expiry_of(cells: &mut impl ReadCells, number: &Number) -> Result<Option<Millis>, TypeError> {
     if number.written.is_some() || number.tally.total().is_none() {
@@ -267,16 +265,7 @@ fn reset(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError>
         return Ok(());
     }
     tally.reset(Part::String, &[], draft);
-    remove_counter_expiry(cells, draft)
-}
-
-fn remove_counter_expiry(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
-    let now = cells.now();
-    let record = KeyExpiry::read(cells)?;
-    if record.expiry(now).is_some() {
-        record.change(cells, None, draft);
-    }
-    Ok(())
+    KeyExpiry::set(cells, None, draft)
 }
 
 /// Makes the increments of a written string expire together with it.
@@ -288,12 +277,7 @@ fn expire_with_string(
     if number.written.is_none() || draft.is_empty() {
         return Ok(());
     }
-    let now = cells.now();
-    let record = KeyExpiry::read(cells)?;
-    if record.expiry(now) != number.expiry {
-        record.change(cells, number.expiry, draft);
-    }
-    Ok(())
+    KeyExpiry::set(cells, number.expiry, draft)
 }
 
 fn check_size(size: usize) -> Result<(), TypeError> {

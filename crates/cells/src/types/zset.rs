@@ -111,13 +111,9 @@ pub fn add(
         return Err(TypeError::NotANumber);
     }
     let column = Family::ZsetMember.column(member);
-    let subkey = name_subkey(member);
-    let removed = cells.live_dots(&column)?;
-    let tally = counter::tally(cells, Part::Zset, &subkey)?;
-    let is_new = removed.is_empty() && tally.total().is_none();
-    draft.insert(column, removed, score_key(score).to_vec(), None);
-    tally.reset(Part::Zset, &subkey, draft);
-    Ok(is_new)
+    let is_new = draft.overwrite(cells, column, score_key(score).to_vec(), None)?;
+    let was_counted = reset(cells, member, draft)?;
+    Ok(is_new && !was_counted)
 }
 
 /// Adds to a member's score; returns the new score. An absent member counts as zero. Infinite and
@@ -165,14 +161,17 @@ pub fn remove(
     member: &[u8],
     draft: &mut Draft,
 ) -> Result<bool, TypeError> {
-    let column = Family::ZsetMember.column(member);
+    let was_written = draft.delete(cells, Family::ZsetMember.column(member))?;
+    let was_counted = reset(cells, member, draft)?;
+    Ok(was_written || was_counted)
+}
+
+/// Resets the observed increments of a member; returns whether there were any.
+fn reset(cells: &mut impl ReadCells, member: &[u8], draft: &mut Draft) -> Result<bool, TypeError> {
     let subkey = name_subkey(member);
-    let removed = cells.live_dots(&column)?;
     let tally = counter::tally(cells, Part::Zset, &subkey)?;
-    let was_there = !removed.is_empty() || tally.total().is_some();
-    draft.remove(column, removed);
     tally.reset(Part::Zset, &subkey, draft);
-    Ok(was_there)
+    Ok(tally.total().is_some())
 }
 
 /// Returns every member with its score, in the order of (score, member).

@@ -135,7 +135,7 @@ fn count(
 fn remove(of: Type, element: u8, view: &mut View<'_>, draft: &mut Draft) -> Result<(), TypeError> {
     let name = name(element);
     match of {
-        Type::String => string::remove(view, draft).map(drop),
+        Type::String => key::delete(view, draft).map(drop),
         Type::Set => set::remove(view, &name, draft).map(drop),
         Type::Map => map::remove(view, &name, draft).map(drop),
         Type::Zset => zset::remove(view, &name, draft).map(drop),

@@ -32,7 +32,7 @@ impl Counter for Floors {
     fn reset(view: &mut View<'_>, choice: u8, draft: &mut Draft) -> Result<(), TypeError> {
         match choice % 3 {
             0 => string::set(view, b"0", None, draft),
-            1 => string::remove(view, draft).map(drop),
+            1 => key::delete(view, draft).map(drop),
             _ => key::delete(view, draft).map(drop),
         }
     }
@@ -219,7 +219,7 @@ fn only_the_concurrent_increment_survives_a_reset() {
         cluster.run(0, |view, draft| Floors::add(view, 1, draft)).unwrap();
     }
     cluster.send(0, 1);
-    cluster.run(1, |view, draft| string::remove(view, draft)).unwrap();
+    cluster.run(1, |view, draft| key::delete(view, draft)).unwrap();
     cluster.run(0, |view, draft| Floors::add(view, 1, draft)).unwrap();
     cluster.settle(&mut fastrand::Rng::with_seed(0));
     assert_eq!(cluster.query(0, Floors::value), 1);
@@ -230,7 +230,7 @@ fn an_owner_starts_a_new_entry_after_a_sweep() {
     let mut cluster = Cluster::new(2);
     cluster.run(0, |view, draft| Floors::add(view, 5, draft)).unwrap();
     let birth = cluster.minted[0].op.cell.column.clone();
-    cluster.run(0, |view, draft| string::remove(view, draft)).unwrap();
+    cluster.run(0, |view, draft| key::delete(view, draft)).unwrap();
     sweep_own(&mut cluster, 0);
     cluster.run(0, |view, draft| Floors::add(view, 7, draft)).unwrap();
     assert_ne!(cluster.minted.last().unwrap().op.cell.column, birth);

@@ -37,7 +37,7 @@ fn counters_and_their_floors() {
     check(&cluster, &[&[4][..], &BIRTH].concat(), &[0, 0, 0, 3]);
     cluster.run(0, |v, d| string::increment_decimal(v, b"12.5", d)).unwrap();
     check(&cluster, &[&[4][..], &BIRTH].concat(), &[1, 125, 0, 3]);
-    cluster.run(0, |v, d| string::remove(v, d)).unwrap();
+    cluster.run(0, |v, d| key::delete(v, d)).unwrap();
     let floor = &cluster.replicas[0].cells[&[&[5][..], &BIRTH].concat()];
     assert_eq!(floor.live[0].3, [1, 125, 0, 3]);
 }

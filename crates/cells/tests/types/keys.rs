@@ -22,7 +22,7 @@ fn a_key_reports_its_type_and_disappears_with_its_last_element() {
     assert_eq!(kind(&cluster), None);
     cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::String));
-    cluster.run(0, |v, d| string::remove(v, d)).unwrap();
+    cluster.run(0, |v, d| key::delete(v, d)).unwrap();
     assert_eq!(kind(&cluster), None);
     cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
     assert_eq!(kind(&cluster), Some(Kind::Set));

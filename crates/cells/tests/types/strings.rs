@@ -2,7 +2,7 @@
 
 use causality::Dot;
 use cells::types::map;
-use cells::types::register::{SIBLING_COUNT_MAX, SIBLING_COUNT_WARN, SiblingCount};
+use cells::types::register::SIBLING_COUNT_MAX;
 use cells::types::{TypeError, string};
 
 use crate::cluster::Cluster;
@@ -154,8 +154,7 @@ fn a_context_supersedes_only_its_own_dots() {
     let seen = string::Seen { dots: read, ..string::Seen::default() };
     // The client moves to a replica that does not have the first value yet.
     cluster.send(2, 1);
-    let sibling_count = cluster.run(1, |v, d| string::resolve(v, (b"a+b", None), &seen, d));
-    assert_eq!(sibling_count, Ok(SiblingCount::Few));
+    cluster.run(1, |v, d| string::resolve(v, b"a+b", None, &seen, d)).unwrap();
     cluster.settle(&mut fastrand::Rng::with_seed(0));
     let mut values: Vec<_> =
         cluster.query(0, |view| string::siblings(view)).into_iter().map(|s| s.value).collect();
@@ -198,7 +197,7 @@ fn increments_after_the_read_survive_a_resolution() {
     cluster.send(0, 1);
     for expected in ["25", "20"] {
         let seen = if expected == "25" { seen.clone() } else { read_context(&cluster) };
-        cluster.run(0, |v, d| string::resolve(v, (b"20", None), &seen, d)).unwrap();
+        cluster.run(0, |v, d| string::resolve(v, b"20", None, &seen, d)).unwrap();
         assert_eq!(get(&cluster), expected);
     }
     cluster.settle(&mut fastrand::Rng::with_seed(0));
@@ -206,17 +205,13 @@ fn increments_after_the_read_survive_a_resolution() {
 }
 
 #[test]
-fn too_many_siblings_cause_a_warning_and_then_an_error() {
+fn too_many_siblings_cause_an_error() {
     let mut cluster = Cluster::new(1);
-    for count in 1..=SIBLING_COUNT_MAX {
-        let sibling_count =
-            cluster.run(0, |v, d| string::resolve(v, (b"v", None), &string::Seen::default(), d));
-        let expected =
-            if count < SIBLING_COUNT_WARN { SiblingCount::Few } else { SiblingCount::Many(count) };
-        assert_eq!(sibling_count, Ok(expected));
+    for _ in 0..SIBLING_COUNT_MAX {
+        cluster.run(0, |v, d| string::resolve(v, b"v", None, &string::Seen::default(), d)).unwrap();
     }
     let refused =
-        cluster.run(0, |v, d| string::resolve(v, (b"v", None), &string::Seen::default(), d));
+        cluster.run(0, |v, d| string::resolve(v, b"v", None, &string::Seen::default(), d));
     let (count, limit) = (SIBLING_COUNT_MAX + 1, SIBLING_COUNT_MAX);
     assert_eq!(refused, Err(TypeError::Siblings { count, limit }));
     assert_eq!(cluster.query(0, |view| string::siblings(view)).len(), SIBLING_COUNT_MAX);

@@ -47,7 +47,7 @@ pub(super) fn resolve(
     let expiry = expiry_after(cells, lifetime)?;
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
     match value.filter(|_| !has_ended) {
-        Some(value) => _ = string::resolve(cells, (value, expiry), shown, draft)?,
+        Some(value) => string::resolve(cells, value, expiry, shown, draft)?,
         None => string::remove_observed(cells, shown, draft)?,
     }
     Ok(Outcome::Done)
