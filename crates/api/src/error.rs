@@ -1,5 +1,6 @@
 //! The errors that a call returns to the client.
 
+use cells::TypeError;
 use thiserror::Error;
 
 use crate::Level;
@@ -137,4 +138,22 @@ pub enum CallError {
     /// The store failed; the node's log has details.
     #[error("storage failed: {0}")]
     Storage(String),
+}
+
+impl From<TypeError> for CallError {
+    fn from(error: TypeError) -> Self {
+        match error {
+            TypeError::NotAnInteger => Self::NotAnInteger,
+            TypeError::Overflow => Self::Overflow,
+            TypeError::NotANumber => Self::NotANumber,
+            TypeError::NotFinite => Self::NotFinite,
+            TypeError::NoSuchIndex => Self::NoSuchIndex,
+            TypeError::PositionTooLong => Self::PositionTooLong,
+            TypeError::Siblings { count, limit } => Self::TooManySiblings { count, limit },
+            TypeError::Stream(error) => Self::Stream(error),
+            TypeError::AnswerTooLarge => Self::TooLarge { what: "the answer".into() },
+            TypeError::TooLong => Self::StringTooLong,
+            other => Self::Storage(other.to_string()),
+        }
+    }
 }

@@ -30,7 +30,7 @@ use crate::mutation::calls::{call_time, is_pretended, mutated_call};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
 use contexts::Contexts;
-use outcomes::{Evaluated, Executed, Stop, call_error, mint, replica_error, stored_count};
+use outcomes::{Evaluated, Executed, mint, replica_error, stored_count};
 use receipts::execute_once;
 use shards::execute_on_shard;
 use streams::stream_replication;
@@ -107,8 +107,7 @@ fn execute_on_key(
         return Err(CallError::TooManyWrites);
     }
     let group = replica.lend_group();
-    let reader = replica.reader_over(&mut cx.store, key, read_time, group);
-    let mut reader = reader.map_err(|error| call_error(error.into()))?;
+    let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
     reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let outcome = match on_stream {
@@ -127,8 +126,8 @@ fn execute_on_key(
     if written > limits.command_writes_max {
         return Err(CallError::TooManyWrites);
     }
-    let outcome = outcome.map_err(call_error)?;
-    begun.map_err(|error| call_error(error.into()))?;
+    let outcome = outcome?;
+    begun?;
     let group = reader.into_group();
     replica.keep_group(group);
     if is_pretended || draft.is_empty() {
@@ -154,7 +153,7 @@ fn run(
         }
         Operation::Siblings => strings::siblings(cells, contexts),
         Operation::String(StringOperation::Resolve { value, lifetime, context }) => {
-            let seen = contexts.open(context).map_err(|_| Stop::BadContext)?;
+            let seen = contexts.open(context)?;
             strings::resolve(cells, (value.as_deref(), *lifetime), &seen, draft)
         }
         Operation::Delete

@@ -5,7 +5,7 @@
 //! example, so a rename never removes a source that it could not copy.
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
-use cells::types::{TypeError, key};
+use cells::types::key;
 use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -131,15 +131,14 @@ pub(super) fn version(
         ReplicaKind::Fallback => cx.fallbacks.replica(shard),
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
-    let unreadable = |error: TypeError| CallError::Storage(error.to_string());
-    let mut reader = replica.reader(&mut cx.store, key, time).map_err(unreadable)?;
+    let mut reader = replica.reader(&mut cx.store, key, time)?;
     // Cells may outlive their key: counters that were reset, and what has expired.
-    if !key::exists(&mut reader).map_err(unreadable)? {
+    if !key::exists(&mut reader)? {
         return Ok(0);
     }
     let (mut sum, mut count) = (0_u64, 0);
     let mut bytes = Vec::new();
-    let read = reader.scan_prefix(&[], |column, cell| {
+    reader.scan_prefix(&[], |column, cell| {
         // Readers of streams write these.
         if column.first() == Some(&(Family::StreamMark as u8)) {
             return Ok(ReadControl::Continue);
@@ -153,8 +152,7 @@ pub(super) fn version(
         }
         count += 1;
         Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
-    });
-    read.map_err(unreadable)?;
+    })?;
     if count >= CELLS_MAX {
         sum = replica::clock_hash(&replica.whole_clock());
     }

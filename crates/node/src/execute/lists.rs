@@ -1,12 +1,12 @@
 //! List operations: push, pop, find, overwrite and remove.
 
-use api::{ListEnd, ListOperation, ListSide, Outcome, PushRule};
+use api::{CallError, ListEnd, ListOperation, ListSide, Outcome, PushRule};
 use cells::types::key::Kind;
 use cells::types::list::{End, Side};
 use cells::types::{Draft, key, list};
 use replica::Reader;
 
-use super::outcomes::{Evaluated, Stop, count, expect_kind};
+use super::outcomes::{Evaluated, count, expect_kind};
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
@@ -58,7 +58,7 @@ fn write(cells: &mut Reader<'_>, operation: &ListOperation, draft: &mut Draft) -
             list::push(cells, end_of(*to), &slices(&popped), draft)?;
             Ok(popped.into_iter().next().map_or(Outcome::Nothing, Outcome::Value))
         }
-        ListOperation::Set { .. } if size == 0 => Err(Stop::NoSuchKey),
+        ListOperation::Set { .. } if size == 0 => Err(CallError::NoSuchKey),
         ListOperation::Set { index, value } => {
             list::set(cells, *index, value, draft)?;
             Ok(Outcome::Done)

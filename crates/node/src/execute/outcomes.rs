@@ -3,7 +3,7 @@
 use api::{CallError, ListOperation, Operation, Outcome, ZsetOperation};
 use causality::Millis;
 use cells::types::key::Kind;
-use cells::types::{Draft, TypeError, key};
+use cells::types::{Draft, key};
 use cells::{KeyAddress, OwnedOp};
 use replica::{Reader, Replica, ReplicaError};
 use smallvec::SmallVec;
@@ -37,31 +37,16 @@ pub(crate) fn mint(
     Ok(ops)
 }
 
-/// An error that ends a call before it changes anything.
-pub(super) enum Stop {
-    Type(TypeError),
-    WrongType,
-    NotAScore,
-    NotASketch,
-    NoSuchKey,
-    BadContext,
-}
-
-impl From<TypeError> for Stop {
-    fn from(error: TypeError) -> Self {
-        Self::Type(error)
-    }
-}
-
-pub(super) type Evaluated = Result<Outcome, Stop>;
+/// An outcome, or the error that ends a call before it changes anything.
+pub(super) type Evaluated = Result<Outcome, CallError>;
 
 /// Fails if the key holds another type.
-pub(super) fn expect_kind(cells: &mut Reader<'_>, kind: Kind) -> Result<(), Stop> {
+pub(super) fn expect_kind(cells: &mut Reader<'_>, kind: Kind) -> Result<(), CallError> {
     if key::is_absent_or_kind(cells, kind) {
         return Ok(());
     }
     match key::kinds(cells)? {
-        Some(kinds) if kinds.shown != kind => Err(Stop::WrongType),
+        Some(kinds) if kinds.shown != kind => Err(CallError::WrongType),
         _ => Ok(()),
     }
 }
@@ -80,29 +65,6 @@ pub(super) fn integer(is: bool) -> Outcome {
 
 pub(super) fn count(count: u64) -> Outcome {
     Outcome::Integer(i64::try_from(count).unwrap_or(i64::MAX))
-}
-
-pub(super) fn call_error(stop: Stop) -> CallError {
-    match stop {
-        Stop::WrongType => CallError::WrongType,
-        Stop::NotAScore => CallError::NotAScore,
-        Stop::NotASketch => CallError::NotASketch,
-        Stop::NoSuchKey => CallError::NoSuchKey,
-        Stop::BadContext => CallError::BadContext,
-        Stop::Type(TypeError::NotAnInteger) => CallError::NotAnInteger,
-        Stop::Type(TypeError::Overflow) => CallError::Overflow,
-        Stop::Type(TypeError::NotANumber) => CallError::NotANumber,
-        Stop::Type(TypeError::NotFinite) => CallError::NotFinite,
-        Stop::Type(TypeError::NoSuchIndex) => CallError::NoSuchIndex,
-        Stop::Type(TypeError::PositionTooLong) => CallError::PositionTooLong,
-        Stop::Type(TypeError::Siblings { count, limit }) => {
-            CallError::TooManySiblings { count, limit }
-        }
-        Stop::Type(TypeError::Stream(error)) => CallError::Stream(error),
-        Stop::Type(TypeError::AnswerTooLarge) => CallError::TooLarge { what: "the answer".into() },
-        Stop::Type(TypeError::TooLong) => CallError::StringTooLong,
-        Stop::Type(other) => CallError::Storage(other.to_string()),
-    }
 }
 
 pub(crate) fn replica_error(error: &ReplicaError) -> CallError {

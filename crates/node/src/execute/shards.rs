@@ -69,10 +69,7 @@ fn remove_counted(
         for (key, _) in keys {
             let key = KeyAddress { keyspace, key: &key };
             let mut draft = Draft::new(replica.next_dot());
-            replica
-                .reader(store, key, now)
-                .and_then(|mut cells| key::delete(&mut cells, &mut draft))
-                .map_err(|error| CallError::Storage(error.to_string()))?;
+            key::delete(&mut replica.reader(store, key, now)?, &mut draft)?;
             let minted = mint(replica, store, now, key, draft);
             ops.extend(minted.map_err(|error| replica_error(&error))?);
         }
@@ -105,10 +102,8 @@ fn walk(
     scanned.map_err(|error| replica_error(&error))?;
     let mut keys = Vec::with_capacity(seen.len());
     for key in seen {
-        let cells = replica.reader(store, KeyAddress { keyspace, key: &key }, now);
-        let shown = cells.and_then(|mut cells| key::kinds(&mut cells));
-        let shown = shown.map_err(|error| CallError::Storage(error.to_string()))?;
-        if let Some(kinds) = shown {
+        let mut cells = replica.reader(store, KeyAddress { keyspace, key: &key }, now)?;
+        if let Some(kinds) = key::kinds(&mut cells)? {
             keys.push((key, word(kinds.shown)));
         }
     }

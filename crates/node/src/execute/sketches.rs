@@ -1,19 +1,19 @@
 //! `HyperLogLog` operations: add elements, read and merge registers.
 
-use api::{Operation, Outcome};
+use api::{CallError, Operation, Outcome};
 use cells::Family;
 use cells::types::key::Kind;
 use cells::types::sketch::Sketch;
 use cells::types::{Draft, TypeError, key, sketch};
 use replica::Reader;
 
-use super::outcomes::{Evaluated, Stop, integer};
+use super::outcomes::{Evaluated, integer};
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     match key::kinds(cells)?.map(|kinds| kinds.shown) {
         None | Some(Kind::Sketch) => {}
-        Some(Kind::String) => return Err(Stop::NotASketch),
-        Some(_) => return Err(Stop::WrongType),
+        Some(Kind::String) => return Err(CallError::NotASketch),
+        Some(_) => return Err(CallError::WrongType),
     }
     match operation {
         Operation::SketchAdd { elements } => {

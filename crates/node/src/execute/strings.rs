@@ -1,6 +1,8 @@
 //! Strings: a register, and increments of it.
 
-use api::{Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings, StringOperation};
+use api::{
+    CallError, Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings, StringOperation,
+};
 use causality::Millis;
 use cells::types::counter::Observed;
 use cells::types::key::Kind;
@@ -10,7 +12,7 @@ use replica::Reader;
 
 use super::bits;
 use super::contexts::Contexts;
-use super::outcomes::{Evaluated, Stop, count, expect_kind};
+use super::outcomes::{Evaluated, count, expect_kind};
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     if let Operation::Set { value, lifetime, condition } = operation {
@@ -67,7 +69,7 @@ pub(super) fn next_context(
     Some(Outcome::Value(contexts.seal([minted.iter().find(is_value)?.dot], &Observed::default()).0))
 }
 
-fn expiry_after(cells: &mut Reader<'_>, lifetime: Lifetime) -> Result<Option<Millis>, Stop> {
+fn expiry_after(cells: &mut Reader<'_>, lifetime: Lifetime) -> Result<Option<Millis>, CallError> {
     Ok(match lifetime {
         Lifetime::Forever => None,
         Lifetime::Keep => key::expiry(cells)?,
@@ -113,7 +115,7 @@ pub(super) fn run_more(
             Ok(Outcome::Optionals(vec![before]))
         }
         // The caller opens the context and calls `resolve` instead.
-        StringOperation::Resolve { .. } => Err(Stop::BadContext),
+        StringOperation::Resolve { .. } => Err(CallError::BadContext),
         StringOperation::IfEqual { expected, then } => match (string::get(cells)?, then) {
             (None, _) => Ok(Outcome::Nothing),
             (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),

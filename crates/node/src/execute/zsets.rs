@@ -5,13 +5,13 @@ mod ranges;
 use std::collections::BTreeMap;
 
 use api::{
-    Amount, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule, ZsetOperation,
-    ZsetRange,
+    Amount, CallError, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule,
+    ZsetOperation, ZsetRange,
 };
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key, pick, set, zset};
 
-use super::outcomes::{Evaluated, Stop, count, each_once, expect_kind};
+use super::outcomes::{Evaluated, count, each_once, expect_kind};
 use cells::ReadControl;
 use cells::types::pick::Ordered;
 use cells::types::zset::Toward;
@@ -131,7 +131,7 @@ fn increment(
         return Ok(Outcome::Scores(vec![None]));
     }
     let sum = held.map_or(by.get(), |held| held.get() + by.get());
-    let sum = Score::new(sum).ok_or(Stop::NotAScore)?;
+    let sum = Score::new(sum).ok_or(CallError::NotAScore)?;
     if !allows(rule, held, sum) {
         return Ok(Outcome::Scores(vec![None]));
     }
@@ -188,7 +188,7 @@ fn all(cells: &mut Reader<'_>) -> Evaluated {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
             ranges::select(cells, &range, Window::whole(Order::Rising))?
         }
-        Some(_) => return Err(Stop::WrongType),
+        Some(_) => return Err(CallError::WrongType),
     };
     Ok(Outcome::Scored(found))
 }

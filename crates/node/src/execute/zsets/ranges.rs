@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use api::{Bound, LexBound, Order, Outcome, Score, ZsetRange};
+use api::{Bound, CallError, LexBound, Order, Outcome, Score, ZsetRange};
 use cells::ReadControl;
 use cells::types::zset::Toward;
 use cells::types::{TypeError, zset};
 use replica::Reader;
 
 use super::Scored;
-use crate::execute::outcomes::{Evaluated, Stop};
+use crate::execute::outcomes::Evaluated;
 
 /// The offset, limit and direction within a range.
 #[derive(Clone, Copy, Debug)]
@@ -92,7 +92,7 @@ pub(super) fn rank(cells: &mut Reader<'_>, member: &[u8], order: Order) -> Evalu
         Order::Rising => cells.count_before(&place)?,
         Order::Falling => count_behind(cells, &place)?,
     };
-    let score = Score::new(score).ok_or(Stop::NotAScore)?;
+    let score = Score::new(score).ok_or(CallError::NotAScore)?;
     Ok(Outcome::Rank(before, score))
 }
 
