@@ -253,8 +253,9 @@ pub fn find(
     Ok(found)
 }
 
-/// Resolves `start..=stop` to an index range in a list of `count` elements.
-fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
+/// Resolves `start..=stop` to a range of `count` elements; negative indices count from the back.
+#[must_use]
+pub fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
     let from_front = |index: i64| {
         let back = index.unsigned_abs();
         if index < 0 { count.checked_sub(back) } else { Some(back) }

@@ -21,7 +21,7 @@ pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evalu
         }
         StringOperation::BitFields { steps } => {
             let mut bytes = bytes.to_vec();
-            Outcome::Fields(steps.iter().map(|step| take(&mut bytes, *step)).collect())
+            Outcome::Fields(steps.iter().map(|step| run_step(&mut bytes, *step)).collect())
         }
         _ => Outcome::Nothing,
     })
@@ -56,7 +56,7 @@ pub(super) fn fields(cells: &mut Reader<'_>, steps: &[FieldStep], draft: &mut Dr
             }
         });
         grow(bytes, ends.max().unwrap_or(0))?;
-        found.extend(steps.iter().map(|step| take(bytes, *step)));
+        found.extend(steps.iter().map(|step| run_step(bytes, *step)));
         Ok(())
     };
     string::edit(cells, change, draft)?;
@@ -116,13 +116,13 @@ fn count_bits(bytes: &[u8], range: Option<BitRange>) -> u64 {
     at_edges + whole.iter().map(|byte| u64::from(byte.count_ones())).sum::<u64>()
 }
 
-/// How many bytes from `first` on equal `dull`, counted in whole blocks.
-fn dull_count(bytes: &[u8], first: u64, end: u64, dull: u8) -> u64 {
+/// How many bytes from `first` on equal `skipped`, counted in whole blocks.
+fn skippable_count(bytes: &[u8], first: u64, end: u64, skipped: u8) -> u64 {
     const BLOCK: usize = 64;
     let index = |at: u64| usize::try_from(at).unwrap_or(usize::MAX).min(bytes.len());
     let blocks = bytes.get(index(first)..index(end)).unwrap_or_default().chunks_exact(BLOCK);
-    let is_dull = |block: &&[u8]| block.iter().fold(0, |all, byte| all | (byte ^ dull)) == 0;
-    (blocks.take_while(is_dull).count() * BLOCK) as u64
+    let is_skipped = |block: &&[u8]| block.iter().fold(0, |all, byte| all | (byte ^ skipped)) == 0;
+    (blocks.take_while(is_skipped).count() * BLOCK) as u64
 }
 
 fn find(bytes: &[u8], bit: Bit, (start, end): (Option<i64>, Option<i64>), unit: BitUnit) -> i64 {
@@ -130,12 +130,12 @@ fn find(bytes: &[u8], bit: Bit, (start, end): (Option<i64>, Option<i64>), unit: 
         return -1;
     };
     let wanted = u8::from(bit == Bit::Set);
-    let dull = if wanted == 1 { 0 } else { u8::MAX };
+    let skipped = if wanted == 1 { 0 } else { u8::MAX };
     let mut at = first;
     while at < last {
         let byte = usize::try_from(at / 8).ok().and_then(|at| bytes.get(at)).copied();
-        if at.is_multiple_of(8) && byte == Some(dull) {
-            at += 8 * dull_count(bytes, at / 8, last / 8, dull).max(1);
+        if at.is_multiple_of(8) && byte == Some(skipped) {
+            at += 8 * skippable_count(bytes, at / 8, last / 8, skipped).max(1);
             continue;
         }
         if bit_at(bytes, at) == wanted {
@@ -148,9 +148,9 @@ fn find(bytes: &[u8], bit: Bit, (start, end): (Option<i64>, Option<i64>), unit: 
 }
 
 /// Runs one step; `None` if it overflows and the overflow mode is to fail.
-fn take(bytes: &mut [u8], step: FieldStep) -> Option<i64> {
+fn run_step(bytes: &mut [u8], step: FieldStep) -> Option<i64> {
     match step {
-        FieldStep::Get(field) => Some(shown(get(bytes, field))),
+        FieldStep::Get(field) => Some(to_integer(get(bytes, field))),
         FieldStep::Set(field, value, overflow) => {
             let before = get(bytes, field);
             // For an unsigned field, the argument is read as a `u64`.
@@ -159,12 +159,12 @@ fn take(bytes: &mut [u8], step: FieldStep) -> Option<i64> {
                 Sign::Unsigned => i128::from(value.cast_unsigned()),
             };
             put(bytes, field, fit(field, value, overflow)?);
-            Some(shown(before))
+            Some(to_integer(before))
         }
         FieldStep::Add(field, by, overflow) => {
             let sum = fit(field, get(bytes, field) + i128::from(by), overflow)?;
             put(bytes, field, sum);
-            Some(shown(sum))
+            Some(to_integer(sum))
         }
     }
 }
@@ -183,7 +183,7 @@ fn put(bytes: &mut [u8], field: Field, value: i128) {
     }
 }
 
-fn shown(value: i128) -> i64 {
+fn to_integer(value: i128) -> i64 {
     i64::try_from(value).expect("numbers of 64 bits have a sign, others are shorter")
 }
 

@@ -3,12 +3,12 @@
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
 use cells::types::map;
-use cells::types::{AnswerSize, Draft, Elements, TypeError, pick};
+use cells::types::{AnswerSize, Draft, Elements, TypeError};
 use cells::{Family, ReadCells};
 use replica::Reader;
 use smallvec::SmallVec;
 
-use super::outcomes::{Evaluated, count, each_once, expect_kind, integer};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, integer, sample};
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
@@ -84,17 +84,12 @@ pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError>
 
 fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
     let written = cells.count(Family::MapField)?;
-    let mut rng = fastrand::Rng::with_seed(pick.seed);
     if map::count(cells)? != written {
         // Fields that were only ever incremented are found by reading everything.
         let all = map::fields(cells)?.into_iter().map(|field| (field.name, field.value));
-        return choose_among(&all.collect(), pick.amount, &mut rng);
+        return choose_among(&all.collect(), pick);
     }
-    let mut from = Elements { cells, family: Family::MapField };
-    let subkeys = match pick.amount {
-        Amount::Distinct(wanted) => pick::distinct(&mut from, written, wanted, &mut rng),
-        Amount::Repeated(wanted) => pick::repeated(&mut from, written, wanted, &mut rng),
-    }?;
+    let subkeys = sample(&mut Elements { cells, family: Family::MapField }, written, pick)?;
     let mut pairs = Vec::with_capacity(subkeys.len());
     let mut size = AnswerSize::default();
     for subkey in subkeys {
@@ -107,8 +102,9 @@ fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
     Ok(pairs)
 }
 
-fn choose_among(all: &Pairs, amount: Amount, rng: &mut fastrand::Rng) -> Result<Pairs, TypeError> {
-    match amount {
+fn choose_among(all: &Pairs, pick: Pick) -> Result<Pairs, TypeError> {
+    let mut rng = fastrand::Rng::with_seed(pick.seed);
+    match pick.amount {
         Amount::Distinct(wanted) => {
             let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
             let mut shuffled: Vec<usize> = (0..all.len()).collect();

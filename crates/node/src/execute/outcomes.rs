@@ -1,8 +1,10 @@
 //! What the operations of all data types share: their outcomes and errors, and minting a draft.
 
-use api::{CallError, ListOperation, Operation, Outcome, ZsetOperation};
+use api::{Amount, CallError, ListOperation, Operation, Outcome, Pick, ZsetOperation};
 use causality::Millis;
+use cells::TypeError;
 use cells::types::key::Kind;
+use cells::types::pick::{self, Ordered};
 use cells::types::{Draft, key};
 use cells::{KeyAddress, OwnedOp};
 use replica::{Reader, Replica, ReplicaError};
@@ -57,6 +59,19 @@ pub(super) fn each_once(items: &[Vec<u8>]) -> SmallVec<[&[u8]; 4]> {
     items.sort_unstable();
     items.dedup();
     items
+}
+
+/// Picks random elements of a collection of `total`.
+pub(super) fn sample(
+    from: &mut impl Ordered,
+    total: u64,
+    Pick { amount, seed }: Pick,
+) -> Result<Vec<Vec<u8>>, TypeError> {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    match amount {
+        Amount::Distinct(wanted) => pick::distinct(from, total, wanted, &mut rng),
+        Amount::Repeated(wanted) => pick::repeated(from, total, wanted, &mut rng),
+    }
 }
 
 pub(super) fn integer(is: bool) -> Outcome {

@@ -3,10 +3,10 @@
 use api::{Amount, Operation, Outcome, Pick};
 use cells::Family;
 use cells::types::key::Kind;
-use cells::types::{Draft, Elements, TypeError, key, pick, set};
+use cells::types::{Draft, Elements, TypeError, key, set};
 use replica::Reader;
 
-use super::outcomes::{Evaluated, count, each_once, expect_kind};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, sample};
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     if let Operation::SetReplace { members } = operation {
@@ -61,10 +61,5 @@ fn replace(cells: &mut Reader<'_>, members: &[Vec<u8>], draft: &mut Draft) -> Ev
 
 fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Vec<Vec<u8>>, TypeError> {
     let total = set::count(cells)?;
-    let mut rng = fastrand::Rng::with_seed(pick.seed);
-    let mut from = Elements { cells, family: Family::SetMember };
-    match pick.amount {
-        Amount::Distinct(wanted) => pick::distinct(&mut from, total, wanted, &mut rng),
-        Amount::Repeated(wanted) => pick::repeated(&mut from, total, wanted, &mut rng),
-    }
+    sample(&mut Elements { cells, family: Family::SetMember }, total, pick)
 }

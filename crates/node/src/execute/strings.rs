@@ -83,9 +83,9 @@ fn write(
     (lifetime, condition): (Lifetime, SetCondition),
     draft: &mut Draft,
 ) -> Evaluated {
-    let knows_own_votes =
+    let is_blind_write =
         condition == SetCondition::Always && key::is_absent_or_kind(cells, Kind::String);
-    let kinds = if knows_own_votes { None } else { key::kinds(cells)? };
+    let kinds = if is_blind_write { None } else { key::kinds(cells)? };
     if !condition.holds(kinds.is_some()) {
         return Ok(Outcome::Nothing);
     }

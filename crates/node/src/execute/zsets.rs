@@ -5,13 +5,13 @@ mod ranges;
 use std::collections::BTreeMap;
 
 use api::{
-    Amount, CallError, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule,
+    CallError, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule,
     ZsetOperation, ZsetRange,
 };
 use cells::types::key::Kind;
-use cells::types::{Draft, TypeError, key, pick, set, zset};
+use cells::types::{Draft, TypeError, key, set, zset};
 
-use super::outcomes::{Evaluated, count, each_once, expect_kind};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, sample};
 use cells::ReadControl;
 use cells::types::pick::Ordered;
 use cells::types::zset::Toward;
@@ -44,16 +44,16 @@ fn write(cells: &mut Reader<'_>, operation: &ZsetOperation, draft: &mut Draft) -
         }
         ZsetOperation::RemoveIn { range } => {
             let found = ranges::select(cells, range, Window::whole(Order::Rising))?;
-            take(cells, found.iter().map(|(member, _)| member.as_slice()), draft)
+            remove(cells, found.iter().map(|(member, _)| member.as_slice()), draft)
         }
         ZsetOperation::Pop { order, limit } => {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
             let window = Window { order: *order, skip: 0, limit: *limit };
             let found = ranges::select(cells, &range, window)?;
-            take(cells, found.iter().map(|(member, _)| member.as_slice()), draft)?;
+            remove(cells, found.iter().map(|(member, _)| member.as_slice()), draft)?;
             Ok(Outcome::Scored(found))
         }
-        ZsetOperation::Remove { members } => take(cells, each_once(members), draft),
+        ZsetOperation::Remove { members } => remove(cells, each_once(members), draft),
         _ => unreachable!("what only reads is not written"),
     }
 }
@@ -79,44 +79,33 @@ fn read(cells: &mut Reader<'_>, operation: &ZsetOperation) -> Evaluated {
     }
 }
 
-/// The pending scores of one command. A member may be named repeatedly, but is written at most
-/// once.
-#[derive(Default)]
-struct Additions<'m> {
-    /// The old and the new score.
-    scores: BTreeMap<&'m [u8], (Option<Score>, Option<Score>)>,
-    added: u64,
-    changed: u64,
-}
-
 fn add(
     cells: &mut Reader<'_>,
     members: &[(Score, Vec<u8>)],
     (rule, counted): (ScoreRule, Counted),
     draft: &mut Draft,
 ) -> Evaluated {
-    let mut additions = Additions::default();
+    // A member may be named repeatedly, but is written at most once.
+    let mut scores: BTreeMap<&[u8], Score> = BTreeMap::new();
+    let (mut added, mut changed) = (0, 0);
     for (score, member) in members {
-        let held = match additions.scores.get(member.as_slice()) {
-            Some((_, next)) => *next,
+        let old = match scores.get(member.as_slice()) {
+            Some(old) => Some(*old),
             None => zset::score(cells, member)?.and_then(Score::new),
         };
-        if !allows(rule, held, *score) {
-            continue;
+        if allows(rule, old, *score) {
+            added += u64::from(old.is_none());
+            changed += u64::from(old.is_some_and(|old| old != *score));
+            scores.insert(member, *score);
         }
-        additions.added += u64::from(held.is_none());
-        additions.changed += u64::from(held.is_some_and(|held| held != *score));
-        additions.scores.entry(member).or_insert((held, None)).1 = Some(*score);
     }
-    for (member, (_, next)) in &additions.scores {
+    for (member, score) in scores {
         // An unchanged score is written too, so that it survives a concurrent removal.
-        if let Some(next) = next {
-            zset::add(cells, member, next.get(), draft)?;
-        }
+        zset::add(cells, member, score.get(), draft)?;
     }
     Ok(count(match counted {
-        Counted::New => additions.added,
-        Counted::Changed => additions.added + additions.changed,
+        Counted::New => added,
+        Counted::Changed => added + changed,
     }))
 }
 
@@ -126,35 +115,35 @@ fn increment(
     (by, rule): (Score, ScoreRule),
     draft: &mut Draft,
 ) -> Evaluated {
-    let held = zset::score(cells, member)?.and_then(Score::new);
-    if rule.presence == Presence::Absent && held.is_some() {
+    let old = zset::score(cells, member)?.and_then(Score::new);
+    if rule.presence == Presence::Absent && old.is_some() {
         return Ok(Outcome::Scores(vec![None]));
     }
-    let sum = held.map_or(by.get(), |held| held.get() + by.get());
+    let sum = old.map_or(by.get(), |old| old.get() + by.get());
     let sum = Score::new(sum).ok_or(CallError::NotAScore)?;
-    if !allows(rule, held, sum) {
+    if !allows(rule, old, sum) {
         return Ok(Outcome::Scores(vec![None]));
     }
     let score = zset::increment(cells, member, by.get(), draft)?;
     Ok(Outcome::Scores(vec![Score::new(score)]))
 }
 
-fn allows(rule: ScoreRule, held: Option<Score>, next: Score) -> bool {
+fn allows(rule: ScoreRule, old: Option<Score>, next: Score) -> bool {
     let fits = match rule.presence {
         Presence::Any => true,
-        Presence::Present => held.is_some(),
-        Presence::Absent => held.is_none(),
+        Presence::Present => old.is_some(),
+        Presence::Absent => old.is_none(),
     };
-    let compares = |held| match rule.comparison {
+    let compares = |old| match rule.comparison {
         Comparison::Any => true,
-        Comparison::Greater => next > held,
-        Comparison::Less => next < held,
+        Comparison::Greater => next > old,
+        Comparison::Less => next < old,
     };
-    fits && held.is_none_or(compares)
+    fits && old.is_none_or(compares)
 }
 
 /// Removes members; answers how many were there.
-fn take<'m>(
+fn remove<'m>(
     cells: &mut Reader<'_>,
     members: impl IntoIterator<Item = &'m [u8]>,
     draft: &mut Draft,
@@ -166,7 +155,7 @@ fn take<'m>(
     Ok(count(taken))
 }
 
-/// Whatever the key held, the sorted set takes its place.
+/// Whatever the key old, the sorted set takes its place.
 fn replace(cells: &mut Reader<'_>, members: &[(Score, Vec<u8>)], draft: &mut Draft) -> Evaluated {
     key::delete(cells, draft)?;
     let members: BTreeMap<&[u8], Score> =
@@ -195,12 +184,7 @@ fn all(cells: &mut Reader<'_>) -> Evaluated {
 
 fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Scored, TypeError> {
     let total = zset::count(cells)?;
-    let mut rng = fastrand::Rng::with_seed(pick.seed);
-    let mut from = ByScore(cells);
-    let keys = match pick.amount {
-        Amount::Distinct(wanted) => pick::distinct(&mut from, total, wanted, &mut rng),
-        Amount::Repeated(wanted) => pick::repeated(&mut from, total, wanted, &mut rng),
-    }?;
+    let keys = sample(&mut ByScore(cells), total, pick)?;
     Ok(keys.iter().filter_map(|key| ranges::split(key)).collect())
 }
 

@@ -4,12 +4,11 @@
 //! Positions near an end are found by counting, others by a rank lookup.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use api::{Bound, CallError, LexBound, Order, Outcome, Score, ZsetRange};
 use cells::ReadControl;
 use cells::types::zset::Toward;
-use cells::types::{TypeError, zset};
+use cells::types::{TypeError, list, zset};
 use replica::Reader;
 
 use super::Scored;
@@ -59,11 +58,11 @@ pub(super) fn select(
     visit(cells, &span, window.order, &mut |index_key| {
         if skip > 0 {
             skip -= 1;
-            return ControlFlow::Continue(());
+            return ReadControl::Continue;
         }
         found.extend(split(index_key));
         left -= 1;
-        if left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if left == 0 { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     Ok(found)
 }
@@ -75,7 +74,7 @@ pub(super) fn count(cells: &mut Reader<'_>, range: &ZsetRange) -> Result<u64, Ty
     let mut count = 0;
     visit(cells, &span, Order::Rising, &mut |_| {
         count += 1;
-        if count == most { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if count == most { ReadControl::Stop } else { ReadControl::Continue }
     })?;
     if count < most {
         return Ok(count);
@@ -125,7 +124,7 @@ pub(super) fn join(cells: &mut Reader<'_>, ranges: &[(Score, Score)]) -> Result<
             if seen.insert(index_key.to_vec()) {
                 found.extend(split(index_key));
             }
-            ControlFlow::Continue(())
+            ReadControl::Continue
         })?;
     }
     Ok(found)
@@ -150,13 +149,9 @@ fn by_rank(
     window: Window,
 ) -> Result<Scored, TypeError> {
     let total = zset::count(cells)?;
-    let from_front = |rank: i64| {
-        let back = rank.unsigned_abs();
-        if rank < 0 { total.checked_sub(back) } else { Some(back) }
-    };
-    let end = from_front(stop).map_or(0, |stop| stop.saturating_add(1).min(total));
-    let first = from_front(start).unwrap_or(0).saturating_add(window.skip);
-    let wanted = end.saturating_sub(first).min(window.limit);
+    let ranks = list::indices(total, start, stop);
+    let first = ranks.start.saturating_add(window.skip);
+    let wanted = ranks.end.saturating_sub(first).min(window.limit);
     if wanted == 0 {
         return Ok(Vec::new());
     }
@@ -203,7 +198,7 @@ fn visit(
     cells: &mut Reader<'_>,
     span: &Span<'_>,
     order: Order,
-    visit: &mut dyn FnMut(&[u8]) -> ControlFlow<()>,
+    visit: &mut dyn FnMut(&[u8]) -> ReadControl,
 ) -> Result<(), TypeError> {
     let Span { start, end, among } = span;
     let from = if order == Order::Rising { start } else { end };
@@ -217,9 +212,8 @@ fn visit(
         if place == end.as_slice() || !among.is_none_or(is_among) {
             return ReadControl::Continue;
         }
-        if visit(place).is_break() { ReadControl::Stop } else { ReadControl::Continue }
-    })?;
-    Ok(())
+        visit(place)
+    })
 }
 
 fn holds(min: &LexBound, max: &LexBound, member: &[u8]) -> bool {
