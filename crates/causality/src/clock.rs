@@ -3,7 +3,7 @@
 //! Entries are sorted by actor and never empty, so equal sets are equal values. A clock is not
 //! wall time and not a version vector: it names holes exactly.
 
-use crate::{Actor, Counters, Dot, Run};
+use crate::{Actor, Counters, Dot};
 
 /// A set of dots, a few bytes per actor while nothing is missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -81,23 +81,21 @@ impl Clock {
         })
     }
 
-    /// Returns the dots that are here and not in `other`, as runs per actor.
+    /// Returns the dots that are here and not in `other`.
     #[must_use]
-    pub fn difference(&self, other: &Self) -> Vec<(Actor, Vec<Run>)> {
+    pub fn difference(&self, other: &Self) -> Self {
         let nothing = Counters::default();
         let missing = self.entries.iter().filter_map(|(actor, counters)| {
-            let runs = counters.difference(other.get(*actor).unwrap_or(&nothing));
-            (!runs.is_empty()).then_some((*actor, runs))
+            let missing = counters.difference(other.get(*actor).unwrap_or(&nothing));
+            (!missing.is_empty()).then_some((*actor, missing))
         });
-        missing.collect()
+        Self { entries: missing.collect() }
     }
 
     /// Counts the dots that another clock lacks.
     #[must_use]
     pub fn count_beyond(&self, other: &Self) -> u64 {
-        let missing = self.difference(other);
-        let runs = missing.iter().flat_map(|(_, runs)| runs);
-        runs.map(|run| run.last - run.first + 1).sum()
+        self.difference(other).dot_count()
     }
 
     /// Returns one actor's entry.
@@ -110,6 +108,13 @@ impl Clock {
     /// Iterates over the entries by actor.
     pub fn iter(&self) -> impl Iterator<Item = (Actor, &Counters)> + '_ {
         self.entries.iter().map(|(actor, counters)| (*actor, counters))
+    }
+
+    /// Iterates over the dots, ascending.
+    pub fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.iter().flat_map(|(actor, counters)| {
+            counters.iter().map(move |counter| Dot::new(actor, counter))
+        })
     }
 
     /// Counts the actors.
@@ -127,7 +132,7 @@ impl Clock {
     /// Counts the dots.
     #[must_use]
     pub fn dot_count(&self) -> u64 {
-        self.entries.iter().map(|(_, counters)| counters.count()).sum()
+        self.entries.iter().map(|(_, counters)| counters.count()).fold(0, u64::saturating_add)
     }
 
     /// Returns whether the clock is empty.
@@ -143,9 +148,9 @@ impl Clock {
         if self.entries.last().is_none_or(|(last, _)| *last < actor) {
             return Err(self.entries.len());
         }
-        for (at, (held, _)) in self.entries.iter().enumerate() {
-            if *held >= actor {
-                return if *held == actor { Ok(at) } else { Err(at) };
+        for (at, (other, _)) in self.entries.iter().enumerate() {
+            if *other >= actor {
+                return if *other == actor { Ok(at) } else { Err(at) };
             }
         }
         Err(self.entries.len())
@@ -178,11 +183,7 @@ mod tests {
     }
 
     fn dots(clock: &Clock) -> BTreeSet<Dot> {
-        let of = |(actor, counters): (Actor, &Counters)| {
-            let spans: Vec<Run> = counters.spans().collect();
-            spans.into_iter().flat_map(move |s| (s.first..=s.last).map(move |c| Dot::new(actor, c)))
-        };
-        clock.iter().flat_map(of).collect()
+        clock.dots().collect()
     }
 
     #[test]
@@ -201,13 +202,7 @@ mod tests {
             assert_eq!(dots(&both), &left & &right, "seed {seed}");
             assert_eq!(both, (&left & &right).into_iter().collect(), "seed {seed}");
             assert_eq!(mine.covers(&theirs), right.is_subset(&left), "seed {seed}");
-            let missing: BTreeSet<Dot> = mine
-                .difference(&theirs)
-                .into_iter()
-                .flat_map(|(actor, runs)| runs.into_iter().map(move |run| (actor, run)))
-                .flat_map(|(actor, run)| (run.first..=run.last).map(move |c| Dot::new(actor, c)))
-                .collect();
-            assert_eq!(missing, &left - &right, "seed {seed}");
+            assert_eq!(dots(&mine.difference(&theirs)), &left - &right, "seed {seed}");
             assert!(right.iter().all(|dot| mine.contains(*dot) == left.contains(dot)));
         }
     }

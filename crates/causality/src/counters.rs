@@ -107,10 +107,15 @@ impl Counters {
         other.spans().all(|span| self.covers_run(span))
     }
 
-    /// Returns the runs of counters that are here and not in `other`, ascending.
+    /// Returns the counters that are here and not in `other`.
     #[must_use]
-    pub fn difference(&self, other: &Self) -> Vec<Run> {
-        let mut missing = Vec::new();
+    pub fn difference(&self, other: &Self) -> Self {
+        let mut missing = Self::default();
+        // Runs are found in order, and never touch.
+        let mut push = |run: Run| match run.first {
+            1 => missing.base = run.last,
+            _ => missing.runs.push(run),
+        };
         for span in self.spans() {
             let mut first = span.first;
             for their in other.spans() {
@@ -121,7 +126,7 @@ impl Counters {
                     continue;
                 }
                 if their.first > first {
-                    missing.push(Run { first, last: their.first - 1 });
+                    push(Run { first, last: their.first - 1 });
                 }
                 first = their.last.saturating_add(1);
                 if first > span.last {
@@ -129,7 +134,7 @@ impl Counters {
                 }
             }
             if first <= span.last {
-                missing.push(Run { first, last: span.last });
+                push(Run { first, last: span.last });
             }
         }
         missing
@@ -169,6 +174,11 @@ impl Counters {
     pub fn spans(&self) -> impl Iterator<Item = Run> + '_ {
         let base = (self.base > 0).then_some(Run { first: 1, last: self.base });
         base.into_iter().chain(self.runs.iter().copied())
+    }
+
+    /// Iterates over the counters, ascending.
+    pub fn iter(&self) -> impl Iterator<Item = u64> + '_ {
+        self.spans().flat_map(|run| run.first..=run.last)
     }
 
     fn covers_run(&self, run: Run) -> bool {

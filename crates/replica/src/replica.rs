@@ -282,7 +282,7 @@ impl Replica {
     #[must_use]
     pub fn covers_except_retired(&self, clock: &Clock) -> bool {
         let missing = clock.difference(&self.state.whole_clock());
-        missing.iter().all(|(actor, _)| self.state.sealed.is_retired(*actor))
+        missing.iter().all(|(actor, _)| self.state.sealed.is_retired(actor))
     }
 
     /// Returns whether an operation is unapplied and would still be accepted.

@@ -192,8 +192,8 @@ impl Replica {
                 return Err(ReplicaError::OwnActor(actor));
             }
             let mine = self.state.counters(actor);
-            if let Some(extra) = mine.difference(counters).first() {
-                return Err(ReplicaError::Sealed { dot: Dot::new(actor, extra.first) });
+            if let Some(extra) = mine.difference(counters).iter().next() {
+                return Err(ReplicaError::Sealed { dot: Dot::new(actor, extra) });
             }
             if mine == *counters {
                 self.seal(store, actor, counters)?;

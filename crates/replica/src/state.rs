@@ -63,4 +63,9 @@ impl DurableState {
     pub(crate) fn floor(&self, actor: Actor) -> u64 {
         self.floors.get(&actor).copied().unwrap_or(0)
     }
+
+    /// Moves an actor's truncation point up to a counter, unless it is higher.
+    pub(crate) fn raise_floor(&mut self, actor: Actor, counter: u64) {
+        self.floors.insert(actor, counter.max(self.floor(actor)));
+    }
 }

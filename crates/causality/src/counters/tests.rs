@@ -51,8 +51,8 @@ fn agrees_with_a_plain_set() {
         assert_eq!(to_set(&both), &left & &right, "seed {seed}");
 
         let missing = mine.difference(&theirs);
-        let missing: BTreeSet<u64> = missing.iter().flat_map(|r| r.first..=r.last).collect();
-        assert_eq!(missing, &left - &right, "seed {seed}");
+        assert_canonical(&missing);
+        assert_eq!(to_set(&missing), &left - &right, "seed {seed}");
         assert_eq!(mine.covers(&theirs), right.is_subset(&left), "seed {seed}");
         assert_eq!(mine.count(), left.len() as u64, "seed {seed}");
         assert_eq!(mine.highest(), left.last().copied().unwrap_or(0), "seed {seed}");

@@ -6,17 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Actor, Clock, Dot, Dots, Millis, Run, Sealed};
+use causality::{Clock, Dot, Dots, Millis, Sealed};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
-use storage::{EntryId, Row, Store};
+use storage::{Row, Store};
 use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
 
 use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
 use crate::format::layout::put_group;
-use crate::format::{decode_record, record_cell};
 use crate::mutation::Mutation;
-use crate::read::inspect::entry_id;
 use crate::replica::{Condition, Replica};
 
 /// The result of applying groups.
@@ -36,7 +34,7 @@ pub(crate) type Missing = BTreeMap<(Order, OwnedCellAddress), Dots>;
 /// The dots that a requester has not applied.
 pub(crate) enum Missed {
     /// The dots, and the local retired actors if the requester's differ.
-    These { dots: Vec<(Actor, Vec<Run>)>, sealed: Option<Sealed> },
+    These { dots: Clock, sealed: Option<Sealed> },
     /// The retired actors differ, and the requester sent only their hash.
     Unknown,
 }
@@ -110,7 +108,7 @@ impl Replica {
         };
         let is_settled = |dot: Dot| moment.is_none_or(|moment| self.is_before(dot, moment));
         let mut missing = Missing::new();
-        if missing_dots.iter().any(|(actor, runs)| is_settled(Dot::new(*actor, runs[0].first))) {
+        if first_dots(&missing_dots).any(is_settled) {
             let Some(found) = self.group_by_cell(store, &missing_dots, |_| true)? else {
                 return Ok(OpsResponse::SnapshotNeeded);
             };
@@ -143,11 +141,9 @@ impl Replica {
     }
 
     /// Returns whether any missing operation has been truncated from the log.
-    pub(crate) fn is_any_truncated(&self, missing: &[(Actor, Vec<Run>)]) -> bool {
-        let is_short = |(actor, runs): &(Actor, Vec<Run>)| {
-            runs.first().is_some_and(|run| run.first <= self.state.floor(*actor))
-        };
-        missing.iter().any(is_short) && !self.is_mutated(Mutation::TruncatedMeansSuperseded)
+    pub(crate) fn is_any_truncated(&self, missing: &Clock) -> bool {
+        first_dots(missing).any(|dot| dot.counter <= self.state.floor(dot.actor))
+            && !self.is_mutated(Mutation::TruncatedMeansSuperseded)
     }
 
     /// Applies the groups of an answer, each as one batch.
@@ -262,7 +258,7 @@ impl Replica {
     pub(crate) fn group_by_cell(
         &self,
         store: &mut dyn Store,
-        missing: &[(Actor, Vec<Run>)],
+        missing: &Clock,
         is_wanted: impl Fn(CellAddress<'_>) -> bool,
     ) -> Result<Option<Missing>, ReplicaError> {
         let mut by_cell = Missing::new();
@@ -271,28 +267,18 @@ impl Replica {
             return Ok(None);
         }
         let is_forgiving = self.is_mutated(Mutation::TruncatedMeansSuperseded);
-        for (actor, runs) in missing {
-            for counter in runs.iter().flat_map(|run| run.first..=run.last) {
-                let id = EntryId { actor: actor.bits(), counter };
-                if !store.entry(self.shard, id, &mut record)? {
-                    if is_forgiving {
-                        continue;
-                    }
-                    return Ok(None);
-                }
-                let cell = record_cell(&record).map_err(|source| self.damaged("record", source))?;
-                if !is_wanted(cell) {
-                    continue;
-                }
-                let order = match cell.family() {
-                    Some(Family::Clear) if self.is_mutated(Mutation::ClearsLast) => {
-                        Order::AfterCells
-                    }
-                    Some(Family::Clear) => Order::Clear,
-                    _ => Order::Cell,
-                };
-                by_cell.entry((order, cell.into())).or_default().push(Dot::new(*actor, counter));
-            }
+        for dot in missing.dots() {
+            let cell = match self.logged_cell(store, dot, &mut record)? {
+                None if !is_forgiving => return Ok(None),
+                Some(cell) if is_wanted(cell) => cell,
+                _ => continue,
+            };
+            let order = match cell.family() {
+                Some(Family::Clear) if self.is_mutated(Mutation::ClearsLast) => Order::AfterCells,
+                Some(Family::Clear) => Order::Clear,
+                _ => Order::Cell,
+            };
+            by_cell.entry((order, cell.into())).or_default().push(dot);
         }
         Ok(Some(by_cell))
     }
@@ -331,16 +317,13 @@ impl Replica {
         let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
         let held = self.decode_row(&row)?;
         let mut members = Vec::with_capacity(dots.len());
-        let mut record = Vec::new();
-        for dot in dots {
-            let found = store.entry(self.shard, entry_id(*dot), &mut record)?;
-            assert!(found, "the entry was read when the missing dots were sorted");
-            let mut removed = Dots::new();
-            let op = decode_record(*dot, &record, &mut removed)
-                .map_err(|source| self.damaged("record", source))?;
-            let time = op.time;
-            let body = if is_trusted { body_to_send(&op, &held) } else { OwnedOp::from(&op).body };
-            members.push(Member { dot: *dot, time, removed: op.removed.into(), body });
+        for &dot in dots {
+            let member = self.read_logged(store, dot, |op| {
+                let body =
+                    if is_trusted { body_to_send(op, &held) } else { OwnedOp::from(op).body };
+                Member { dot, time: op.time, removed: op.removed.into(), body }
+            })?;
+            members.push(member.expect("the entry was read when the missing dots were sorted"));
         }
         Ok(Group { cell, members })
     }
@@ -365,6 +348,11 @@ pub enum SealedDetail {
     Hash,
     /// In full, after the peer replied that the hashes differ.
     Whole,
+}
+
+/// The first dot of each actor.
+fn first_dots(clock: &Clock) -> impl Iterator<Item = Dot> {
+    clock.iter().filter_map(|(actor, counters)| Some(Dot::new(actor, counters.iter().next()?)))
 }
 
 fn body_to_send(op: &cells::Op<'_>, held: &Cell<'_>) -> OwnedBody {

@@ -10,15 +10,14 @@
 //! The operations on a key are found in the log. While few are missing they are read one by one;
 //! after an outage, an index is built on the first request and kept up to date.
 
-use causality::{Actor, Clock, Counters, Dot, Run};
+use causality::{Actor, Clock, Counters, Dot};
 use cells::{CellAddress, Family, KeyAddress};
 use merkle::Depth;
-use storage::{EntryId, Store};
+use storage::Store;
 use wire::shard::{KeySum, OpsRequest, OpsResponse, Remaining};
 
 use crate::anti_entropy::exchange::{Missed, Missing};
 use crate::error::ReplicaError;
-use crate::format::record_cell;
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 
@@ -162,7 +161,7 @@ impl Replica {
     fn group_by_key(
         &mut self,
         store: &mut dyn Store,
-        missing: &[(Actor, Vec<Run>)],
+        missing: &Clock,
         keys: &[KeyAddress<'_>],
     ) -> Result<Option<Missing>, ReplicaError> {
         let is_clearless = self.is_mutated(Mutation::KeysWithoutClears);
@@ -176,33 +175,18 @@ impl Replica {
             };
             keys.iter().any(is_hit)
         };
-        if count(missing) <= self.settings.unlisted_max {
+        if missing.dot_count() <= self.settings.unlisted_max {
             return self.group_by_cell(store, missing, is_wanted);
         }
-        if self.is_any_truncated(missing) {
+        if self.is_any_truncated(missing) || !self.update_key_index(store, missing)? {
             return Ok(None);
         }
-        let missed = clock_of(missing);
-        if !self.update_key_index(store, &missed)? {
-            return Ok(None);
-        }
-        let mut dots: Vec<Dot> = self.by_key.clears.clone();
-        keys.iter().for_each(|key| dots.extend(self.by_key.of(*key)));
-        let unlisted = missed.difference(&self.by_key.listed);
-        dots.retain(|dot| missed.contains(*dot));
-        dots.sort_unstable();
-        dots.dedup();
-        let Some(mut found) = self.group_by_cell(store, &unlisted, is_wanted)? else {
-            return Ok(None);
-        };
-        for dot in dots {
-            let run = Run { first: dot.counter, last: dot.counter };
-            let one = [(dot.actor, vec![run])];
-            let Some(more) = self.group_by_cell(store, &one, is_wanted)? else { return Ok(None) };
-            more.into_iter().for_each(|(cell, dots)| found.entry(cell).or_default().extend(dots));
-        }
-        found.values_mut().for_each(|dots| dots.sort_unstable());
-        Ok(Some(found))
+        let index = &self.by_key;
+        let indexed =
+            index.clears.iter().copied().chain(keys.iter().flat_map(|key| index.of(*key)));
+        let mut candidates = missing.difference(&index.listed);
+        candidates.union(&indexed.filter(|dot| missing.contains(*dot)).collect());
+        self.group_by_cell(store, &candidates, is_wanted)
     }
 
     /// Updates the index if too many missing dots are not in it. Returns false if the log lacks an
@@ -213,24 +197,23 @@ impl Replica {
         missed: &Clock,
     ) -> Result<bool, ReplicaError> {
         self.by_key.idle_rounds = 0;
-        if count(&missed.difference(&self.by_key.listed)) <= self.settings.unlisted_max {
+        if missed.count_beyond(&self.by_key.listed) <= self.settings.unlisted_max {
             return Ok(true);
         }
         let mut record = Vec::new();
-        let held = self.state.whole_clock();
-        for (actor, runs) in held.difference(&self.by_key.listed) {
-            let floor = self.state.floor(actor);
-            for counter in runs.iter().flat_map(|run| run.first.max(floor + 1)..=run.last) {
-                let id = EntryId { actor: actor.bits(), counter };
-                if !store.entry(self.shard, id, &mut record)? {
-                    self.by_key = LogKeyIndex::default();
+        let applied = self.state.whole_clock();
+        for (actor, counters) in applied.difference(&self.by_key.listed).iter() {
+            let truncated = Counters::up_to(self.state.floor(actor));
+            for counter in counters.difference(&truncated).iter() {
+                let dot = Dot::new(actor, counter);
+                let Some(cell) = self.logged_cell(store, dot, &mut record)? else {
+                    self.drop_index();
                     return Ok(false);
-                }
-                let cell = record_cell(&record).map_err(|source| self.damaged("record", source))?;
-                self.by_key.add(cell, Dot::new(actor, counter));
+                };
+                self.by_key.add(cell, dot);
             }
         }
-        self.by_key.listed = held;
+        self.by_key.listed = applied;
         self.by_key.entries.sort();
         Ok(true)
     }
@@ -247,18 +230,4 @@ impl Replica {
             self.drop_index();
         }
     }
-}
-
-fn count(dots: &[(Actor, Vec<Run>)]) -> u64 {
-    dots.iter().flat_map(|(_, runs)| runs).map(|run| run.last - run.first + 1).sum()
-}
-
-fn clock_of(dots: &[(Actor, Vec<Run>)]) -> Clock {
-    let mut clock = Clock::new();
-    for (actor, runs) in dots {
-        let mut counters = Counters::default();
-        runs.iter().for_each(|run| counters.insert_run(*run));
-        clock.insert_all(*actor, &counters);
-    }
-    clock
 }

@@ -1,12 +1,12 @@
 //! Read-only access to raw cells and log entries, for tracing and for checkers.
 
 use causality::{Dot, Dots, HybridTime};
-use cells::{Body, Cell, CellAddress, OwnedOp};
+use cells::{Cell, CellAddress, Op, OwnedBody, OwnedOp};
 use storage::{EntryId, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{is_cell_column, scan_keys};
-use crate::format::{decode_cell, decode_record};
+use crate::format::{decode_cell, decode_record, record_cell};
 use crate::replica::Replica;
 use crate::tracking::conflicts::{Conflict, Conflicts};
 use crate::write::pending_clears::Clear;
@@ -38,14 +38,7 @@ impl Replica {
         store: &mut dyn Store,
         dot: Dot,
     ) -> Result<Option<HybridTime>, ReplicaError> {
-        let mut record = Vec::new();
-        if !store.entry(self.shard, entry_id(dot), &mut record)? {
-            return Ok(None);
-        }
-        let mut removed = Dots::new();
-        let op = decode_record(dot, &record, &mut removed)
-            .map_err(|source| self.damaged("record", source))?;
-        Ok(Some(op.time))
+        self.read_logged(store, dot, |op| op.time)
     }
 
     /// Returns the counts of concurrent writes.
@@ -69,14 +62,37 @@ impl Replica {
     /// # Errors
     /// The record is malformed or the store failed.
     pub fn logged(&self, store: &mut dyn Store, dot: Dot) -> Result<Option<OwnedOp>, ReplicaError> {
+        let op = self.read_logged(store, dot, |op| OwnedOp::from(op))?;
+        Ok(op.filter(|op| !matches!(op.body, OwnedBody::Dead { .. })))
+    }
+
+    /// Hands an operation of the log to `see`; `None` if the log does not have it.
+    pub(crate) fn read_logged<T>(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+        see: impl FnOnce(&Op<'_>) -> T,
+    ) -> Result<Option<T>, ReplicaError> {
         let (mut record, mut removed) = (Vec::new(), Dots::new());
         if !store.entry(self.shard, entry_id(dot), &mut record)? {
             return Ok(None);
         }
         let op = decode_record(dot, &record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
-        let is_whole = !matches!(op.body, Body::Dead { .. });
-        Ok(is_whole.then(|| OwnedOp::from(&op)))
+        Ok(Some(see(&op)))
+    }
+
+    /// Reads an operation of the log into `record`, and returns only its cell.
+    pub(crate) fn logged_cell<'a>(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+        record: &'a mut Vec<u8>,
+    ) -> Result<Option<CellAddress<'a>>, ReplicaError> {
+        if !store.entry(self.shard, entry_id(dot), record)? {
+            return Ok(None);
+        }
+        record_cell(record).map(Some).map_err(|source| self.damaged("record", source))
     }
 
     pub(crate) fn for_each_row(

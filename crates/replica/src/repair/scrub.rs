@@ -8,11 +8,10 @@
 use causality::{Clock, HybridTime, Millis};
 use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::{Digest, Tree};
-use storage::{EntryId, Store};
+use storage::Store;
 use wire::shard::{Reinstate, StateVersion, Summary};
 
 use crate::error::ReplicaError;
-use crate::format::record_cell;
 use crate::index::totals::{Totals, TotalsBuilder};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
@@ -220,25 +219,18 @@ impl Replica {
         clock: &Clock,
     ) -> Result<bool, ReplicaError> {
         let unknown = self.state.whole_clock().difference(clock);
-        let count = unknown.iter().flat_map(|(_, runs)| runs).map(|run| run.last - run.first + 1);
-        if count.fold(0, u64::saturating_add) > UNKNOWN_COUNT_MAX {
+        if unknown.dot_count() > UNKNOWN_COUNT_MAX {
             return Ok(true);
         }
         let mut record = Vec::new();
-        for (actor, runs) in unknown {
-            for counter in runs.iter().flat_map(|run| run.first..=run.last) {
-                let id = EntryId { actor: actor.bits(), counter };
-                // A truncated entry may have touched any cell.
-                if counter <= self.state.floor(actor)
-                    || !store.entry(self.shard, id, &mut record)?
-                {
-                    return Ok(true);
-                }
-                let touched =
-                    record_cell(&record).map_err(|source| self.damaged("record", source))?;
-                if touched == cell || is_clear_of(touched, cell) {
-                    return Ok(true);
-                }
+        for dot in unknown.dots() {
+            // A truncated entry may have touched any cell.
+            let may_touch = dot.counter <= self.state.floor(dot.actor)
+                || self
+                    .logged_cell(store, dot, &mut record)?
+                    .is_none_or(|touched| touched == cell || is_clear_of(touched, cell));
+            if may_touch {
+                return Ok(true);
             }
         }
         Ok(false)

@@ -11,12 +11,11 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Actor, Clock, Counters, Dot, Dots, Millis, Sealed};
+use causality::{Clock, Dot, Dots, Millis, Sealed};
 use cells::{Body, CellAddress, Insert, Op, OwnedBody, OwnedOp, Version};
 use storage::Store;
 
 use crate::error::ReplicaError;
-use crate::format::decode_record;
 use crate::read::inspect::entry_id;
 use crate::replica::Replica;
 
@@ -38,10 +37,7 @@ impl Replica {
             if self.state.sealed.is_retired(actor) || actor == self.me {
                 continue;
             }
-            let mut extra = Counters::default();
-            let runs = self.state.counters(actor).difference(counters);
-            runs.into_iter().for_each(|run| extra.insert_run(run));
-            uncounted.insert_all(actor, &extra);
+            uncounted.insert_all(actor, &self.state.counters(actor).difference(counters));
         }
         uncounted
     }
@@ -63,7 +59,7 @@ impl Replica {
         let mut live = self.unlogged_versions(store, uncounted)?;
         let mut reminted = Reminted::default();
         for (actor, counters) in uncounted.iter() {
-            for dot in dots(actor, counters) {
+            for dot in counters.iter().map(|counter| Dot::new(actor, counter)) {
                 let old = match live.remove(&dot) {
                     Some(old) => Some(old),
                     None => self.repeat_logged(store, dot)?,
@@ -92,13 +88,10 @@ impl Replica {
                 }
             }
             if let Some(held) = self.state.applied.remove(actor) {
-                let mut rest = Counters::default();
-                held.difference(counters).into_iter().for_each(|run| rest.insert_run(run));
-                self.state.applied.insert_all(actor, &rest);
+                self.state.applied.insert_all(actor, &held.difference(counters));
             }
             store.forget(self.shard, actor.bits(), counters.highest())?;
-            let floor = self.state.floors.entry(actor).or_default();
-            *floor = counters.highest().max(*floor);
+            self.state.raise_floor(actor, counters.highest());
         }
         // This is the only place where a clock shrinks, so caches derived from it are invalid.
         self.cached_hash = None;
@@ -129,12 +122,12 @@ impl Replica {
     ) -> Result<BTreeMap<Dot, OwnedOp>, ReplicaError> {
         let (mut beyond, mut live) = (Clock::new(), BTreeMap::new());
         let mut record = Vec::new();
-        for dot in uncounted.iter().flat_map(|(actor, counters)| dots(actor, counters)) {
+        for dot in uncounted.dots() {
             if !store.entry(self.shard, entry_id(dot), &mut record)? {
                 beyond.insert(dot);
             }
         }
-        if beyond.dot_count() == 0 {
+        if beyond.is_empty() {
             return Ok(live);
         }
         self.for_each_cell(store, &mut |cell, held| {
@@ -154,30 +147,19 @@ impl Replica {
         store: &mut dyn Store,
         dot: Dot,
     ) -> Result<Option<OwnedOp>, ReplicaError> {
-        let (mut record, mut removed) = (Vec::new(), Dots::new());
-        if !store.entry(self.shard, entry_id(dot), &mut record)? {
+        let Some(mut op) = self.read_logged(store, dot, |op| OwnedOp::from(op))? else {
             return Ok(None);
-        }
-        let old = decode_record(dot, &record, &mut removed)
-            .map_err(|source| self.damaged("record", source))?;
-        let row = self.read_row(store, old.cell)?;
-        let held = self.decode_row(&row)?;
-        let mut superseded = Dots::from_slice(old.removed);
-        let body = match (old.body, held.version(dot)) {
-            (Body::Clear(covered), _) => Body::Clear(covered),
+        };
+        let row = self.read_row(store, op.cell.borrow())?;
+        match (&op.body, self.decode_row(&row)?.version(dot)) {
+            (OwnedBody::Clear(_), _) => {}
             (_, Some(live)) => {
-                superseded.push(dot);
-                Body::Insert(Insert { payload: live.payload, expiry: live.expiry })
+                op.removed.push(dot);
+                op.body = OwnedBody::Insert { payload: live.payload.into(), expiry: live.expiry };
             }
             // What it inserted is gone from here, by an operation, a clear or its expiry.
-            (_, None) => Body::Remove,
-        };
-        let (time, cell) = (old.time, old.cell);
-        Ok(Some(OwnedOp::from(&Op { dot, time, cell, removed: &superseded, body })))
+            (_, None) => op.body = OwnedBody::Remove,
+        }
+        Ok(Some(op))
     }
-}
-
-fn dots(actor: Actor, counters: &Counters) -> impl Iterator<Item = Dot> {
-    let counters = counters.spans().flat_map(|run| run.first..=run.last);
-    counters.map(move |counter| Dot::new(actor, counter))
 }

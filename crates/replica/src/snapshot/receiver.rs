@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Clock, Dot, Millis, Run};
+use causality::{Clock, Counters, Dot, Millis};
 use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::HashRange;
 use storage::{ScanControl, Store};
@@ -177,7 +177,7 @@ impl Replica {
 
     /// Finds a dot that one side has although the other sealed its actor without it.
     fn uncounted_with(&self, opened: &SnapshotOpened) -> Option<Dot> {
-        let first = |actor, extra: &[Run]| extra.first().map(|run| Dot::new(actor, run.first));
+        let first = |actor, extra: &Counters| Some(Dot::new(actor, extra.iter().next()?));
         let here = opened.sealed.iter().find_map(|(actor, theirs)| {
             first(actor, &self.state.counters(actor).difference(theirs))
         });
@@ -251,10 +251,8 @@ impl Replica {
     /// Raises the truncation points over the dots that arrived without log entries.
     fn raise_truncation_points(&mut self, theirs: &Clock) {
         let mine = self.state.whole_clock();
-        for (actor, runs) in theirs.difference(&mine) {
-            let highest = runs.last().map_or(0, |run| run.last);
-            let floor = self.state.floors.entry(actor).or_default();
-            *floor = highest.max(*floor);
+        for (actor, counters) in theirs.difference(&mine).iter() {
+            self.state.raise_floor(actor, counters.highest());
         }
     }
 

@@ -7,12 +7,13 @@ use std::borrow::Cow;
 
 use causality::{Dot, Dots, Millis};
 use cells::{Body, Cell, CellAddress, Facts, KeyAddress, Op, apply};
-use storage::{EntryId, Row, Store};
+use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::put_group;
 use crate::format::{decode_record, encode_cell, encode_record};
 use crate::mutation::Mutation;
+use crate::read::inspect::entry_id;
 use crate::replica::{Condition, Replica};
 use crate::state::DurableState;
 use crate::write::edit::{CellSummary, Edit, Target};
@@ -103,7 +104,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let mut record = std::mem::take(&mut self.scratch.record);
         encode_record(op, &mut record);
-        let id = EntryId { actor: op.dot.actor.bits(), counter: op.dot.counter };
+        let id = entry_id(op.dot);
         let appended = store.append(self.shard, id, &record);
         self.scratch.record = record;
         appended?;
@@ -290,7 +291,7 @@ impl Replica {
     /// Fails with `Equivocation` if the log has a different operation under the same dot. The
     /// payload of a dead version is unavailable and is not compared.
     fn check_same(&mut self, store: &mut dyn Store, op: &Op<'_>) -> Result<(), ReplicaError> {
-        let id = EntryId { actor: op.dot.actor.bits(), counter: op.dot.counter };
+        let id = entry_id(op.dot);
         let mut record = std::mem::take(&mut self.scratch.record);
         let found = store.entry(self.shard, id, &mut record);
         let outcome = self.compare(found, op, &record);

@@ -69,13 +69,12 @@ fn lacking((process, mine): &Held<'_>, (peer, theirs): &Held<'_>) -> u64 {
     let mut count = 0;
     for (shard, clock) in mine {
         let Ok(at) = theirs.binary_search_by_key(shard, |(shard, _)| *shard) else { continue };
-        for (actor, runs) in clock.difference(&theirs[at].1) {
+        for (actor, counters) in clock.difference(&theirs[at].1).iter() {
             if actor.node() != me || node::is_fallback_actor(actor) || node::is_late_actor(actor) {
                 continue;
             }
             // An actor that the peer has retired is not in its open clock.
-            let counters = runs.into_iter().flat_map(|run| run.first..=run.last);
-            let dots = counters.map(|counter| causality::Dot::new(actor, counter));
+            let dots = counters.iter().map(|counter| causality::Dot::new(actor, counter));
             count += dots.filter(|dot| !peer.has_applied(*shard, *dot)).count() as u64;
         }
     }

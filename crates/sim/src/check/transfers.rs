@@ -117,7 +117,7 @@ impl Transfers {
                 let process = world.machines[at].process.as_ref();
                 process.is_none_or(|process| process.has_retired(shard, actor))
             };
-            if held.is_none() || !missing.iter().all(|(actor, _)| is_renamed(*actor)) {
+            if held.is_none() || !missing.iter().all(|(actor, _)| is_renamed(actor)) {
                 let held = held.map_or_else(|| "nothing".into(), describe::clock);
                 let (to, gave) = (owner.0, describe::clock(clock));
                 return Err(format!(
