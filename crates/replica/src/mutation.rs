@@ -149,11 +149,8 @@ impl Replica {
         address: CellAddress<'_>,
         dot: causality::Dot,
     ) {
-        let held = self.read_row(store, address).expect("a store in memory");
-        let old = crate::format::decode_cell(&held).expect("the row was written whole");
-        let mut new = old.clone();
-        new.take(dot).expect("the version is live");
-        self.replace_cell(store, address, &old, &new).expect("a store in memory");
+        let lose = |_: &Self, cell: &mut Cell<'_>| _ = cell.take(dot).expect("the version is live");
+        self.update_cell(store, address, lose).expect("a store in memory");
     }
 }
 
@@ -165,8 +162,7 @@ pub fn lose_version(
     address: CellAddress<'_>,
     dot: causality::Dot,
 ) {
-    let mut group = Vec::new();
-    crate::format::layout::put_group(address.key, &mut group);
+    let group = crate::format::layout::group_of(address.key);
     let at = storage::Row { shard, group: &group, column: address.column };
     let held = store.get(at).expect("a store in memory").expect("the row is there").to_vec();
     let mut cell = crate::format::decode_cell(&held).expect("the row was written whole");
@@ -179,8 +175,7 @@ pub fn lose_version(
 /// Corrupts a row directly in the store, bypassing the replica.
 #[cfg(feature = "mutation")]
 pub fn garble(store: &mut dyn storage::Store, shard: u16, address: CellAddress<'_>) {
-    let mut group = Vec::new();
-    crate::format::layout::put_group(address.key, &mut group);
+    let group = crate::format::layout::group_of(address.key);
     let at = storage::Row { shard, group: &group, column: address.column };
     store.put(at, &[0xff]).expect("a store in memory");
 }

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Counters, Dot, NodeId, Sealed};
 use cells::OwnedCellAddress;
-use storage::{Row, ScanControl, Store};
+use storage::{ScanControl, Store};
 use wire::shard::Sealing;
 
 use crate::error::ReplicaError;
@@ -346,12 +346,10 @@ impl Replica {
         store: &mut dyn Store,
         keep: impl Fn(&Self, Dot) -> bool,
     ) -> Result<(), ReplicaError> {
-        for cell in self.cells_with_gone(store)? {
-            let bytes = self.read_row(store, cell.borrow())?;
-            let old = self.decode_row(&bytes)?;
-            let mut new = old.clone();
-            new.gone.retain(|dot| keep(self, *dot));
-            self.replace_cell(store, cell.borrow(), &old, &new)?;
+        for address in self.cells_with_gone(store)? {
+            self.update_cell(store, address.borrow(), |replica, cell| {
+                cell.gone.retain(|dot| keep(replica, *dot));
+            })?;
         }
         Ok(())
     }
@@ -361,18 +359,10 @@ impl Replica {
         store: &mut dyn Store,
     ) -> Result<Vec<OwnedCellAddress>, ReplicaError> {
         let mut cells = Vec::new();
-        let mut failed = Ok(());
-        let from = Row { shard: self.shard, group: Index::Gone.group(), column: &[] };
-        store.scan_group(from, &mut |column, _| match read_index_cell(column) {
-            Ok(cell) => {
-                cells.push(cell.into());
-                ScanControl::Continue
-            }
-            Err(source) => {
-                failed = Err(self.damaged("gone index", source));
-                ScanControl::Stop
-            }
+        self.scan_index(store, Index::Gone, &[], |column| {
+            cells.push(read_index_cell(column)?.into());
+            Ok(ScanControl::Continue)
         })?;
-        failed.map(|()| cells)
+        Ok(cells)
     }
 }

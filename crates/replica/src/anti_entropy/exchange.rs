@@ -13,7 +13,7 @@ use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart}
 
 use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
-use crate::format::layout::put_group;
+use crate::format::layout::group_of;
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
 
@@ -334,8 +334,7 @@ impl Replica {
         store: &mut dyn Store,
         cell: CellAddress<'_>,
     ) -> Result<Vec<u8>, ReplicaError> {
-        let mut group = Vec::new();
-        put_group(cell.key, &mut group);
+        let group = group_of(cell.key);
         let at = Row { shard: self.shard, group: &group, column: cell.column };
         Ok(store.get(at)?.map_or_else(|| vec![0], <[u8]>::to_vec))
     }

@@ -61,6 +61,13 @@ pub(crate) fn put_group(key: KeyAddress<'_>, out: &mut Vec<u8>) -> u64 {
     hash
 }
 
+/// Returns the group of a key.
+pub(crate) fn group_of(key: KeyAddress<'_>) -> Vec<u8> {
+    let mut group = Vec::new();
+    put_group(key, &mut group);
+    group
+}
+
 /// The first group of a keyspace whose key hash is at least `hash`.
 pub(crate) fn first_group(keyspace: Keyspace, hash: u64) -> Vec<u8> {
     let mut group = keyspace.0.to_be_bytes().to_vec();

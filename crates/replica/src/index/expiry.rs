@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use causality::Millis;
 use cells::types::KeyExpiry;
-use cells::{CellAddress, Family, KeyAddress, Keyspace};
+use cells::{Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
@@ -71,28 +71,32 @@ impl Replica {
     ) -> Result<Vec<Expiration>, ReplicaError> {
         let mut expirations = Vec::new();
         let first = from.map_or(0, |from| from.0.saturating_add(1)).to_be_bytes();
-        for (index, read) in [
-            (Index::Expiry, read_version_expiry as ReadExpiry),
-            (Index::KeyExpiry, |column| read_key_expiry_column(column).map(Some)),
-        ] {
-            let (mut failed, mut left) = (Ok(()), count_max);
-            let at = Row { shard: self.shard, group: index.group(), column: &first };
-            store.scan_group(at, &mut |column, _| {
-                match read(column) {
-                    Ok(Some((at, _))) if at > until || left == 0 => return ScanControl::Stop,
-                    Ok(Some((at, KeyAddress { keyspace, key }))) if is_wanted(keyspace) => {
-                        expirations.push(Expiration { at, keyspace, key: key.to_vec() });
-                        left -= 1;
-                    }
-                    Ok(_) => {}
-                    Err(source) => {
-                        failed = Err(self.damaged("index of ends", source));
-                        return ScanControl::Stop;
-                    }
+        for index in [Index::Expiry, Index::KeyExpiry] {
+            let mut left = count_max;
+            self.scan_index(store, index, &first, |column| {
+                let (at, KeyAddress { keyspace, key }) = match index {
+                    Index::KeyExpiry => read_key_expiry_column(column)?,
+                    _ => match read_expiry_column(column)? {
+                        (at, cell)
+                            if matches!(
+                                cell.family(),
+                                Some(Family::Register | Family::MapField)
+                            ) =>
+                        {
+                            (at, cell.key)
+                        }
+                        _ => return Ok(ScanControl::Continue),
+                    },
+                };
+                if at > until || left == 0 {
+                    return Ok(ScanControl::Stop);
                 }
-                ScanControl::Continue
+                if is_wanted(keyspace) {
+                    expirations.push(Expiration { at, keyspace, key: key.to_vec() });
+                    left -= 1;
+                }
+                Ok(ScanControl::Continue)
             })?;
-            failed?;
         }
         expirations.sort_unstable();
         Ok(expirations)
@@ -124,15 +128,4 @@ impl Replica {
         let Some(bytes) = store.get(at)? else { return Ok(None) };
         Ok(KeyExpiry::of(&self.decode_row(bytes)?).ok())
     }
-}
-
-/// Reads a key and its expiry from an index row, if the row is relevant.
-type ReadExpiry = fn(&[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError>;
-
-fn read_version_expiry(
-    column: &[u8],
-) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {
-    let (at, cell) = read_expiry_column(column)?;
-    let CellAddress { key, .. } = cell;
-    Ok(matches!(cell.family(), Some(Family::Register | Family::MapField)).then_some((at, key)))
 }

@@ -10,8 +10,6 @@ use cells::{Cell, CellAddress, Family, KeyAddress, ReadControl};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::METADATA_COLUMN;
-use crate::index::key_metadata::KeyMetadata;
 use crate::read::reader::Reader;
 use crate::replica::Replica;
 use crate::write::edit::{Edit, Listed};
@@ -58,13 +56,8 @@ impl Replica {
 
     /// Whether the key has no increments and no expiry record, so that written scores are final.
     fn has_written_scores(&self, store: &mut dyn Store, group: &[u8]) -> bool {
-        let metadata = store.get(Row { shard: self.shard, group, column: METADATA_COLUMN });
-        let metadata = metadata
-            .ok()
-            .map(|bytes| bytes.map_or(Ok(KeyMetadata::default()), KeyMetadata::decode));
-        let counts = |metadata: &KeyMetadata, family| metadata.count(family) > 0;
-        metadata.and_then(Result::ok).is_some_and(|metadata| {
-            !counts(&metadata, Family::ZsetCount) && !counts(&metadata, Family::KeyExpiry)
+        self.read_metadata(store, group).is_ok_and(|metadata| {
+            metadata.count(Family::ZsetCount) == 0 && metadata.count(Family::KeyExpiry) == 0
         })
     }
 

@@ -11,7 +11,7 @@ use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::METADATA_COLUMN;
+use crate::format::layout::{METADATA_COLUMN, REGISTER};
 use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Edit, Listed};
@@ -281,8 +281,7 @@ impl Replica {
     }
 
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
-        let column = [Family::Register as u8];
-        let Some(bytes) = store.get(Row { shard: self.shard, group, column: &column })? else {
+        let Some(bytes) = store.get(Row { shard: self.shard, group, column: REGISTER })? else {
             return Ok(false);
         };
         let cell = self.decode_row(bytes)?;

@@ -2,10 +2,11 @@
 
 use causality::{Dot, Dots, HybridTime};
 use cells::{Cell, CellAddress, Op, OwnedBody, OwnedOp};
-use storage::{EntryId, ScanControl, Store};
+use codec::DecodeError;
+use storage::{EntryId, Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::{is_cell_column, scan_keys};
+use crate::format::layout::{Index, is_cell_column, scan_keys};
 use crate::format::{decode_cell, decode_record, record_cell};
 use crate::replica::Replica;
 use crate::tracking::conflicts::{Conflict, Conflicts};
@@ -117,5 +118,24 @@ impl Replica {
             }
         })?;
         failed
+    }
+
+    /// Visits the columns of an index from one on; what `visit` cannot decode is damage.
+    pub(crate) fn scan_index(
+        &self,
+        store: &mut dyn Store,
+        index: Index,
+        from: &[u8],
+        mut visit: impl FnMut(&[u8]) -> Result<ScanControl, DecodeError>,
+    ) -> Result<(), ReplicaError> {
+        let mut last = Ok(ScanControl::Stop);
+        store.scan_group(
+            Row { shard: self.shard, group: index.group(), column: from },
+            &mut |column, _| {
+                last = visit(column);
+                last.unwrap_or(ScanControl::Stop)
+            },
+        )?;
+        last.map(drop).map_err(|source| self.damaged("index", source))
     }
 }

@@ -3,11 +3,12 @@
 
 use causality::Millis;
 use cells::{Family, KeyAddress, Keyspace};
-use storage::{Row, ScanControl, Store};
+use storage::{ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{
-    Index, METADATA_COLUMN, first_group, put_group, read_key_expiry_column, scan_keys, successor,
+    Index, METADATA_COLUMN, VisitRow, first_group, group_of, read_key_expiry_column, scan_keys,
+    split_group, successor,
 };
 use crate::index::key_metadata::KeyMetadata;
 use crate::replica::Replica;
@@ -55,36 +56,22 @@ impl Replica {
         count_max: usize,
     ) -> Result<Leftovers, ReplicaError> {
         let first = first_group(Keyspace::OWN, 0);
-        let mut from = Some(from.unwrap_or(&first).to_vec());
         let (mut found, mut failed) = (Leftovers::default(), Ok(()));
-        let (mut last, mut rows): (Vec<u8>, u32) = (Vec::new(), 0);
-        while let Some(start) = from.take() {
-            scan_keys(store, self.shard, &start, &mut |row, (key, _), value| {
-                if row.group == last {
-                    rows += 1;
-                    if rows < ROWS_MAX {
-                        return ScanControl::Continue;
-                    }
-                    from = Some(successor(&last));
-                    return ScanControl::Stop;
+        self.scan_first_rows(store, from.unwrap_or(&first), &mut |row, (key, _), value| {
+            if found.passed == count_max {
+                found.next = Some(row.group.to_vec());
+                return ScanControl::Stop;
+            }
+            found.passed += 1;
+            // Only a plain string has no metadata row, and it has no leftovers.
+            if row.column == METADATA_COLUMN {
+                match KeyMetadata::decode(value) {
+                    Ok(metadata) => found.keys.extend(leftover(row.group, key, &metadata)),
+                    Err(source) => failed = Err(self.damaged("head", source)),
                 }
-                if found.passed == count_max {
-                    found.next = Some(row.group.to_vec());
-                    return ScanControl::Stop;
-                }
-                (found.passed, rows) = (found.passed + 1, 0);
-                last.clear();
-                last.extend_from_slice(row.group);
-                // Only a plain string has no metadata row, and it has no leftovers.
-                if row.column == METADATA_COLUMN {
-                    match KeyMetadata::decode(value) {
-                        Ok(metadata) => found.keys.extend(leftover(row.group, key, &metadata)),
-                        Err(source) => failed = Err(self.damaged("head", source)),
-                    }
-                }
-                ScanControl::Continue
-            })?;
-        }
+            }
+            ScanControl::Continue
+        })?;
         failed.map(|()| found)
     }
 
@@ -99,30 +86,23 @@ impl Replica {
         (from, until): (&[u8], Millis),
         count_max: usize,
     ) -> Result<(Vec<Leftover>, Option<Vec<u8>>), ReplicaError> {
-        let (mut columns, mut next) = (Vec::new(), None);
-        let at = Row { shard: self.shard, group: Index::KeyExpiry.group(), column: from };
-        store.scan_group(at, &mut |column, _| {
-            if columns.len() == count_max {
+        let (mut groups, mut next) = (Vec::new(), None);
+        self.scan_index(store, Index::KeyExpiry, from, |column| {
+            if groups.len() == count_max {
                 next = Some(column.to_vec());
-                return ScanControl::Stop;
+                return Ok(ScanControl::Stop);
             }
-            if read_key_expiry_column(column).is_ok_and(|(end, _)| end > until) {
-                return ScanControl::Stop;
+            let (expiry, key) = read_key_expiry_column(column)?;
+            if expiry > until {
+                return Ok(ScanControl::Stop);
             }
-            columns.push(column.to_vec());
-            ScanControl::Continue
+            groups.push(group_of(key));
+            Ok(ScanControl::Continue)
         })?;
-        let mut found = Vec::with_capacity(columns.len());
-        for column in &columns {
-            let read = read_key_expiry_column(column);
-            let (_, key) = read.map_err(|source| self.damaged("index of ends", source))?;
-            let mut group = Vec::new();
-            put_group(key, &mut group);
-            let metadata =
-                store.get(Row { shard: self.shard, group: &group, column: METADATA_COLUMN })?;
-            let Some(metadata) = metadata.map(KeyMetadata::decode) else { continue };
-            let metadata = metadata.map_err(|source| self.damaged("head", source))?;
-            found.extend(leftover(&group, key, &metadata));
+        let mut found = Vec::with_capacity(groups.len());
+        for group in &groups {
+            let (key, _) = split_group(group).expect("it is the group of a key");
+            found.extend(leftover(group, key, &self.read_metadata(store, group)?));
         }
         Ok((found, next))
     }
@@ -138,29 +118,9 @@ impl Replica {
         from_hash: u64,
         visit: &mut dyn FnMut(&[u8], u64) -> ScanControl,
     ) -> Result<(), ReplicaError> {
-        let mut from = Some(first_group(keyspace, from_hash));
-        let mut last: Vec<u8> = Vec::new();
-        while let Some(start) = from.take() {
-            let mut rows = 0;
-            scan_keys(store, self.shard, &start, &mut |row, (key, hash), _| {
-                if key.keyspace != keyspace {
-                    return ScanControl::Stop;
-                }
-                if row.group != last {
-                    rows = 0;
-                    last.clear();
-                    last.extend_from_slice(row.group);
-                    return visit(key.key, hash);
-                }
-                rows += 1;
-                if rows < ROWS_MAX {
-                    return ScanControl::Continue;
-                }
-                from = Some(successor(&last));
-                ScanControl::Stop
-            })?;
-        }
-        Ok(())
+        self.scan_first_rows(store, &first_group(keyspace, from_hash), &mut |_, (key, hash), _| {
+            if key.keyspace == keyspace { visit(key.key, hash) } else { ScanControl::Stop }
+        })
     }
 
     /// Returns whether any key of a keyspace has rows.
@@ -178,6 +138,33 @@ impl Replica {
             ScanControl::Stop
         })?;
         Ok(has_any)
+    }
+
+    /// Visits the first row of each key, from a group on.
+    fn scan_first_rows(
+        &self,
+        store: &mut dyn Store,
+        from: &[u8],
+        visit: &mut VisitRow<'_>,
+    ) -> Result<(), ReplicaError> {
+        let mut from = Some(from.to_vec());
+        let (mut last, mut rows) = (Vec::new(), 0);
+        while let Some(start) = from.take() {
+            scan_keys(store, self.shard, &start, &mut |row, key, bytes| {
+                if row.group != last {
+                    rows = 0;
+                    row.group.clone_into(&mut last);
+                    return visit(row, key, bytes);
+                }
+                rows += 1;
+                if rows < ROWS_MAX {
+                    return ScanControl::Continue;
+                }
+                from = Some(successor(&last));
+                ScanControl::Stop
+            })?;
+        }
+        Ok(())
     }
 }
 

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Dot, Dots, Millis, Sealed};
-use cells::{Body, CellAddress, Insert, Op, OwnedBody, OwnedOp, Version};
+use cells::{Body, Insert, Op, OwnedBody, OwnedOp, Version};
 use storage::Store;
 
 use crate::error::ReplicaError;
@@ -68,7 +68,7 @@ impl Replica {
                 reminted.count += 1;
                 match derive_dot(dot) {
                     Some(known) if self.state.is_applied(known) => {
-                        self.drop_version(store, old.cell.borrow(), dot)?;
+                        self.update_cell(store, old.cell.borrow(), |_, cell| _ = cell.take(dot))?;
                     }
                     Some(dot) if self.may_arrive(dot) => {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
@@ -97,20 +97,6 @@ impl Replica {
         self.cached_hash = None;
         self.drop_index();
         Ok(reminted)
-    }
-
-    /// Drops a version whose operation is already applied under its new dot.
-    fn drop_version(
-        &mut self,
-        store: &mut dyn Store,
-        cell: CellAddress<'_>,
-        dot: Dot,
-    ) -> Result<(), ReplicaError> {
-        let row = self.read_row(store, cell)?;
-        let old = self.decode_row(&row)?;
-        let mut new = old.clone();
-        new.live.retain(|version| version.dot != dot);
-        self.replace_cell(store, cell, &old, &new)
     }
 
     /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for

@@ -14,7 +14,7 @@ use wire::shard::{
 };
 
 use crate::error::ReplicaError;
-use crate::format::layout::{first_group, is_cell_column, put_group, scan_keys, split_group};
+use crate::format::layout::{first_group, group_of, is_cell_column, scan_keys, split_group};
 use crate::mutation::Mutation;
 use crate::repair::scrub::Scrubbed;
 use crate::replica::Replica;
@@ -156,8 +156,7 @@ pub(crate) fn state_version(version: &Version<'_>, detail: Detail) -> StateVersi
 
 /// The group and column of a cell's row.
 fn row_of(cell: &OwnedCellAddress) -> (Vec<u8>, Vec<u8>) {
-    let mut group = Vec::new();
-    put_group(cell.borrow().key, &mut group);
+    let group = group_of(cell.borrow().key);
     (group, cell.column.to_vec())
 }
 

@@ -6,7 +6,7 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{Index, first_group, is_cell_column, put_group, scan_keys, successor};
+use crate::format::layout::{Index, first_group, group_of, is_cell_column, scan_keys, successor};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::write::pending_clears::Clear;
@@ -152,8 +152,7 @@ impl Replica {
             scan_keyspace(store, self.shard, clear.keyspace, &mut look)?;
         } else {
             let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
-            let mut group = Vec::new();
-            put_group(key, &mut group);
+            let group = group_of(key);
             let (first, last) = range.split_at(range.len() / 2);
             let from = Row { shard: self.shard, group: &group, column: first };
             store.scan_group(from, &mut |column, bytes| {

@@ -128,6 +128,20 @@ impl Edit {
 }
 
 impl Replica {
+    /// Reads a cell, lets `change` alter it, and writes it back.
+    pub(crate) fn update_cell(
+        &mut self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        change: impl FnOnce(&Self, &mut Cell<'_>),
+    ) -> Result<(), ReplicaError> {
+        let row = self.read_row(store, address)?;
+        let old = self.decode_row(&row)?;
+        let mut new = old.clone();
+        change(self, &mut new);
+        self.replace_cell(store, address, &old, &new)
+    }
+
     /// Replaces a cell's row and everything derived from it.
     pub(crate) fn replace_cell(
         &mut self,

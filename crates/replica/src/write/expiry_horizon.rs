@@ -8,7 +8,7 @@
 
 use causality::Millis;
 use cells::{Body, Op, OwnedCellAddress};
-use storage::{Row, ScanControl, Store};
+use storage::{ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{Index, read_expiry_column};
@@ -70,12 +70,19 @@ impl Replica {
         if horizon <= self.state.horizon {
             return Ok(());
         }
-        for cell in self.cells_expired_by(store, horizon)? {
-            let bytes = self.read_row(store, cell.borrow())?;
-            let old = self.decode_row(&bytes)?;
-            let mut new = old.clone();
-            new.live.retain(|version| !version.is_expired(horizon));
-            self.replace_cell(store, cell.borrow(), &old, &new)?;
+        let mut expired: Vec<OwnedCellAddress> = Vec::new();
+        self.scan_index(store, Index::Expiry, &[], |column| {
+            let (expiry, address) = read_expiry_column(column)?;
+            if expiry > horizon {
+                return Ok(ScanControl::Stop);
+            }
+            expired.push(address.into());
+            Ok(ScanControl::Continue)
+        })?;
+        for address in expired {
+            self.update_cell(store, address.borrow(), |_, cell| {
+                cell.live.retain(|version| !version.is_expired(horizon));
+            })?;
         }
         if !self.is_mutated(Mutation::ExpiredDroppedEarly) {
             self.state.horizon = horizon;
@@ -95,27 +102,5 @@ impl Replica {
             return Ok(());
         }
         self.advance_horizon(store, expiry)
-    }
-
-    fn cells_expired_by(
-        &self,
-        store: &mut dyn Store,
-        horizon: Millis,
-    ) -> Result<Vec<OwnedCellAddress>, ReplicaError> {
-        let mut cells = Vec::new();
-        let mut failed = Ok(());
-        let from = Row { shard: self.shard, group: Index::Expiry.group(), column: &[] };
-        store.scan_group(from, &mut |column, _| match read_expiry_column(column) {
-            Ok((expiry, cell)) if expiry <= horizon => {
-                cells.push(cell.into());
-                ScanControl::Continue
-            }
-            Ok(_) => ScanControl::Stop,
-            Err(source) => {
-                failed = Err(self.damaged("expiry index", source));
-                ScanControl::Stop
-            }
-        })?;
-        failed.map(|()| cells)
     }
 }
