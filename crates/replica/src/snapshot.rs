@@ -19,10 +19,11 @@ const SNAPSHOTS_MAX: usize = 2;
 type RowKey = (Vec<u8>, Vec<u8>);
 
 /// The state of one moment.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) session: SnapshotId,
     pub(crate) tree: Tree,
+    /// What changed rows were; `None` if they did not exist.
     preimages: BTreeMap<RowKey, Option<Vec<u8>>>,
     preimage_bytes: usize,
     budget: usize,
@@ -36,20 +37,9 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshot {
-    /// Returns what a row was, if it has changed since.
-    pub(crate) fn preimage(&self, group: &[u8], column: &[u8]) -> Option<Option<&[u8]>> {
-        let held = self.preimages.get(&(group.to_vec(), column.to_vec()));
-        held.map(|row| row.as_deref())
-    }
-
-    /// Returns the preimages from a row on, in order.
-    pub(crate) fn preimages_from<'a>(
-        &'a self,
-        group: &[u8],
-        column: &[u8],
-    ) -> impl Iterator<Item = (&'a RowKey, Option<&'a [u8]>)> + use<'a> {
-        let from = (group.to_vec(), column.to_vec());
-        self.preimages.range(from..).map(|(key, row)| (key, row.as_deref()))
+    /// Returns whether a row has changed since.
+    fn has_preimage(&self, group: &[u8], column: &[u8]) -> bool {
+        self.preimages.contains_key(&(group.to_vec(), column.to_vec()))
     }
 
     fn keep(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {

@@ -7,15 +7,12 @@
 use std::collections::BTreeMap;
 
 use causality::{Dot, Millis};
-use cells::{CellAddress, OwnedCellAddress};
+use cells::OwnedCellAddress;
 use storage::Store;
-use wire::shard::{CellsRequest, LostVersion, StateCell, StateVersion, VersionList};
+use wire::shard::{CellsRequest, Detail, LostVersion, StateCell, StateVersion, VersionList};
 
 use crate::error::ReplicaError;
-use crate::format::layout::split_group;
 use crate::replica::Replica;
-use crate::snapshot::Snapshot;
-use crate::snapshot::source::{Cut, RangeScan, SnapshotRow, state_version};
 
 /// Versions that one of two replicas seems to have lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,8 +24,8 @@ pub struct Differences {
     pub lost_there: Vec<LostVersion>,
 }
 
-/// The live versions of a range: dots and expiries, by cell.
-type Live = BTreeMap<OwnedCellAddress, Vec<(Dot, Option<Millis>)>>;
+/// The live versions of a range, by cell.
+type Live<'a> = BTreeMap<&'a OwnedCellAddress, &'a [StateVersion]>;
 
 impl Replica {
     /// Lists the current live versions of a range.
@@ -41,17 +38,8 @@ impl Replica {
         query: &CellsRequest,
     ) -> Result<VersionList, ReplicaError> {
         self.check_serving()?;
-        let nothing = Snapshot::default();
-        let (rows, cut) = RangeScan::new(&nothing, query).read(store, self.shard)?;
-        let mut cells = Vec::with_capacity(rows.len());
-        for (group, column, bytes) in &rows {
-            let held = self.decode_row(bytes)?;
-            let versions = held.live.iter().map(|one| state_version(one, query.detail)).collect();
-            let gone = causality::Dots::new();
-            cells.push(StateCell { cell: address_of(group, column), versions, gone });
-        }
-        let last = cells.last().map(|cell| cell.cell.clone());
-        let next = if cut == Cut::AtBudget { last } else { None };
+        let (mut cells, next) = self.range_cells(store, query, None, None)?;
+        cells.iter_mut().for_each(|cell| cell.gone.clear());
         Ok(VersionList { clock: self.whole_clock(), horizon: self.horizon(), next, cells })
     }
 
@@ -66,12 +54,10 @@ impl Replica {
         list: &VersionList,
     ) -> Result<Differences, ReplicaError> {
         self.check_serving()?;
-        let mine = self.live_until(store, query, list.next.as_ref())?;
-        let theirs: Live = list
-            .cells
-            .iter()
-            .map(|cell| (cell.cell.clone(), cell.versions.iter().map(named).collect()))
-            .collect();
+        let unbounded =
+            CellsRequest { budget: u32::MAX, detail: Detail::Metadata, ..query.clone() };
+        let (mine, _) = self.range_cells(store, &unbounded, None, list.next.as_ref())?;
+        let (mine, theirs) = (by_cell(&mine), by_cell(&list.cells));
         let mut found = Differences::default();
         for (cell, dot) in only_in(&theirs, &mine, self.horizon()) {
             // Skip versions that an operation unknown to the peer may have removed.
@@ -86,48 +72,25 @@ impl Replica {
         }
         Ok(found)
     }
-
-    fn live_until(
-        &self,
-        store: &mut dyn Store,
-        query: &CellsRequest,
-        last: Option<&OwnedCellAddress>,
-    ) -> Result<Live, ReplicaError> {
-        let nothing = Snapshot::default();
-        let unbounded = CellsRequest { budget: u32::MAX, ..query.clone() };
-        let picker = RangeScan::new(&nothing, &unbounded).until(last);
-        let (rows, _): (Vec<SnapshotRow>, Cut) = picker.read(store, self.shard)?;
-        let mut live = Live::new();
-        for (group, column, bytes) in &rows {
-            let held = self.decode_row(bytes)?;
-            let versions = held.live.iter().map(|one| (one.dot, one.expiry)).collect();
-            live.insert(address_of(group, column), versions);
-        }
-        Ok(live)
-    }
 }
 
 /// The versions in `one` but not in `other`, except those expired by `horizon`.
 fn only_in<'a>(
-    one: &'a Live,
-    other: &'a Live,
+    one: &Live<'a>,
+    other: &Live<'_>,
     horizon: Millis,
-) -> impl Iterator<Item = (&'a OwnedCellAddress, Dot)> {
-    let is_there = |cell: &OwnedCellAddress, dot: Dot| {
-        other.get(cell).is_some_and(|held| held.iter().any(|(held, _)| *held == dot))
-    };
-    let all = one.iter().flat_map(|(cell, versions)| versions.iter().map(move |v| (cell, v)));
-    all.filter(move |(cell, (dot, expiry))| {
-        !expiry.is_some_and(|expiry| expiry <= horizon) && !is_there(cell, *dot)
-    })
-    .map(|(cell, (dot, _))| (cell, *dot))
+) -> Vec<(&'a OwnedCellAddress, Dot)> {
+    let mut found = Vec::new();
+    for (&cell, versions) in one {
+        let others = other.get(cell).copied().unwrap_or_default();
+        let unexpired =
+            versions.iter().filter(|version| version.expiry.is_none_or(|at| at > horizon));
+        let alone = unexpired.filter(|version| others.iter().all(|other| other.dot != version.dot));
+        found.extend(alone.map(|version| (cell, version.dot)));
+    }
+    found
 }
 
-const fn named(version: &StateVersion) -> (Dot, Option<Millis>) {
-    (version.dot, version.expiry)
-}
-
-fn address_of(group: &[u8], column: &[u8]) -> OwnedCellAddress {
-    let (key, _) = split_group(group).expect("the picker keeps rows of client keys");
-    CellAddress { key, column }.into()
+fn by_cell(cells: &[StateCell]) -> Live<'_> {
+    cells.iter().map(|one| (&one.cell, &one.versions[..])).collect()
 }

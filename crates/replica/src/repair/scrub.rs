@@ -9,12 +9,13 @@ use causality::{Clock, HybridTime, Millis};
 use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::{Digest, Tree};
 use storage::Store;
-use wire::shard::{Reinstate, StateVersion, Summary};
+use wire::shard::{Detail, Reinstate, Summary};
 
 use crate::error::ReplicaError;
 use crate::index::totals::{Totals, TotalsBuilder};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
+use crate::snapshot::source::state_version;
 use crate::write::edit::gone_digest;
 
 /// What a scrub found. Anything but `Sound` quarantines the replica.
@@ -162,12 +163,7 @@ impl Replica {
         let version = held
             .version(dot)
             .ok_or(ReplicaError::NotReinstated { dot, why: "the sender does not hold it" })?;
-        let version = StateVersion {
-            dot,
-            time: version.time,
-            expiry: version.expiry,
-            payload: Some(version.payload.into()),
-        };
+        let version = state_version(version, Detail::Values);
         Ok(Reinstate { clock: self.state.whole_clock(), cell: cell.clone(), version })
     }
 

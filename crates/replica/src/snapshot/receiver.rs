@@ -107,8 +107,9 @@ impl Replica {
     /// Starts a snapshot sync; nothing else changes in this replica until it is published or
     /// aborted.
     ///
-    /// # Errors The snapshot's horizon lies in this node's future; one side holds operations of an
-    /// actor that was retired without them, which must be minted again first; or the rows here are
+    /// # Errors
+    /// The snapshot's horizon lies in this node's future; one side holds operations of an actor
+    /// that was retired without them, which must be minted again first; or the rows here are
     /// damaged.
     pub fn begin_snapshot_sync(
         &mut self,
@@ -144,29 +145,29 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed midway: open the replica again from its last checkpoint.
-    #[expect(clippy::needless_pass_by_value, reason = "a taking is published once")]
+    #[expect(clippy::needless_pass_by_value, reason = "a snapshot is published once")]
     pub fn publish(
         &mut self,
         store: &mut dyn Store,
-        taking: StagedSnapshot,
+        snapshot: StagedSnapshot,
     ) -> Result<(), ReplicaError> {
-        assert_eq!(self.condition, Condition::Fetching, "published without taking");
-        let mut theirs = taking.opened.applied.clone();
-        taking.opened.sealed.add_to(&mut theirs);
-        for (address, mine) in self.cells_to_join(store, &taking)? {
+        assert_eq!(self.condition, Condition::Fetching, "published outside a snapshot sync");
+        let mut theirs = snapshot.opened.applied.clone();
+        snapshot.opened.sealed.add_to(&mut theirs);
+        for (address, mine) in self.cells_to_join(store, &snapshot)? {
             let old = self.decode_row(&mine)?;
-            let received = taking.staged(&address);
+            let received = snapshot.staged(&address);
             let new = self.join(address.borrow(), &old, received, |dot| theirs.contains(dot));
             self.replace_cell(store, address.borrow(), &old, &new)?;
         }
         if !self.is_mutated(Mutation::FloorsNotRaised) {
             self.raise_truncation_points(&theirs);
         }
-        self.join_clock(&taking.opened);
+        self.join_clock(&snapshot.opened);
         self.drop_index();
-        self.join_clears(store, &taking.opened)?;
+        self.join_clears(store, &snapshot.opened)?;
         self.condition = Condition::Serving;
-        for (actor, counters) in taking.opened.sealed.iter() {
+        for (actor, counters) in snapshot.opened.sealed.iter() {
             self.trim_clears(actor, counters);
             self.drop_lost_gone(store, actor, counters)?;
         }
@@ -193,13 +194,13 @@ impl Replica {
     fn cells_to_join(
         &self,
         store: &mut dyn Store,
-        taking: &StagedSnapshot,
+        snapshot: &StagedSnapshot,
     ) -> Result<BTreeMap<OwnedCellAddress, Vec<u8>>, ReplicaError> {
         let absent = || vec![0];
         let mut rows: BTreeMap<OwnedCellAddress, Vec<u8>> =
-            taking.staged.keys().map(|(_, cell)| (cell.clone(), absent())).collect();
+            snapshot.staged.keys().map(|(_, cell)| (cell.clone(), absent())).collect();
         scan_keys(store, self.shard, &[], &mut |row, (key, hash), bytes| {
-            if is_cell_column(row.column) && taking.is_in_range(hash) {
+            if is_cell_column(row.column) && snapshot.is_in_range(hash) {
                 let cell = CellAddress { key, column: row.column };
                 rows.insert(cell.into(), bytes.to_vec());
             }

@@ -4,8 +4,10 @@
 //! needs all of those too: the snapshot's clock includes the operations that superseded them, so
 //! these are never sent again.
 
+use std::ops::Bound;
+
 use causality::{Dots, Millis};
-use cells::{CellAddress, Family, KeyAddress, Keyspace, OwnedCellAddress, Version};
+use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace, OwnedCellAddress, Version};
 use merkle::{Digest, Tree};
 use storage::{Row, ScanControl, Store};
 use wire::shard::{
@@ -18,11 +20,8 @@ use crate::format::layout::{first_group, group_of, is_cell_column, scan_keys, sp
 use crate::mutation::Mutation;
 use crate::repair::scrub::Scrubbed;
 use crate::replica::Replica;
-use crate::snapshot::Snapshot;
+use crate::snapshot::{RowKey, Snapshot};
 use crate::write::edit::gone_digest;
-
-/// A row of the snapshot: group, column, bytes.
-pub(crate) type SnapshotRow = (Vec<u8>, Vec<u8>, Vec<u8>);
 
 impl Replica {
     /// Freezes a snapshot for a peer's snapshot sync. Absence in the snapshot will be read as
@@ -99,33 +98,34 @@ impl Replica {
             other => other?,
         }
         let snapshot = self.snapshots.get(query.session).ok_or(ReplicaError::SnapshotGone)?;
-        let (rows, cut) = self.snapshot_rows(store, snapshot, query)?;
-        let mut cells = Vec::with_capacity(rows.len());
-        for (group, column, bytes) in rows {
-            let (key, _) = split_group(&group).expect("the picker keeps rows of client keys");
-            let held = self.decode_row(&bytes)?;
-            cells.push(StateCell {
-                cell: CellAddress { key, column: &column }.into(),
-                versions: held.live.iter().map(|v| state_version(v, query.detail)).collect(),
-                gone: held.gone.clone(),
-            });
-        }
-        let last = cells.last().map(|cell| cell.cell.clone());
-        let next = if cut == Cut::AtBudget { last } else { None };
+        let preimages = (!self.is_mutated(Mutation::SnapshotNotFrozen)).then_some(snapshot);
+        let (cells, next) = self.range_cells(store, query, preimages, None)?;
         let digest = range_digest(&snapshot.tree, query.first, query.last);
         Ok(CellsResponse { session: query.session, cells, next, digest })
     }
 
-    /// Collects the snapshot's rows of a range, at most about a budget of them, in store order.
-    fn snapshot_rows(
+    /// Reads about a budget of the cells of a range, in store order, as they are in a snapshot or
+    /// else now, and none after `until`. Returns the last cell too if more may follow.
+    pub(crate) fn range_cells(
         &self,
         store: &mut dyn Store,
-        snapshot: &Snapshot,
         query: &CellsRequest,
-    ) -> Result<(Vec<SnapshotRow>, Cut), ReplicaError> {
-        let nothing = Snapshot::default();
-        let is_thawed = self.is_mutated(Mutation::SnapshotNotFrozen);
-        RangeScan::new(if is_thawed { &nothing } else { snapshot }, query).read(store, self.shard)
+        snapshot: Option<&Snapshot>,
+        until: Option<&OwnedCellAddress>,
+    ) -> Result<(Vec<StateCell>, Option<OwnedCellAddress>), ReplicaError> {
+        let (after, until) = (query.after.as_ref().map(row_of), until.map(row_of));
+        let mut scan =
+            RangeScan { snapshot, query, after, until, size: 0, rows: Vec::new(), next: None };
+        scan.read(store, self.shard)?;
+        let mut cells = Vec::with_capacity(scan.rows.len());
+        for ((group, column), bytes) in &scan.rows {
+            let (key, _) = split_group(group).expect("the scan keeps rows of client keys");
+            let Cell { live, gone } = self.decode_row(bytes)?;
+            let versions = live.iter().map(|one| state_version(one, query.detail)).collect();
+            cells.push(StateCell { cell: CellAddress { key, column }.into(), versions, gone });
+        }
+        let last = cells.last().filter(|_| scan.is_over_budget()).map(|last| last.cell.clone());
+        Ok((cells, last))
     }
 }
 
@@ -155,131 +155,82 @@ pub(crate) fn state_version(version: &Version<'_>, detail: Detail) -> StateVersi
 }
 
 /// The group and column of a cell's row.
-fn row_of(cell: &OwnedCellAddress) -> (Vec<u8>, Vec<u8>) {
-    let group = group_of(cell.borrow().key);
-    (group, cell.column.to_vec())
-}
-
-/// Whether a range was read to its end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
-    Nowhere,
-    AtBudget,
+fn row_of(cell: &OwnedCellAddress) -> RowKey {
+    (group_of(cell.borrow().key), cell.column.to_vec())
 }
 
 /// Scans the rows of a hash range in every keyspace, substituting preimages for changed rows.
-pub(crate) struct RangeScan<'a> {
-    snapshot: &'a Snapshot,
-    /// The last row that is wanted, group and column.
-    until: Option<(Vec<u8>, Vec<u8>)>,
-    first: u64,
-    last: u64,
-    after: Option<(Vec<u8>, Vec<u8>)>,
-    budget: usize,
+struct RangeScan<'a> {
+    snapshot: Option<&'a Snapshot>,
+    query: &'a CellsRequest,
+    /// The rows that are wanted lie after this one, and up to that one.
+    after: Option<RowKey>,
+    until: Option<RowKey>,
     size: usize,
-    rows: Vec<SnapshotRow>,
-    start: Option<Vec<u8>>,
-    jump: Option<Vec<u8>>,
+    rows: Vec<(RowKey, Vec<u8>)>,
+    /// The group to seek next.
+    next: Option<Vec<u8>>,
 }
 
-impl<'a> RangeScan<'a> {
-    pub(crate) fn new(snapshot: &'a Snapshot, query: &CellsRequest) -> Self {
-        let after = query.after.as_ref().map(row_of);
-        let start = after
-            .as_ref()
-            .map_or_else(|| first_group(Keyspace::OWN, query.first), |(group, _)| group.clone());
-        Self {
-            snapshot,
-            until: None,
-            first: query.first,
-            last: query.last,
-            after,
-            budget: query.budget as usize,
-            size: 0,
-            rows: Vec::new(),
-            start: Some(start),
-            jump: None,
+impl RangeScan<'_> {
+    fn read(&mut self, store: &mut dyn Store, shard: u16) -> Result<(), ReplicaError> {
+        let start = self.after.as_ref().map(|(group, _)| group.clone());
+        self.next = start.or_else(|| Some(first_group(Keyspace::OWN, self.query.first)));
+        while let Some(from) = self.next.take() {
+            scan_keys(store, shard, &from, &mut |row, (key, hash), bytes| {
+                self.visit(row, key.keyspace, hash, bytes)
+            })?;
         }
-    }
-
-    /// Ends the walk after a cell.
-    pub(crate) fn until(mut self, last: Option<&OwnedCellAddress>) -> Self {
-        self.until = last.map(row_of);
-        self
-    }
-
-    /// Reads the rows, and returns whether there are more than the budget allowed.
-    pub(crate) fn read(
-        mut self,
-        store: &mut dyn Store,
-        shard: u16,
-    ) -> Result<(Vec<SnapshotRow>, Cut), ReplicaError> {
-        while let Some(from) = self.start.take() {
-            scan_keys(store, shard, &from, &mut |row, key, bytes| self.visit(row, key, bytes))?;
-            self.end_of_scan();
+        if let Some(snapshot) = self.snapshot {
+            self.add_preimages(snapshot);
         }
-        Ok(self.into_rows())
+        Ok(())
     }
 
-    fn visit(
-        &mut self,
-        row: Row<'_>,
-        (key, hash): (KeyAddress<'_>, u64),
-        bytes: &[u8],
-    ) -> ScanControl {
-        let is_beyond = |(group, column): &(Vec<u8>, Vec<u8>)| {
-            (row.group, row.column) > (&group[..], &column[..])
-        };
-        if self.until.as_ref().is_some_and(is_beyond) {
+    fn visit(&mut self, row: Row<'_>, keyspace: Keyspace, hash: u64, bytes: &[u8]) -> ScanControl {
+        let is_after =
+            |(group, column): &RowKey| (row.group, row.column) > (&group[..], &column[..]);
+        if self.until.as_ref().is_some_and(is_after) {
             return ScanControl::Stop;
         }
-        if hash < self.first {
-            self.jump = Some(first_group(key.keyspace, self.first));
+        let CellsRequest { first, last, .. } = *self.query;
+        if hash < first {
+            self.next = Some(first_group(keyspace, first));
             return ScanControl::Stop;
         }
-        if hash > self.last {
-            let next = key.keyspace.0.checked_add(1);
-            self.jump = next.map(|next| first_group(Keyspace(next), self.first));
+        if hash > last {
+            self.next = keyspace.0.checked_add(1).map(|next| first_group(Keyspace(next), first));
             return ScanControl::Stop;
         }
-        let is_behind = self
-            .after
-            .as_ref()
-            .is_some_and(|(group, column)| (row.group, row.column) <= (&group[..], &column[..]));
-        let is_new = self.snapshot.preimage(row.group, row.column).is_some();
-        if is_cell_column(row.column) && !is_behind && !is_new {
-            self.push(row.group, row.column, bytes);
+        let has_changed = self.snapshot.is_some_and(|one| one.has_preimage(row.group, row.column));
+        if is_cell_column(row.column) && self.after.as_ref().is_none_or(is_after) && !has_changed {
+            self.size += row.group.len() + row.column.len() + bytes.len();
+            self.rows.push(((row.group.to_vec(), row.column.to_vec()), bytes.to_vec()));
         }
-        if self.size > self.budget { ScanControl::Stop } else { ScanControl::Continue }
+        if self.is_over_budget() { ScanControl::Stop } else { ScanControl::Continue }
     }
 
-    /// Goes on in the next keyspace, or ends the walk.
-    fn end_of_scan(&mut self) {
-        self.start = if self.size > self.budget { None } else { self.jump.take() };
-    }
-
-    /// Adds the preimages of the range, and sorts both into store order. Rows beyond the last
-    /// scanned one are cut off when the scan stopped at the budget: they come next time.
-    fn into_rows(mut self) -> (Vec<SnapshotRow>, Cut) {
-        let is_cut = self.size > self.budget;
-        let end = self.rows.last().map(|(group, column, _)| (group.clone(), column.clone()));
-        let (from_group, from_column) = self.after.clone().unwrap_or_default();
-        for ((group, column), bytes) in self.snapshot.preimages_from(&from_group, &from_column) {
-            let Some((_, hash)) = split_group(group) else { continue };
-            let is_in = (self.first..=self.last).contains(&hash) && is_cell_column(column);
-            let key = (group.clone(), column.clone());
-            let is_behind = self.after.as_ref().is_some_and(|after| key <= *after);
-            let is_beyond = is_cut && end.as_ref().is_some_and(|end| key > *end);
-            if let (Some(bytes), true, false, false) = (bytes, is_in, is_behind, is_beyond) {
-                self.rows.push((group.clone(), column.clone(), bytes.to_vec()));
+    /// Adds the preimages of the range, and sorts all into store order. Those beyond the last
+    /// scanned row are left out when the scan stopped at the budget: they come next time.
+    fn add_preimages(&mut self, snapshot: &Snapshot) {
+        let end = self.rows.last().filter(|_| self.is_over_budget()).map(|(key, _)| key.clone());
+        let start = self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        for (key @ (group, column), bytes) in
+            snapshot.preimages.range::<RowKey, _>((start, Bound::Unbounded))
+        {
+            if let Some(bytes) = bytes
+                && let Some((_, hash)) = split_group(group)
+                && (self.query.first..=self.query.last).contains(&hash)
+                && is_cell_column(column)
+                && end.as_ref().is_none_or(|end| key <= end)
+            {
+                self.rows.push((key.clone(), bytes.clone()));
             }
         }
         self.rows.sort_unstable();
-        (self.rows, if is_cut { Cut::AtBudget } else { Cut::Nowhere })
     }
 
-    fn push(&mut self, group: &[u8], column: &[u8], bytes: &[u8]) {
-        self.size += group.len() + column.len() + bytes.len();
-        self.rows.push((group.to_vec(), column.to_vec(), bytes.to_vec()));
+    const fn is_over_budget(&self) -> bool {
+        self.size > self.query.budget as usize
     }
 }
