@@ -20,13 +20,6 @@ impl Level {
         Self { sums: empty_sums(count), stale: vec![0; count.div_ceil(64)].into_boxed_slice() }
     }
 
-    /// Creates a level whose every sum is out of date.
-    pub(crate) fn stale(level: u8) -> Self {
-        let mut fresh = Self::empty(level);
-        (0..fresh.sums.len()).for_each(|index| fresh.mark(index));
-        fresh
-    }
-
     /// Remembers that a child of this node changed.
     #[inline]
     pub(crate) fn mark(&mut self, index: usize) {

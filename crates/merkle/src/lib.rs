@@ -11,13 +11,11 @@ mod digest;
 mod level;
 mod message;
 mod node;
-mod rebuild;
 mod tree;
 mod walk;
 
 pub use digest::{Digest, Fingerprint};
 pub use message::{ChildSums, WalkRequest, WalkRequestError, WalkResponse, answer};
 pub use node::{Depth, FANOUT, HashRange, NodeError, NodeRef};
-pub use rebuild::{Rebuild, RebuildError};
 pub use tree::{Leaf, Tree};
 pub use walk::{Walk, WalkResponseError};

@@ -56,14 +56,6 @@ impl Tree {
         Self { depth, count: 0, root: Digest::ZERO, leaves: empty_sums(depth.leaf_count()), inner }
     }
 
-    /// Builds a tree over complete leaves.
-    pub(crate) fn from_sums(depth: Depth, count: u64, leaves: Box<[Digest]>) -> Self {
-        assert_eq!(leaves.len(), depth.leaf_count(), "one sum for each leaf");
-        let root = leaves.iter().copied().sum();
-        let inner = (1..depth.get()).map(Level::stale).collect();
-        Self { depth, count, root, leaves, inner }
-    }
-
     /// Adds one element's digest at its key's hash.
     #[inline]
     pub fn add(&mut self, key_hash: u64, digest: Digest) {
@@ -89,8 +81,8 @@ impl Tree {
 
     /// Makes the tree shallower, exactly and at once: the cached sums become its leaves.
     ///
-    /// Does nothing when the tree is no deeper than `depth`. Growing needs the elements again and
-    /// is the work of a `Rebuild`.
+    /// Does nothing when the tree is no deeper than `depth`. Growing needs the elements again: they
+    /// are added to a new tree.
     pub fn shrink_to(&mut self, depth: Depth) {
         if depth >= self.depth {
             return;
@@ -135,7 +127,7 @@ impl Tree {
 
     /// Returns the depth that the tree should change to, once its leaves are too full or too empty.
     ///
-    /// When it is shallower, `shrink_to` does it; when it is deeper, a `Rebuild`.
+    /// When it is shallower, `shrink_to` does it; when it is deeper, a new tree.
     #[must_use]
     pub fn wants_depth(&self) -> Option<Depth> {
         self.depth.wanted(self.count)

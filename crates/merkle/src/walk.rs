@@ -30,7 +30,8 @@ use crate::tree::Tree;
 #[derive(Clone, Debug)]
 pub struct Walk {
     nodes_max: NonZeroUsize,
-    stage: Stage,
+    /// The roots are still to be compared.
+    is_opening: bool,
     /// The finest level that both trees are known to have.
     depth: Depth,
     /// Nodes that differ and whose children are to be compared, last one first.
@@ -38,19 +39,12 @@ pub struct Walk {
     ranges: Vec<HashRange>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Opening,
-    Descending,
-    Same,
-}
-
 /// An answer that does not fit its request; the walk was left as it was and can ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum WalkResponseError {
     /// The walk has ended.
-    #[error("an tree response that has ended")]
+    #[error("a response to a walk that has ended")]
     Unsolicited,
     /// The answer is of a kind that this request does not get.
     #[error("a response of the wrong kind for the request")]
@@ -74,7 +68,7 @@ impl Walk {
     pub fn new(nodes_max: NonZeroUsize) -> Self {
         Self {
             nodes_max,
-            stage: Stage::Opening,
+            is_opening: true,
             depth: Depth::MAX,
             frontier: vec![NodeRef::ROOT],
             ranges: Vec::new(),
@@ -91,24 +85,23 @@ impl Walk {
         response: &WalkResponse,
     ) -> Result<(), WalkResponseError> {
         let deepest = self.frontier.last().ok_or(WalkResponseError::Unsolicited)?.level();
-        match (self.stage, response) {
-            (Stage::Opening, WalkResponse::Same) => {
-                self.stage = Stage::Same;
+        match response {
+            WalkResponse::Same if self.is_opening => {
                 self.frontier.clear();
                 Ok(())
             }
-            (_, WalkResponse::Children { depth, sums }) if deepest < depth.get() => {
+            WalkResponse::Same => Err(WalkResponseError::WrongKind),
+            WalkResponse::Shallow { .. } if self.is_opening => Err(WalkResponseError::WrongKind),
+            WalkResponse::Children { depth, sums } if deepest < depth.get() => {
                 self.take_children(tree, *depth, sums)
             }
-            (Stage::Descending, WalkResponse::Shallow { depth }) if depth.get() <= deepest => {
+            WalkResponse::Shallow { depth } if depth.get() <= deepest => {
                 self.narrow(*depth);
                 Ok(())
             }
-            (_, WalkResponse::Children { depth, .. })
-            | (Stage::Descending, WalkResponse::Shallow { depth }) => {
+            WalkResponse::Children { depth, .. } | WalkResponse::Shallow { depth } => {
                 Err(WalkResponseError::Contradictory(*depth))
             }
-            _ => Err(WalkResponseError::WrongKind),
         }
     }
 
@@ -123,28 +116,18 @@ impl Walk {
     /// Returns the request whose answer the walk needs next, or `None` if it has ended.
     #[must_use]
     pub fn next_request(&self, tree: &Tree) -> Option<WalkRequest> {
-        match self.stage {
-            Stage::Opening => Some(WalkRequest::Open { root: tree.root(), count: tree.count() }),
-            Stage::Descending if !self.frontier.is_empty() => Some(WalkRequest::Nodes(
-                self.frontier.iter().rev().take(self.asked()).copied().collect(),
-            )),
-            Stage::Descending | Stage::Same => None,
-        }
+        (!self.is_done()).then(|| match self.is_opening {
+            true => WalkRequest::Open { root: tree.root(), count: tree.count() },
+            false => {
+                WalkRequest::Nodes(self.frontier.iter().rev().take(self.asked()).copied().collect())
+            }
+        })
     }
 
     /// Returns whether the walk has ended.
     #[must_use]
     pub const fn is_done(&self) -> bool {
         self.frontier.is_empty()
-    }
-
-    /// Returns whether the walk has ended because the other side's root and count are equal.
-    ///
-    /// A walk that ends otherwise and finds no range met trees that became equal on the way, a tree
-    /// with a wrong count, or two sums with one fingerprint: walk again to find out.
-    #[must_use]
-    pub fn is_same(&self) -> bool {
-        self.stage == Stage::Same
     }
 
     /// Counts the nodes that are known to differ and still to be asked about.
@@ -164,7 +147,7 @@ impl Walk {
             return Err(WalkResponseError::Incomplete { asked, received: sums.len() });
         }
         tree.settle();
-        self.stage = Stage::Descending;
+        self.is_opening = false;
         self.depth = self.depth.min(depth).min(tree.depth());
         let batch = self.frontier.split_off(self.frontier.len() - asked);
         let mut deeper = Vec::new();

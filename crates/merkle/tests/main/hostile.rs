@@ -160,7 +160,6 @@ fn each_invalid_response_has_its_own_error() {
 
     // Then it is done and expects no response.
     assert!(walk.is_done());
-    assert!(!walk.is_same());
     check(&mut walk, WalkResponse::Same, Err(WalkResponseError::Unsolicited));
     assert_eq!(walk.take_ranges().len(), 1, "sixteen leaves, merged");
 }
@@ -171,6 +170,5 @@ fn a_same_response_ends_the_walk() {
     let mut walk = Walk::new(limit(20));
     walk.take(&mut tree, &WalkResponse::Same).unwrap();
     assert!(walk.is_done());
-    assert!(walk.is_same());
     assert_eq!((walk.next_request(&tree), walk.take_ranges()), (None, vec![]));
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use merkle::{Depth, Digest, HashRange, Rebuild, Tree};
+use merkle::{Depth, Digest, HashRange, Tree};
 
 /// A set of (key hash, digest) pairs: the model of a tree.
 #[derive(Clone, Debug, Default)]
@@ -50,9 +50,8 @@ impl Elements {
 
     /// Builds the tree of another depth in the way an owner does.
     pub(crate) fn rebuild(&self, tree: &mut Tree, depth: Depth) {
-        let mut rebuild = Rebuild::new(depth);
-        self.iter().for_each(|(hash, digest)| rebuild.add(hash, Digest(digest)));
-        rebuild.finish(tree).unwrap();
+        *tree = Tree::with_depth(depth);
+        self.iter().for_each(|(hash, digest)| tree.add(hash, Digest(digest)));
     }
 
     fn leaf_sums(&self, depth: Depth) -> BTreeMap<u64, u128> {

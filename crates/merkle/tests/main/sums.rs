@@ -1,6 +1,6 @@
 //! Each node of a tree holds the sum over its range, after any sequence of changes.
 
-use merkle::{Depth, Digest, NodeRef, Rebuild, Tree, WalkRequest, WalkResponse, answer};
+use merkle::{Digest, NodeRef, Tree, WalkRequest, WalkResponse, answer};
 
 use crate::driver::limit;
 use crate::reference::{Elements, depth};
@@ -113,62 +113,6 @@ fn a_tree_grows_and_shrinks_with_its_elements() {
         }
     }
     assert_eq!(depths, [(2049, 2), (32_769, 3), (16_383, 2), (1023, 1)]);
-}
-
-#[test]
-fn an_incremental_rebuild_includes_concurrent_changes() {
-    for_seeds(600, |rng| {
-        let count = rng.usize(1..500);
-        let mut elements = Elements::random(rng, count);
-        let mut tree = elements.tree(Depth::MIN, rng);
-        let mut snapshot: Vec<_> = elements.iter().collect();
-        rng.shuffle(&mut snapshot);
-        let mut rebuild = Rebuild::new(depth(rng.u8(1..=3)));
-        for (hash, digest) in snapshot {
-            while rng.bool() {
-                let born = (rng.u64(..), rng.u128(..));
-                elements.insert(born);
-                tree.add(born.0, Digest(born.1));
-                rebuild.add(born.0, Digest(born.1));
-            }
-            if let Some(dead) = elements.pick(rng).filter(|_| rng.bool()) {
-                elements.remove(dead);
-                tree.subtract(dead.0, Digest(dead.1));
-                rebuild.subtract(dead.0, Digest(dead.1));
-            }
-            rebuild.add(hash, Digest(digest));
-        }
-        rebuild.finish(&mut tree).unwrap();
-        check(&mut tree, &elements, rng);
-    });
-}
-
-#[test]
-fn an_incomplete_rebuild_is_not_installed() {
-    let mut rng = fastrand::Rng::with_seed(2);
-    let elements = Elements::random(&mut rng, 100);
-    let mut tree = elements.tree(Depth::MIN, &mut rng);
-    let fed = |skipped: usize, extra: &[(u64, u128)]| {
-        let mut rebuild = Rebuild::new(depth(2));
-        let all = elements.iter().skip(skipped).chain(extra.iter().copied());
-        all.for_each(|(hash, digest)| rebuild.add(hash, Digest(digest)));
-        rebuild
-    };
-    let first = elements.iter().next().unwrap();
-    let wrong = [
-        (fed(1, &[]), 99),
-        (fed(0, &[first]), 101),
-        (fed(0, &[(1, 0)]), 101),
-        (fed(1, &[(first.0, first.1 ^ 1)]), 100),
-    ];
-    for (rebuild, rebuilt) in wrong {
-        let error = rebuild.finish(&mut tree).unwrap_err();
-        assert_eq!((error.rebuilt, error.held), (rebuilt, 100));
-        check(&mut tree, &elements, &mut rng);
-        assert_eq!(tree.depth(), Depth::MIN);
-    }
-    fed(0, &[]).finish(&mut tree).unwrap();
-    assert_eq!(tree.depth(), depth(2));
 }
 
 #[test]

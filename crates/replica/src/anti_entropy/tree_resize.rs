@@ -4,7 +4,7 @@
 //! to those cells are applied to both trees; the scan picks up later cells.
 
 use cells::{CellAddress, CellHash, element_digest};
-use merkle::{Depth, Digest, Rebuild};
+use merkle::{Digest, Tree};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
@@ -24,34 +24,24 @@ enum Fit {
 /// A deeper tree being built.
 #[derive(Debug)]
 pub(crate) struct TreeResize {
-    rebuild: Rebuild,
+    tree: Tree,
     /// The group and column of the last cell scanned.
     reached: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl TreeResize {
-    fn new(depth: Depth) -> Self {
-        Self { rebuild: Rebuild::new(depth), reached: None }
-    }
-
-    /// Adds or subtracts an element, if its cell has already been scanned.
-    pub(crate) fn follow(
+    /// Returns the new tree if a cell has already been scanned, so that it must follow its changes.
+    pub(crate) fn tree_with(
         &mut self,
         address: CellAddress<'_>,
-        (key_hash, digest): (u64, Digest),
-        is_added: bool,
-    ) {
-        let Some((group, column)) = &self.reached else { return };
-        let Some((key, hash)) = split_group(group) else { return };
+        key_hash: u64,
+    ) -> Option<&mut Tree> {
+        let (group, column) = self.reached.as_ref()?;
+        let (key, hash) = split_group(group)?;
         let reached = (key.keyspace, hash, key.key, &column[..]);
-        if (address.key.keyspace, key_hash, address.key.key, address.column) > reached {
-            return;
-        }
-        if is_added {
-            self.rebuild.add(key_hash, digest);
-        } else {
-            self.rebuild.subtract(key_hash, digest);
-        }
+        let is_scanned =
+            (address.key.keyspace, key_hash, address.key.key, address.column) <= reached;
+        is_scanned.then_some(&mut self.tree)
     }
 }
 
@@ -85,14 +75,18 @@ impl Replica {
                 self.tree.shrink_to(depth);
                 return Ok(Fit::Good);
             }
-            (None, Some(depth)) => TreeResize::new(depth),
+            (None, Some(depth)) => TreeResize { tree: Tree::with_depth(depth), reached: None },
             (Some(resize), _) => resize,
         };
         if !self.scan_step(store, &mut resize, cells_max)? {
             self.resize = Some(resize);
             return Ok(Fit::NotYet);
         }
-        Ok(if resize.rebuild.finish(&mut self.tree).is_ok() { Fit::Good } else { Fit::Differs })
+        if (resize.tree.root(), resize.tree.count()) != (self.tree.root(), self.tree.count()) {
+            return Ok(Fit::Differs);
+        }
+        self.tree = resize.tree;
+        Ok(Fit::Good)
     }
 
     /// Adds the elements of the next cells; returns whether those were the last.
@@ -102,7 +96,7 @@ impl Replica {
         resize: &mut TreeResize,
         cells_max: usize,
     ) -> Result<bool, ReplicaError> {
-        let TreeResize { rebuild, reached } = resize;
+        let TreeResize { tree, reached } = resize;
         let (mut left, mut failed) = (cells_max, Ok(()));
         let mut last: Option<(Vec<u8>, Vec<u8>)> = None;
         let mut sum = |group: &[u8], column: &[u8], bytes: &[u8]| {
@@ -119,7 +113,7 @@ impl Replica {
             };
             let hash = CellHash::new(CellAddress { key, column });
             for version in &cell.live {
-                rebuild.add(key_hash, Digest(element_digest(hash, version.dot)));
+                tree.add(key_hash, Digest(element_digest(hash, version.dot)));
             }
             left = left.saturating_sub(1);
             if left == 0 {

@@ -232,8 +232,10 @@ impl Replica {
     ) {
         let digest = element_digest(cell, dot);
         self.tree.subtract(key_hash, Digest(digest));
-        if let Some(resize) = &mut self.resize {
-            resize.follow(address, (key_hash, Digest(digest)), false);
+        if let Some(resize) = &mut self.resize
+            && let Some(tree) = resize.tree_with(address, key_hash)
+        {
+            tree.subtract(key_hash, Digest(digest));
         }
         self.state.digest = self.state.digest.wrapping_sub(digest);
         // Saturating: corrupt rows can make the count wrong until a scrub detects it.
@@ -249,8 +251,10 @@ impl Replica {
     ) {
         let digest = element_digest(cell, dot);
         self.tree.add(key_hash, Digest(digest));
-        if let Some(resize) = &mut self.resize {
-            resize.follow(address, (key_hash, Digest(digest)), true);
+        if let Some(resize) = &mut self.resize
+            && let Some(tree) = resize.tree_with(address, key_hash)
+        {
+            tree.add(key_hash, Digest(digest));
         }
         self.state.digest = self.state.digest.wrapping_add(digest);
         self.state.element_count += 1;
