@@ -11,7 +11,7 @@
 
 use codec::{Coded, DecodeError, Reader, coded_struct, put_varint};
 
-use crate::{Actor, Clock, Counters, Dot, Millis, NodeId, Run, Sealed};
+use crate::{Actor, Clock, Counters, Dot, Millis, NodeId, Run};
 
 /// The most actors, runs or dots that one decoded value may name.
 pub const ITEMS_MAX: usize = 1 << 24;
@@ -21,7 +21,7 @@ pub const COUNTER_MAX: u64 = (1 << 48) - 1;
 
 /// Writes a dot.
 pub fn put_dot(out: &mut Vec<u8>, dot: Dot) {
-    out.extend_from_slice(&dot.actor.bits().to_le_bytes());
+    dot.actor.put(out);
     put_varint(out, dot.counter);
 }
 
@@ -30,7 +30,7 @@ pub fn put_dot(out: &mut Vec<u8>, dot: Dot) {
 /// # Errors
 /// The bytes are malformed.
 pub fn read_dot(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
-    let actor = Actor::from_bits(reader.u64()?);
+    let actor = Actor::read(reader)?;
     let counter = reader.varint()?;
     if counter == 0 || counter > COUNTER_MAX {
         return Err(DecodeError::Inconsistent("counter"));
@@ -42,43 +42,9 @@ pub fn read_dot(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
 pub fn put_clock(out: &mut Vec<u8>, clock: &Clock) {
     put_varint(out, clock.actor_count() as u64);
     for (actor, counters) in clock.iter() {
-        out.extend_from_slice(&actor.bits().to_le_bytes());
-        put_counters(out, counters);
+        actor.put(out);
+        counters.put(out);
     }
-}
-
-/// Writes the counters of one actor.
-pub fn put_counters(out: &mut Vec<u8>, counters: &Counters) {
-    put_varint(out, counters.base());
-    put_varint(out, counters.runs().len() as u64);
-    let mut end = counters.base();
-    for run in counters.runs() {
-        put_varint(out, run.first - end);
-        put_varint(out, run.last - run.first);
-        end = run.last;
-    }
-}
-
-/// Writes the retired actors.
-pub fn put_sealed(out: &mut Vec<u8>, sealed: &Sealed) {
-    put_varint(out, sealed.len() as u64);
-    for (actor, counters) in sealed.iter() {
-        out.extend_from_slice(&actor.bits().to_le_bytes());
-        put_counters(out, counters);
-    }
-}
-
-/// Reads the retired actors.
-///
-/// # Errors
-/// The bytes are malformed.
-pub fn read_sealed(reader: &mut Reader<'_>) -> Result<Sealed, DecodeError> {
-    let mut sealed = Sealed::default();
-    for _ in 0..reader.count("actors", ITEMS_MAX)? {
-        let actor = Actor::from_bits(reader.u64()?);
-        sealed.insert(actor, read_counters(reader)?);
-    }
-    Ok(sealed)
 }
 
 /// Reads a clock.
@@ -88,8 +54,8 @@ pub fn read_sealed(reader: &mut Reader<'_>) -> Result<Sealed, DecodeError> {
 pub fn read_clock(reader: &mut Reader<'_>) -> Result<Clock, DecodeError> {
     let mut clock = Clock::new();
     for _ in 0..reader.count("actors", ITEMS_MAX)? {
-        let actor = Actor::from_bits(reader.u64()?);
-        let counters = read_counters(reader)?;
+        let actor = Actor::read(reader)?;
+        let counters = Counters::read(reader)?;
         if counters.is_empty() || clock.get(actor).is_some() {
             return Err(DecodeError::Inconsistent("clock"));
         }
@@ -98,31 +64,52 @@ pub fn read_clock(reader: &mut Reader<'_>) -> Result<Clock, DecodeError> {
     Ok(clock)
 }
 
-/// Reads the counters of one actor.
-///
-/// # Errors
-/// The bytes are malformed.
-pub fn read_counters(reader: &mut Reader<'_>) -> Result<Counters, DecodeError> {
-    let mut end = reader.varint()?;
-    if end > COUNTER_MAX {
-        return Err(DecodeError::Inconsistent("counter"));
-    }
-    let mut counters = Counters::up_to(end);
-    for _ in 0..reader.count("runs", ITEMS_MAX)? {
-        let (gap, length) = (reader.varint()?, reader.varint()?);
-        let first = end.checked_add(gap).ok_or(DecodeError::Number)?;
-        let last = first.checked_add(length).ok_or(DecodeError::Number)?;
-        if gap < 2 || last > COUNTER_MAX {
-            return Err(DecodeError::Inconsistent("run"));
-        }
-        counters.insert_run(Run { first, last });
-        end = last;
-    }
-    Ok(counters)
-}
-
 coded_struct!(Millis { 0 });
 coded_struct!(NodeId { 0 });
+
+impl Coded for Actor {
+    #[inline]
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.bits().to_le_bytes());
+    }
+
+    #[inline]
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        reader.u64().map(Self::from_bits)
+    }
+}
+
+impl Coded for Counters {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.base());
+        put_varint(out, self.runs().len() as u64);
+        let mut end = self.base();
+        for run in self.runs() {
+            put_varint(out, run.first - end);
+            put_varint(out, run.last - run.first);
+            end = run.last;
+        }
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut end = reader.varint()?;
+        if end > COUNTER_MAX {
+            return Err(DecodeError::Inconsistent("counter"));
+        }
+        let mut counters = Self::up_to(end);
+        for _ in 0..reader.count("runs", ITEMS_MAX)? {
+            let (gap, length) = (reader.varint()?, reader.varint()?);
+            let first = end.checked_add(gap).ok_or(DecodeError::Number)?;
+            let last = first.checked_add(length).ok_or(DecodeError::Number)?;
+            if gap < 2 || last > COUNTER_MAX {
+                return Err(DecodeError::Inconsistent("run"));
+            }
+            counters.insert_run(Run { first, last });
+            end = last;
+        }
+        Ok(counters)
+    }
+}
 
 impl Coded for Dot {
     fn put(&self, out: &mut Vec<u8>) {

@@ -12,6 +12,8 @@ pub struct Sealed {
     actors: BTreeMap<Actor, Counters>,
 }
 
+codec::coded_struct!(Sealed { actors });
+
 impl Sealed {
     /// Adds a retired actor.
     pub fn insert(&mut self, actor: Actor, counters: Counters) {

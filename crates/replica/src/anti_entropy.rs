@@ -1,7 +1,6 @@
 //! Anti-entropy: comparing clocks and hash trees, and exchanging missing operations.
 
 pub(crate) mod clock_cutoff;
-pub(crate) mod clock_hash;
 pub(crate) mod exchange;
 pub(crate) mod key_exchange;
 mod log_truncation;

@@ -10,9 +10,7 @@ mod state;
 
 pub(crate) use record::{decode_record, encode_record, record_cell};
 pub(crate) use row::{decode_cell, encode_cell, encode_only, only_version};
-pub(crate) use state::{decode_state, encode_state};
 
 pub(crate) use causality::format::{
-    COUNTER_MAX, ITEMS_MAX, put_clock, put_counters, put_dot, put_sealed, read_clock,
-    read_counters, read_dot, read_sealed,
+    COUNTER_MAX, ITEMS_MAX, put_clock, put_dot, read_clock, read_dot,
 };

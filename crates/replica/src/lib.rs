@@ -23,8 +23,7 @@ mod state;
 mod tracking;
 mod write;
 
-pub use anti_entropy::clock_cutoff::CUT_GRID_MS;
-pub use anti_entropy::clock_hash::clock_hash;
+pub use anti_entropy::clock_cutoff::{CUT_GRID_MS, clock_hash};
 pub use anti_entropy::exchange::{AppliedGroups, SealedDetail};
 pub use error::ReplicaError;
 #[cfg(feature = "mutation")]

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
 use cells::Cell;
+use codec::Coded;
 use merkle::Tree;
 use storage::{Entry, Store};
 use wire::shard::Summary;
@@ -20,7 +21,7 @@ use crate::anti_entropy::clock_cutoff::{CachedHash, MintTimes};
 use crate::anti_entropy::key_exchange::LogKeyIndex;
 use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
-use crate::format::{decode_cell, decode_record, decode_state, encode_state};
+use crate::format::{decode_cell, decode_record};
 use crate::index::ranks::Ranks;
 use crate::index::reused_keys::ReusedKeys;
 use crate::index::totals::Totals;
@@ -147,11 +148,8 @@ impl Replica {
         store: &mut dyn Store,
     ) -> Result<Self, ReplicaError> {
         let state = match store.state(shard)? {
-            Some(blob) => decode_state(&blob).map_err(|source| ReplicaError::Damaged {
-                shard,
-                what: "state",
-                source,
-            })?,
+            Some(blob) => DurableState::from_bytes(&blob)
+                .map_err(|source| ReplicaError::Damaged { shard, what: "state", source })?,
             None => DurableState::default(),
         };
         let mut replica = Self {
@@ -222,9 +220,7 @@ impl Replica {
     /// The store failed.
     pub fn save_state(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         self.state.last_time = self.time.last();
-        let mut blob = Vec::new();
-        encode_state(&self.state, &mut blob);
-        Ok(store.set_state(self.shard, &blob)?)
+        Ok(store.set_state(self.shard, &self.state.to_bytes())?)
     }
 
     /// Takes a new incarnation: called on any doubt about what was minted before.

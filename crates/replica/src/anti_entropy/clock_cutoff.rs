@@ -10,8 +10,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis};
+use codec::Coded;
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::anti_entropy::clock_hash::clock_hash;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 
@@ -144,6 +145,13 @@ impl Replica {
         self.mint_times.forget_before(now.minus(CUT_GRID_MS * SLICES_MAX as u64));
         self.age_index();
     }
+}
+
+/// Hashes a clock, so that two can be compared without sending them. Equal sets of dots hash equal
+/// on every machine.
+#[must_use]
+pub fn clock_hash(clock: &Clock) -> u64 {
+    xxh3_64(&clock.to_bytes())
 }
 
 #[cfg(test)]

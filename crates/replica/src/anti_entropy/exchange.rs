@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 
 use causality::{Clock, Dot, Dots, Millis, Sealed};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
+use codec::Coded;
 use storage::{Row, Store};
 use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
 use crate::format::layout::group_of;
 use crate::mutation::Mutation;
@@ -347,6 +348,10 @@ pub enum SealedDetail {
     Hash,
     /// In full, after the peer replied that the hashes differ.
     Whole,
+}
+
+fn sealed_hash(sealed: &Sealed) -> u64 {
+    xxh3_64(&sealed.to_bytes())
 }
 
 /// The first dot of each actor.

@@ -9,118 +9,68 @@
 //!   | element count varint, digest 16 B, gone digest 16 B | has losses 1 B
 //! ```
 
-use causality::{Actor, HybridTime, Millis};
-use cells::Keyspace;
-use codec::{DecodeError, Reader, put_slice, put_varint};
+use causality::{Counters, HybridTime};
+use codec::{Coded, DecodeError, Reader, coded_struct};
 
-use super::{
-    ITEMS_MAX, put_clock, put_counters, put_dot, put_sealed, read_clock, read_counters, read_dot,
-    read_sealed,
-};
-use crate::sealing::{Ballot, Freeze, Freezes};
+use crate::sealing::{Ballot, Freeze};
 use crate::state::DurableState;
-use crate::write::pending_clears::{Clear, PendingClears};
+use crate::write::pending_clears::Clear;
 
 const FORMAT: u8 = 1;
 
-/// Writes the blob into `out`, which is cleared first.
-pub(crate) fn encode_state(state: &DurableState, out: &mut Vec<u8>) {
-    out.clear();
-    out.push(FORMAT);
-    put_clock(out, &state.applied);
-    put_sealed(out, &state.sealed);
-    put_varint(out, state.floors.len() as u64);
-    for (actor, floor) in &state.floors {
-        out.extend_from_slice(&actor.bits().to_le_bytes());
-        put_varint(out, *floor);
-    }
-    put_varint(out, state.horizon.0);
-    out.extend_from_slice(&state.last_time.bits().to_le_bytes());
-    put_varint(out, state.clears.iter().count() as u64);
-    for clear in state.clears.iter() {
-        put_varint(out, u64::from(clear.keyspace.0));
-        put_slice(out, &clear.key);
-        put_dot(out, clear.dot);
-        put_clock(out, &clear.covered);
-    }
-    put_freezes(out, &state.freezes);
-    put_varint(out, state.element_count);
-    out.extend_from_slice(&state.digest.to_le_bytes());
-    out.extend_from_slice(&state.gone_digest.to_le_bytes());
-    out.push(u8::from(state.has_losses));
-}
+coded_struct!(Clear { keyspace, key, dot, covered });
 
-fn put_freezes(out: &mut Vec<u8>, freezes: &Freezes) {
-    put_varint(out, freezes.len() as u64);
-    for (actor, freeze) in freezes {
-        out.extend_from_slice(&actor.bits().to_le_bytes());
-        put_varint(out, freeze.ballot.0);
-        out.push(match (&freeze.allowed, freeze.is_sealed_elsewhere) {
-            (None, _) => 0,
-            (Some(_), false) => 1,
-            (Some(_), true) => 2,
-        });
-        if let Some(allowed) = &freeze.allowed {
-            put_counters(out, allowed);
+impl Coded for DurableState {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(FORMAT);
+        self.applied.put(out);
+        self.sealed.put(out);
+        self.floors.put(out);
+        self.horizon.put(out);
+        out.extend_from_slice(&self.last_time.bits().to_le_bytes());
+        self.clears.put(out);
+        self.freezes.put(out);
+        self.element_count.put(out);
+        out.extend_from_slice(&self.digest.to_le_bytes());
+        out.extend_from_slice(&self.gone_digest.to_le_bytes());
+        self.has_losses.put(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.byte()? != FORMAT {
+            return Err(DecodeError::Unknown("state format"));
         }
+        Ok(Self {
+            applied: Coded::read(reader)?,
+            sealed: Coded::read(reader)?,
+            floors: Coded::read(reader)?,
+            horizon: Coded::read(reader)?,
+            last_time: HybridTime::from_bits(reader.u64()?),
+            clears: Coded::read(reader)?,
+            freezes: Coded::read(reader)?,
+            element_count: Coded::read(reader)?,
+            digest: reader.u128()?,
+            gone_digest: reader.u128()?,
+            has_losses: Coded::read(reader)?,
+        })
     }
 }
 
-/// Reads the blob.
-pub(crate) fn decode_state(bytes: &[u8]) -> Result<DurableState, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    if reader.byte()? != FORMAT {
-        return Err(DecodeError::Unknown("state format"));
+impl Coded for Freeze {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.ballot.0.put(out);
+        let Some(allowed) = &self.allowed else { return out.push(0) };
+        out.push(if self.is_sealed_elsewhere { 2 } else { 1 });
+        allowed.put(out);
     }
-    let mut state = DurableState {
-        applied: read_clock(&mut reader)?,
-        sealed: read_sealed(&mut reader)?,
-        ..DurableState::default()
-    };
-    for _ in 0..reader.count("floors", ITEMS_MAX)? {
-        let actor = Actor::from_bits(reader.u64()?);
-        state.floors.insert(actor, reader.varint()?);
-    }
-    state.horizon = Millis(reader.varint()?);
-    state.last_time = HybridTime::from_bits(reader.u64()?);
-    state.clears = read_clears(&mut reader)?;
-    state.freezes = read_freezes(&mut reader)?;
-    state.element_count = reader.varint()?;
-    state.digest = reader.u128()?;
-    state.gone_digest = reader.u128()?;
-    state.has_losses = match reader.byte()? {
-        0 => false,
-        1 => true,
-        _ => return Err(DecodeError::Unknown("loss")),
-    };
-    reader.finish()?;
-    Ok(state)
-}
 
-fn read_clears(reader: &mut Reader<'_>) -> Result<PendingClears, DecodeError> {
-    let mut clears = PendingClears::default();
-    for _ in 0..reader.count("clears", ITEMS_MAX)? {
-        let keyspace = u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
-        let key = reader.slice("key", usize::MAX)?.to_vec();
-        let dot = read_dot(reader)?;
-        let covered = read_clock(reader)?;
-        clears.add(Clear { keyspace: Keyspace(keyspace), key, dot, covered });
-    }
-    Ok(clears)
-}
-
-fn read_freezes(reader: &mut Reader<'_>) -> Result<Freezes, DecodeError> {
-    let mut freezes = Freezes::new();
-    for _ in 0..reader.count("freezes", ITEMS_MAX)? {
-        let actor = Actor::from_bits(reader.u64()?);
-        let ballot = Ballot(reader.varint()?);
-        let kind = reader.byte()?;
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (ballot, kind) = (Ballot(reader.varint()?), reader.byte()?);
         let allowed = match kind {
             0 => None,
-            1 | 2 => Some(read_counters(reader)?),
+            1 | 2 => Some(Counters::read(reader)?),
             _ => return Err(DecodeError::Unknown("freeze")),
         };
-        freezes.insert(actor, Freeze { ballot, allowed, is_sealed_elsewhere: kind == 2 });
+        Ok(Self { ballot, allowed, is_sealed_elsewhere: kind == 2 })
     }
-    Ok(freezes)
 }

@@ -6,6 +6,7 @@
 
 use causality::{Clock, Dot};
 use cells::{KeyAddress, Keyspace};
+use codec::{Coded, DecodeError, Reader};
 
 /// One clear of a key, or of a whole keyspace when the key is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,5 +62,17 @@ impl PendingClears {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.held.is_empty()
+    }
+}
+
+impl Coded for PendingClears {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.held.put(out);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut clears = Self::default();
+        Vec::<Clear>::read(reader)?.into_iter().for_each(|clear| clears.add(clear));
+        Ok(clears)
     }
 }
