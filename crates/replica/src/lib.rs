@@ -36,7 +36,7 @@ pub use repair::diff::Differences;
 pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};
 pub use sealing::remint::Reminted;
-pub use sealing::{Ballot, Freeze, RoundStep, SealingRound};
+pub use sealing::{Ballot, Freeze, SealingRound};
 pub use snapshot::receiver::{EVERY_KEY, StagedSnapshot};
 pub use tracking::conflicts::{Conflict, Conflicts};
 pub use write::apply::Applied;

@@ -63,15 +63,6 @@ pub struct SealingRound {
     complete: BTreeSet<NodeId>,
 }
 
-/// What the leader sends next, to every replica of the shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RoundStep {
-    /// Keep waiting.
-    Wait,
-    /// Send this to all.
-    Broadcast(Sealing),
-}
-
 impl SealingRound {
     /// Starts an attempt over ALL current replicas of the shard (old owners, new owners, joiners).
     #[must_use]
@@ -95,36 +86,25 @@ impl SealingRound {
         &self.replicas
     }
 
-    /// Records an answer; returns the next broadcast once every replica has answered.
-    pub fn answered(&mut self, node: NodeId, answer: &Sealing) -> RoundStep {
+    /// Records an answer; returns the step to send to all replicas once every one has answered.
+    pub fn answered(&mut self, node: NodeId, answer: &Sealing) -> Option<Sealing> {
         if !self.replicas.contains(&node) {
-            return RoundStep::Wait;
+            return None;
         }
-        match answer {
-            Sealing::Frozen { actor, ballot, counters }
-                if *actor == self.actor && *ballot == self.ballot.0 =>
-            {
-                let is_last = self.frozen.len() + 1 == self.replicas.len();
+        let round = (self.actor, self.ballot.0);
+        match *answer {
+            Sealing::Frozen { actor, ballot, ref counters } if (actor, ballot) == round => {
                 let is_new = self.frozen.insert(node, counters.clone()).is_none();
-                if is_new && is_last { RoundStep::Broadcast(self.allow()) } else { RoundStep::Wait }
+                let is_last = is_new && self.frozen.len() == self.replicas.len();
+                is_last.then(|| Sealing::Allow { actor, ballot, counters: self.union() })
             }
-            Sealing::Complete { actor, ballot }
-                if *actor == self.actor && *ballot == self.ballot.0 =>
-            {
+            Sealing::Complete { actor, ballot } if (actor, ballot) == round => {
                 let is_new = self.complete.insert(node);
-                if is_new && self.complete.len() == self.replicas.len() {
-                    let (actor, counters) = (self.actor, self.union());
-                    RoundStep::Broadcast(Sealing::Seal { actor, counters })
-                } else {
-                    RoundStep::Wait
-                }
+                let is_last = is_new && self.complete.len() == self.replicas.len();
+                is_last.then(|| Sealing::Seal { actor, counters: self.union() })
             }
-            _ => RoundStep::Wait,
+            _ => None,
         }
-    }
-
-    fn allow(&self) -> Sealing {
-        Sealing::Allow { actor: self.actor, ballot: self.ballot.0, counters: self.union() }
     }
 
     fn union(&self) -> Counters {

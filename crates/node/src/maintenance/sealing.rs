@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Instant, NodeId};
-use replica::{Ballot, RoundStep, SealingRound};
+use replica::{Ballot, SealingRound};
 use wire::shard::Sealing;
 use wire::{Message, ShardId};
 
@@ -85,7 +85,7 @@ impl SealingRounds {
                     self.open.remove(&(shard, *actor));
                     return;
                 }
-                if let RoundStep::Broadcast(next) = held.round.answered(from, step) {
+                if let Some(next) = held.round.answered(from, step) {
                     self.send_step_to_owners(cx, shard, &next);
                     if matches!(next, Sealing::Seal { .. }) {
                         self.open.remove(&(shard, *actor));

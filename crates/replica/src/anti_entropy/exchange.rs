@@ -162,17 +162,14 @@ impl Replica {
         if horizon <= now {
             self.advance_horizon(store, horizon)?;
         }
-        let mut taken = AppliedGroups::default();
+        let mut outcome = AppliedGroups::default();
         let mut unproven = Vec::new();
         for group in groups {
-            match self.apply_group(store, now, group, &mut taken) {
-                Err(ReplicaError::NoEvidence { dots }) => unproven.extend(dots),
-                other => other?,
-            }
+            self.apply_group(store, now, group, &mut outcome, &mut unproven)?;
         }
         self.seal_completed(store)?;
         if unproven.is_empty() {
-            Ok(taken)
+            Ok(outcome)
         } else {
             Err(ReplicaError::NoEvidence { dots: unproven })
         }
@@ -186,18 +183,18 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         group: &Group,
-        taken: &mut AppliedGroups,
+        outcome: &mut AppliedGroups,
+        unproven: &mut Vec<Dot>,
     ) -> Result<(), ReplicaError> {
-        let mut unproven = Vec::new();
         for member in in_order_of_evidence(&group.members) {
             if self.state.is_applied(member.dot) {
-                taken.known_count += 1;
+                outcome.known_count += 1;
                 continue;
             }
             match self.check_actor(member.dot) {
                 // Left missing until the actor's sealing round is over.
                 Err(ReplicaError::Frozen { .. }) => {
-                    taken.is_refused = true;
+                    outcome.is_refused = true;
                     continue;
                 }
                 // A retired actor's dot that no other replica has does not count.
@@ -214,12 +211,12 @@ impl Replica {
                 };
                 self.check_form(&op.borrow())?;
                 self.apply_new(store, now, &op.borrow())?;
-                taken.applied.push(member.dot);
+                outcome.applied.push(member.dot);
             } else {
                 unproven.push(member.dot);
             }
         }
-        if unproven.is_empty() { Ok(()) } else { Err(ReplicaError::NoEvidence { dots: unproven }) }
+        Ok(())
     }
 
     /// Looks for what may have removed a version that the sender no longer holds.
@@ -247,7 +244,7 @@ impl Replica {
         dot: Dot,
     ) -> Result<bool, ReplicaError> {
         let is_clearable = cell.family().is_none_or(Family::is_clearable);
-        if is_clearable && self.clears().cover(cell.key, dot) {
+        if is_clearable && self.state.clears.cover(cell.key, dot) {
             return Ok(true);
         }
         let row = self.read_row(store, cell)?;

@@ -55,7 +55,7 @@ impl Replica {
 
     /// Returns the clears that cover versions which have not arrived yet.
     pub fn outstanding_clears(&self) -> impl Iterator<Item = &Clear> {
-        self.clears().iter()
+        self.state.clears.iter()
     }
 
     /// Reads an operation from the log; `None` if it was truncated or arrived without its value.

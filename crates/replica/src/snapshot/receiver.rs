@@ -232,7 +232,7 @@ impl Replica {
                     && mine.gone.contains(&version.dot))
                 || (is_clearable
                     && !self.is_mutated(Mutation::JoinIgnoresClears)
-                    && self.clears().cover(address.key, version.dot));
+                    && self.state.clears.cover(address.key, version.dot));
             let Some(payload) = version.payload.as_deref() else { continue };
             // A faulty source may send a version twice; that must not panic.
             if !is_known_here && joined.version(version.dot).is_none() {

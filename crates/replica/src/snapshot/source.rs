@@ -47,7 +47,7 @@ impl Replica {
         let tree = self.tree_with_gone(store)?;
         let session = self.snapshots.open(tree, self.settings.snapshot_bytes_max);
         let column = Family::Clear.column(&[]);
-        let clears = self.clears().iter().map(|clear| {
+        let clears = self.state.clears.iter().map(|clear| {
             let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
             let cell = CellAddress { key, column: &column };
             StateClear { cell: cell.into(), dot: clear.dot, covered: clear.covered.clone() }

@@ -18,7 +18,6 @@ use crate::replica::{Condition, Replica};
 use crate::state::DurableState;
 use crate::write::edit::{CellSummary, Edit, Target};
 use crate::write::overwrite::Overwrite;
-use crate::write::pending_clears::PendingClears;
 
 /// The outcome of applying an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -294,20 +293,15 @@ impl Replica {
         let id = entry_id(op.dot);
         let mut record = std::mem::take(&mut self.scratch.record);
         let found = store.entry(self.shard, id, &mut record);
-        let outcome = self.compare(found, op, &record);
+        let outcome = match found {
+            Ok(true) => self.compare(op, &record),
+            other => other.map(drop).map_err(ReplicaError::from),
+        };
         self.scratch.record = record;
         outcome
     }
 
-    fn compare(
-        &self,
-        found: Result<bool, storage::StoreError>,
-        op: &Op<'_>,
-        record: &[u8],
-    ) -> Result<(), ReplicaError> {
-        if !found? {
-            return Ok(());
-        }
+    fn compare(&self, op: &Op<'_>, record: &[u8]) -> Result<(), ReplicaError> {
         let mut removed = Dots::new();
         let held = decode_record(op.dot, record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
@@ -318,9 +312,5 @@ impl Replica {
         let same =
             held.cell == op.cell && held.time == op.time && held.removed == op.removed && same_body;
         if same { Ok(()) } else { Err(ReplicaError::Equivocation { dot: op.dot }) }
-    }
-
-    pub(crate) fn clears(&self) -> &PendingClears {
-        &self.state.clears
     }
 }

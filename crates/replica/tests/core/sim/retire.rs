@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causality::{Actor, NodeId};
-use replica::{Ballot, Mutation, ReplicaError, RoundStep, SealingRound};
+use replica::{Ballot, Mutation, ReplicaError, SealingRound};
 use wire::shard::Sealing;
 
 use super::{CheckResult, Sim};
@@ -54,7 +54,7 @@ impl Sim {
         let actor = round.actor();
         for at in self.alive() {
             let Some(answer) = self.nodes[at].replica.sealing_progress(actor) else { continue };
-            if let RoundStep::Broadcast(next) = round.answered(self.nodes[at].id, &answer) {
+            if let Some(next) = round.answered(self.nodes[at].id, &answer) {
                 return self.broadcast(round, &next);
             }
         }
@@ -77,7 +77,7 @@ impl Sim {
                 // Persist before replying.
                 node.checkpoint();
                 let Some(answer) = answer else { continue };
-                if let RoundStep::Broadcast(step) = round.answered(self.nodes[at].id, &answer) {
+                if let Some(step) = round.answered(self.nodes[at].id, &answer) {
                     next = Some(step);
                 }
             }
