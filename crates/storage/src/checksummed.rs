@@ -6,7 +6,9 @@
 
 use std::io;
 
-use crate::disk::{Disk, read_exact_at, replace_file};
+use codec::DecodeError;
+
+use crate::disk::{Disk, read_file};
 use crate::store::StoreError;
 
 /// How many copies were valid.
@@ -16,37 +18,31 @@ pub(crate) enum Copies {
     One,
 }
 
-pub(crate) const HEAD_BYTES: usize = 20;
-
-/// Reads a whole file, or `None` if it is not there.
-pub(crate) fn read(
-    disk: &mut dyn Disk,
-    name: &str,
-    doing: &'static str,
-) -> Result<Option<Vec<u8>>, StoreError> {
-    let bytes = disk
-        .len(name)
-        .and_then(|len| read_exact_at(disk, name, 0, usize::try_from(len).unwrap_or(usize::MAX)));
-    match bytes {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(StoreError::Disk { doing, source }),
-    }
+/// The result of reading a file.
+#[derive(Debug)]
+pub(crate) enum Found<T> {
+    Nothing,
+    Damaged,
+    Valid(T, Copies),
 }
 
-/// Replaces a whole file durably.
-pub(crate) fn replace(
+pub(crate) const HEAD_BYTES: usize = 20;
+
+/// Reads a file and decodes its payload.
+pub(crate) fn read<T>(
     disk: &mut dyn Disk,
     name: &str,
-    bytes: &[u8],
+    magic: [u8; 8],
     doing: &'static str,
-) -> Result<(), StoreError> {
-    replace_file(disk, name, bytes).map_err(|source| {
-        if source.kind() == io::ErrorKind::StorageFull {
-            return StoreError::Full { what: "disk" };
-        }
-        StoreError::Disk { doing, source }
-    })
+    decode: fn(&[u8]) -> Result<T, DecodeError>,
+) -> Result<Found<T>, StoreError> {
+    let mut bytes = Vec::new();
+    match read_file(disk, name, &mut bytes) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        read => read.map_err(|source| StoreError::Disk { doing, source })?,
+    }
+    let Some((payload, copies)) = unseal(magic, &bytes) else { return Ok(Found::Damaged) };
+    Ok(decode(payload).map_or(Found::Damaged, |content| Found::Valid(content, copies)))
 }
 
 /// Builds the file content for a payload.

@@ -157,6 +157,15 @@ pub(crate) fn read_exact_into(
     Ok(())
 }
 
+/// Reads a whole file into a reused buffer.
+///
+/// # Errors
+/// As `read_at`.
+pub(crate) fn read_file(disk: &mut dyn Disk, name: &str, into: &mut Vec<u8>) -> io::Result<()> {
+    let len = usize::try_from(disk.len(name)?).unwrap_or(usize::MAX);
+    read_exact_into(disk, name, 0, len, into)
+}
+
 /// Writes a whole file durably under a name, so that after a crash the name has the old content or
 /// the new, never a mixture. The name itself is durable when this returns.
 ///

@@ -6,8 +6,8 @@
 
 use codec::{DecodeError, Reader, put_varint};
 
-use crate::checksummed::{Copies, seal, unseal};
-use crate::disk::Disk;
+use crate::checksummed::{self, Found, seal};
+use crate::disk::{Disk, replace_file};
 use crate::log::Position;
 use crate::store::StoreError;
 
@@ -30,29 +30,15 @@ pub(crate) struct Identity {
     pub(crate) closed_at: Option<Position>,
 }
 
-/// The result of reading the identity file.
-#[derive(Debug)]
-pub(crate) enum Found {
-    Nothing,
-    Damaged,
-    Identity(Identity, Copies),
-}
-
 impl Identity {
-    pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found, StoreError> {
-        let Some(bytes) = crate::checksummed::read(disk, NAME, "reading the identity")? else {
-            return Ok(Found::Nothing);
-        };
-        let Some((payload, copies)) = unseal(MAGIC, &bytes) else { return Ok(Found::Damaged) };
-        match Self::decode(payload) {
-            Ok(identity) => Ok(Found::Identity(identity, copies)),
-            Err(_) => Ok(Found::Damaged),
-        }
+    pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found<Self>, StoreError> {
+        checksummed::read(disk, NAME, MAGIC, "reading the identity", Self::decode)
     }
 
     pub(crate) fn write(&self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let bytes = seal(MAGIC, &self.encode());
-        crate::checksummed::replace(disk, NAME, &bytes, "writing the identity")
+        replace_file(disk, NAME, &bytes)
+            .map_err(|source| StoreError::of_write("writing the identity", source))
     }
 
     fn encode(&self) -> Vec<u8> {

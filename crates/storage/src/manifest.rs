@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use codec::{Coded, DecodeError, Reader, put_slice, put_varint};
 
-use crate::checksummed::{Copies, seal, unseal};
-use crate::disk::Disk;
+use crate::checksummed::{self, Found, seal};
+use crate::disk::{Disk, replace_file};
 use crate::log::{Checkpoint, Position, ShardMarks};
 use crate::range_tombstones::{RangeTombstones, Ranges};
 use crate::store::StoreError;
@@ -35,29 +35,15 @@ pub(crate) struct Manifest {
     pub(crate) states: BTreeMap<u16, Arc<[u8]>>,
 }
 
-/// The result of reading the manifest.
-#[derive(Debug)]
-pub(crate) enum Found {
-    Nothing,
-    Damaged,
-    Manifest(Box<Manifest>, Copies),
-}
-
 impl Manifest {
-    pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found, StoreError> {
-        let Some(bytes) = crate::checksummed::read(disk, NAME, "reading the manifest")? else {
-            return Ok(Found::Nothing);
-        };
-        let Some((payload, copies)) = unseal(MAGIC, &bytes) else { return Ok(Found::Damaged) };
-        match Self::decode(payload) {
-            Ok(manifest) => Ok(Found::Manifest(Box::new(manifest), copies)),
-            Err(_) => Ok(Found::Damaged),
-        }
+    pub(crate) fn read(disk: &mut dyn Disk) -> Result<Found<Self>, StoreError> {
+        checksummed::read(disk, NAME, MAGIC, "reading the manifest", Self::decode)
     }
 
     pub(crate) fn write(&self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let bytes = seal(MAGIC, &self.encode());
-        crate::checksummed::replace(disk, NAME, &bytes, "writing the manifest")
+        replace_file(disk, NAME, &bytes)
+            .map_err(|source| StoreError::of_write("writing the manifest", source))
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -94,6 +94,16 @@ pub enum StoreError {
     },
 }
 
+impl StoreError {
+    /// The error of a write that changed nothing if the disk was full.
+    pub(crate) fn of_write(doing: &'static str, source: std::io::Error) -> Self {
+        match source.kind() {
+            std::io::ErrorKind::StorageFull => Self::Full { what: "disk" },
+            _ => Self::Disk { doing, source },
+        }
+    }
+}
+
 /// One worker's store. Calls take `&mut self`: a worker owns its store alone.
 pub trait Store: fmt::Debug {
     /// Returns the value of one row, borrowed until the next call.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::DurableStore;
 use super::last_lookup::LastLookup;
-use crate::checksummed::Copies;
+use crate::checksummed::{Copies, Found};
 use crate::disk::{Disk, LockOutcome, WithReserve};
-use crate::identity::{self, Identity};
+use crate::identity::Identity;
 use crate::log::Log;
-use crate::manifest::{self, Manifest};
+use crate::manifest::Manifest;
 use crate::memtable::{HashSeed, InTables, Memtable};
 use crate::options::Options;
 use crate::report::{Affected, Damage, Report};
@@ -146,8 +146,8 @@ fn lock_and_read(
     let manifest = Manifest::read(disk)?;
     let found = Identity::read(identity_disk)?;
     let names = disk.list().map_err(failed)?;
-    let has_data = names.iter().any(|name| name.starts_with("log-"))
-        || !matches!(manifest, manifest::Found::Nothing);
+    let has_data =
+        names.iter().any(|name| name.starts_with("log-")) || !matches!(manifest, Found::Nothing);
     let mut identity = known_identity(found, options, has_data, report)?;
     let manifest = known_manifest(manifest, &identity, has_data, report)?;
     identity.store = manifest.store;
@@ -156,24 +156,24 @@ fn lock_and_read(
 }
 
 fn known_identity(
-    found: identity::Found,
+    found: Found<Identity>,
     options: &Options,
     has_data: bool,
     report: &mut Report,
 ) -> Result<Identity, StoreError> {
     let fresh = Identity { store: options.store, cluster: options.cluster, ..Identity::default() };
     let identity = match found {
-        identity::Found::Identity(identity, copies) => {
+        Found::Valid(identity, copies) => {
             if copies == Copies::One {
                 report.healed.push("identity".to_owned());
             }
             identity
         }
-        identity::Found::Damaged => {
+        Found::Damaged => {
             report.is_identity_lost = true;
             fresh
         }
-        identity::Found::Nothing => {
+        Found::Nothing => {
             report.is_identity_lost = has_data;
             fresh
         }
@@ -185,14 +185,14 @@ fn known_identity(
 }
 
 fn known_manifest(
-    found: manifest::Found,
+    found: Found<Manifest>,
     identity: &Identity,
     has_data: bool,
     report: &mut Report,
 ) -> Result<Manifest, StoreError> {
     let fresh = Manifest { store: identity.store, next_age: 1, ..Manifest::default() };
     let is_lost = match found {
-        manifest::Found::Manifest(manifest, copies) => {
+        Found::Valid(manifest, copies) => {
             if copies == Copies::One {
                 report.healed.push("manifest".to_owned());
             }
@@ -201,10 +201,10 @@ fn known_manifest(
                     what: "the identity file and the data belong to different stores",
                 });
             }
-            return Ok(*manifest);
+            return Ok(manifest);
         }
-        manifest::Found::Damaged => true,
-        manifest::Found::Nothing => has_data || identity.run_in_data > 0,
+        Found::Damaged => true,
+        Found::Nothing => has_data || identity.run_in_data > 0,
     };
     report.is_new = !is_lost;
     if is_lost {

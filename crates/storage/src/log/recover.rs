@@ -16,7 +16,7 @@ use super::record::{Body, Position, Record};
 use super::segment::{Parsed, file_name, file_segment, parse};
 use super::{Log, Preallocation, Replay, Segment, ShardLog, WrittenOffset};
 use crate::by_shard::ByShard;
-use crate::disk::{Disk, read_exact_into};
+use crate::disk::{Disk, read_file};
 use crate::options::{Millis, Options};
 use crate::report::{Affected, Cut, Damage, Report};
 use crate::store::StoreError;
@@ -456,12 +456,7 @@ fn end_before_zeros(bytes: &[u8], parsed: &mut Parsed<'_>) -> Option<u32> {
 }
 
 fn load(disk: &mut dyn Disk, segment: u32, into: &mut Vec<u8>) -> Result<(), StoreError> {
-    let name = file_name(segment);
-    disk.len(&name)
-        .and_then(|len| {
-            let len = usize::try_from(len).unwrap_or(usize::MAX);
-            read_exact_into(disk, &name, 0, len, into)
-        })
+    read_file(disk, &file_name(segment), into)
         .map_err(|source| StoreError::Disk { doing: "reading the log", source })
 }
 

@@ -132,7 +132,7 @@ impl TableWriter {
             return Ok(Work::More);
         }
         self.write(disk)?;
-        disk.sync(&self.name).map_err(|source| failed("flushing a table", source))?;
+        disk.sync(&self.name).map_err(|source| StoreError::of_write("flushing a table", source))?;
         Ok(Work::Done)
     }
 
@@ -179,15 +179,8 @@ impl TableWriter {
 
     fn write(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         disk.append(&self.name, &self.buffer)
-            .map_err(|source| failed("writing a table", source))?;
+            .map_err(|source| StoreError::of_write("writing a table", source))?;
         self.buffer.clear();
         Ok(())
     }
-}
-
-fn failed(doing: &'static str, source: std::io::Error) -> StoreError {
-    if source.kind() == std::io::ErrorKind::StorageFull {
-        return StoreError::Full { what: "disk" };
-    }
-    StoreError::Disk { doing, source }
 }
