@@ -34,7 +34,7 @@ pub use flushing::{FlushResult, PendingFlush};
 pub use group_commit::GroupCommit;
 use preallocation::Preallocation;
 pub(crate) use record::Position;
-pub(crate) use recover::{Checkpoint, ShardMarks};
+pub(crate) use recover::{Checkpoint, Forgotten, ShardMarks};
 pub(crate) use replay::Replay;
 
 /// A turn longer than this is written in parts.
@@ -163,7 +163,7 @@ impl Log {
             segments.entry(at.segment()).and_modify(|segment| segment.entries -= 1);
         });
         if count > 0 {
-            held.marks.forget(actor, through, before);
+            held.marks.forget(Forgotten { actor, through, before });
             self.push(shard, Body::Forget { actor, through });
         }
         Ok(())

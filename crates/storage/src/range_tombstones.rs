@@ -18,7 +18,7 @@ const COUNT_MAX: usize = 1 << 24;
 /// The range tombstones of shards, and of ranges of groups within shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RangeTombstones {
-    shards: BTreeMap<u16, u64>,
+    pub(crate) shards: BTreeMap<u16, u64>,
     pub(crate) ranges: Ranges,
 }
 
@@ -50,24 +50,6 @@ impl RangeTombstones {
     pub(crate) fn of_group(&self, shard: u16, group: &[u8]) -> u64 {
         let range = self.ranges.find(shard, group).map_or(0, |(_, age)| age);
         self.of_shard(shard).max(range)
-    }
-
-    /// Encodes the range tombstones of shards; the ranges are encoded separately.
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.shards.len() as u64);
-        for (shard, age_min) in &self.shards {
-            put_varint(out, u64::from(*shard));
-            put_varint(out, *age_min);
-        }
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let mut range_tombstones = Self::default();
-        for _ in 0..reader.count("range_tombstones", COUNT_MAX)? {
-            let shard = u16::read(reader)?;
-            range_tombstones.shards.insert(shard, reader.varint()?);
-        }
-        Ok(range_tombstones)
     }
 }
 

@@ -14,7 +14,7 @@ mod writer;
 
 use std::sync::Arc;
 
-use codec::{DecodeError, Reader, put_varint};
+use codec::Reader;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::checksummed::{Copies, unseal};
@@ -84,26 +84,6 @@ fn salt(number: u64, offset: u64) -> u32 {
 }
 
 impl TableInfo {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(out, self.number);
-        put_varint(out, self.age);
-        put_varint(out, self.level);
-        put_varint(out, self.rows);
-        put_varint(out, self.meta_offset);
-        put_varint(out, self.meta_len);
-    }
-
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            number: reader.varint()?,
-            age: reader.varint()?,
-            level: reader.varint()?,
-            rows: reader.varint()?,
-            meta_offset: reader.varint()?,
-            meta_len: reader.varint()?,
-        })
-    }
-
     /// Returns the length of the file.
     pub(crate) fn bytes(&self) -> u64 {
         self.meta_offset + self.meta_len

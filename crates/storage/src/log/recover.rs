@@ -37,34 +37,39 @@ pub(crate) struct Checkpoint {
 pub(crate) struct ShardMarks {
     /// Everything before this position is discarded.
     pub(crate) dropped: Position,
-    /// (actor, counter, position): entries up to the counter and before the position are discarded.
-    pub(crate) forgotten: Vec<(u64, u64, Position)>,
+    pub(crate) forgotten: Vec<Forgotten>,
+}
+
+/// An actor's entries up to a counter and before a position are discarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Forgotten {
+    pub(crate) actor: u64,
+    pub(crate) through: u64,
+    pub(crate) before: Position,
 }
 
 impl ShardMarks {
-    pub(super) fn forget(&mut self, actor: u64, through: u64, before: Position) {
-        let is_implied = |(held, counter, at): &(u64, u64, Position)| {
-            *held == actor && *counter >= through && *at >= before
+    pub(super) fn forget(&mut self, new: Forgotten) {
+        let implies = |one: &Forgotten, other: &Forgotten| {
+            one.actor == other.actor && one.through >= other.through && one.before >= other.before
         };
-        if !self.forgotten.iter().any(is_implied) {
-            self.forgotten
-                .retain(|(held, counter, at)| *held != actor || *counter > through || *at > before);
-            self.forgotten.push((actor, through, before));
+        if !self.forgotten.iter().any(|old| implies(old, &new)) {
+            self.forgotten.retain(|old| !implies(&new, old));
+            self.forgotten.push(new);
         }
     }
 
     /// Leaves out what no segment from `oldest` on can need.
     pub(super) fn since(&self, oldest: u32) -> Self {
         let start = Position::new(oldest, 0);
-        let forgotten = self.forgotten.iter().filter(|(_, _, before)| *before > start);
+        let forgotten = self.forgotten.iter().filter(|mark| mark.before > start);
         let dropped = if self.dropped > start { self.dropped } else { Position::default() };
         Self { dropped, forgotten: forgotten.copied().collect() }
     }
 
     fn discards(&self, actor: u64, counter: u64, at: Position) -> bool {
-        let is_forgotten = |(held, through, before): &(u64, u64, Position)| {
-            *held == actor && counter <= *through && at < *before
-        };
+        let is_forgotten =
+            |mark: &Forgotten| mark.actor == actor && counter <= mark.through && at < mark.before;
         at < self.dropped || self.forgotten.iter().any(is_forgotten)
     }
 }
@@ -352,7 +357,7 @@ impl<'a> Scan<'a> {
         held.index.forget(actor, through, at, |at| {
             segments.entry(at.segment()).and_modify(|held| held.entries -= 1);
         });
-        held.marks.forget(actor, through, at);
+        held.marks.forget(Forgotten { actor, through, before: at });
     }
 
     /// Compares the sequence numbers that a segment starts with to those seen before it.

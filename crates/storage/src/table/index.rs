@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use codec::{DecodeError, Reader, put_slice, put_varint, varint_len};
+use codec::{Coded, DecodeError, Reader, put_slice, put_varint, varint_len};
 
 use crate::store::Row;
 
@@ -101,8 +101,8 @@ impl Index {
         let count = reader.count("blocks", 1 << 30)?;
         let mut offset = 0;
         for _ in 0..count {
-            let shard = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
-            let len = u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
+            let shard = u16::read(reader)?;
+            let len = u32::read(reader)?;
             let group = reader.slice("group", u32::MAX as usize)?;
             let column = reader.slice("column", u32::MAX as usize)?;
             index.push(Row { shard, group, column }, offset, len);
