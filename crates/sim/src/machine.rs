@@ -137,8 +137,7 @@ impl Machine {
         }
         let opened =
             DurableStore::open(self.disk.process(), self.identity.process(), self.options(setup));
-        let (mut store, recovery) = opened.map_err(|error| self.start_error(&error))?;
-        let report = &recovery.report;
+        let (mut store, report) = opened.map_err(|error| self.start_error(&error))?;
         if let Some(damage) = report.damage.iter().find(|damage| !damage.is_covered) {
             return Err(self.damaged(&damage.what));
         }

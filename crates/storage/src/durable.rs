@@ -36,7 +36,6 @@ use compaction::Compaction;
 use last_lookup::{Found, LastLookup};
 
 pub use checkpoint::Work;
-pub use open::Recovery;
 
 /// A log position that stands for everything appended before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -58,7 +58,7 @@ pub use by_shard::ByShard;
 pub use disk::{
     BackgroundTask, Crash, Disk, LockOutcome, RealDisk, SimDisk, SyncFault, SyncTask, give_back,
 };
-pub use durable::{DurableStore, Recovery, Ticket, Usage, Work};
+pub use durable::{DurableStore, Ticket, Usage, Work};
 pub use log::{FlushResult, GroupCommit, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};

@@ -8,9 +8,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use storage::{
-    BackgroundTask, DurableStore, FlushPolicy, Millis, Options, RealDisk, Recovery, Report, Work,
-};
+use storage::{BackgroundTask, DurableStore, FlushPolicy, Millis, Options, RealDisk, Report, Work};
 use tokio::time::Instant;
 
 use crate::config::{Config, Flush};
@@ -33,7 +31,7 @@ pub(crate) fn open(config: &Config) -> Result<Store, ServeError> {
     let helper = start_helper();
     let opened = || RealDisk::open(&path).map_err(identity::unusable(&path));
     let disk = || opened().map(|disk| disk.with_background_thread(helper.clone()));
-    let (store, Recovery { report, .. }) = DurableStore::open(disk()?, disk()?, options(config))?;
+    let (store, report) = DurableStore::open(disk()?, disk()?, options(config))?;
     refuse_damage(config, &report)?;
     Ok(store)
 }

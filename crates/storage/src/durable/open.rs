@@ -15,20 +15,10 @@ use crate::report::{Affected, Damage, Report};
 use crate::store::StoreError;
 use crate::table::{self, Cache, Table};
 
-/// The result of opening a store. The entries after the checkpoint follow through
-/// [`Store::replay`](crate::Store::replay).
-#[derive(Clone, Debug)]
-pub struct Recovery {
-    /// The state blob of each shard at the last checkpoint, by shard. A shard that was dropped
-    /// since is not among them.
-    pub states: Vec<(u16, Vec<u8>)>,
-    /// What recovery found.
-    pub report: Report,
-}
-
 impl DurableStore {
     /// Opens a directory, initializing it if it is empty. The identity file is best kept on another
-    /// disk, but may share the directory.
+    /// disk, but may share the directory. The entries after the checkpoint follow through
+    /// [`Store::replay`](crate::Store::replay).
     ///
     /// # Errors
     /// `Locked` when another process has it, `Foreign` when it is another cluster's or its parts do
@@ -38,7 +28,7 @@ impl DurableStore {
         disk: impl Disk + 'static,
         identity_disk: impl Disk + 'static,
         options: Options,
-    ) -> Result<(Self, Recovery), StoreError> {
+    ) -> Result<(Self, Report), StoreError> {
         let (disk, identity_disk) = (WithReserve::new(disk), WithReserve::new(identity_disk));
         Self::open_on(Box::new(disk), Box::new(identity_disk), options)
     }
@@ -47,14 +37,17 @@ impl DurableStore {
         mut disk: Box<dyn Disk>,
         mut identity_disk: Box<dyn Disk>,
         options: Options,
-    ) -> Result<(Self, Recovery), StoreError> {
+    ) -> Result<(Self, Report), StoreError> {
         let mut report = Report::default();
         let (mut identity, mut manifest) =
             lock_and_read(&mut *disk, &mut *identity_disk, &options, &mut report)?;
         let closed_at = identity.closed_at.take();
         identity.run = identity.run.max(manifest.run) + 1;
         identity.write(&mut *identity_disk)?;
-        begin_manifest(&mut manifest, identity.run, &mut *disk, &report)?;
+        if report.is_new {
+            manifest.run = identity.run;
+            manifest.write(&mut *disk)?;
+        }
         let tables = open_tables(&mut *disk, &manifest, &mut report)?;
         let (run, durable) = (identity.run, identity.durable);
         let opened = Log::open(&mut *disk, &options, run, &manifest.log, durable, &mut report)?;
@@ -105,9 +98,7 @@ impl DurableStore {
             store.range_tombstones.drop_shard(shard, store.next_age);
         }
         store.settle()?;
-        let states = store.states.iter().map(|(shard, state)| (*shard, state.to_vec()));
-        let recovery = Recovery { states: states.collect(), report };
-        Ok((store, recovery))
+        Ok((store, report))
     }
 
     /// Records in the identity file that this run has started its log.
@@ -116,20 +107,6 @@ impl DurableStore {
         self.identity.write(&mut *self.identity_disk)?;
         self.check_disk()
     }
-}
-
-/// Writes the manifest of a new directory.
-fn begin_manifest(
-    manifest: &mut Manifest,
-    run: u64,
-    disk: &mut dyn Disk,
-    report: &Report,
-) -> Result<(), StoreError> {
-    if !report.is_new {
-        return Ok(());
-    }
-    manifest.run = run;
-    manifest.write(disk)
 }
 
 /// Locks the directory and reads its identity and contents.

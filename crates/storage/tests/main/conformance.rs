@@ -55,8 +55,8 @@ struct OnDisk<D: storage::Disk> {
 impl<D: storage::Disk + 'static> OnDisk<D> {
     fn new(options: Options, reopen: Box<dyn Fn() -> (D, D)>) -> Self {
         let (disk, identity) = reopen();
-        let (store, recovery) = DurableStore::open(disk, identity, options.clone()).unwrap();
-        assert!(recovery.report.is_new);
+        let (store, report) = DurableStore::open(disk, identity, options.clone()).unwrap();
+        assert!(report.is_new);
         Self { store: Some(store), options, reopen, now: 0 }
     }
 }
@@ -86,8 +86,8 @@ impl<D: storage::Disk + 'static> Subject for OnDisk<D> {
                 self.store.take().unwrap().close().unwrap();
                 let (disk, identity) = (self.reopen)();
                 let opened = DurableStore::open(disk, identity, self.options.clone());
-                let (mut store, recovery) = opened.unwrap();
-                assert!(recovery.report.is_clean, "{:?}", recovery.report);
+                let (mut store, report) = opened.unwrap();
+                assert!(report.is_clean, "{report:?}");
                 let mut entries = Vec::new();
                 assert!(!store.replay(&mut entries).unwrap(), "{entries:?}");
                 self.store = Some(store);

@@ -12,8 +12,7 @@ fn options() -> Options {
 
 fn open(data: &SimDisk, identity: &SimDisk) -> (DurableStore, Report) {
     let opened = DurableStore::open(data.process(), identity.process(), options());
-    let (store, recovery) = opened.unwrap();
-    (store, recovery.report)
+    opened.unwrap()
 }
 
 fn append(store: &mut DurableStore, counter: u64) {

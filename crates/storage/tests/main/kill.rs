@@ -29,9 +29,8 @@ fn options() -> Options {
 /// Opens the store, brings it up to date, and returns the number of the last operation.
 fn open(path: &Path) -> (DurableStore, u64) {
     let disk = |name| RealDisk::open(path.join(name)).unwrap();
-    let (mut store, recovery) =
+    let (mut store, report) =
         DurableStore::open(disk("data"), disk("identity"), options()).unwrap();
-    let report = recovery.report;
     // A signal may tear a write at a page boundary. A truncated tail is fine; damage is not.
     assert!(report.damage.is_empty(), "{report:?}");
     assert!(!report.is_tail_lost, "{report:?}");

@@ -15,8 +15,7 @@ fn options(flush: FlushPolicy) -> Options {
 
 fn open(disk: &SimDisk, flush: FlushPolicy) -> (DurableStore, Report) {
     let opened = DurableStore::open(disk.process(), disk.process(), options(flush));
-    let (store, recovery) = opened.unwrap();
-    (store, recovery.report)
+    opened.unwrap()
 }
 
 fn append(store: &mut DurableStore, counter: u64) {
@@ -99,9 +98,9 @@ fn a_zeroed_tail_is_reported_as_lost() {
     let mut bytes = vec![0; last];
     data.process().read_at(LOG, 0, &mut bytes).unwrap();
     (end..last).for_each(|at| assert!(data.flip(LOG, at, bytes[at]) || bytes[at] == 0));
-    let (mut store, recovery) = open();
-    assert!(recovery.report.is_tail_lost);
-    assert!(recovery.report.damage.is_empty(), "a shorter log is not damaged");
+    let (mut store, report) = open();
+    assert!(report.is_tail_lost);
+    assert!(report.damage.is_empty(), "a shorter log is not damaged");
     assert!(store.entry(1, EntryId { actor: 1, counter: 1 }, &mut Vec::new()).unwrap());
 }
 

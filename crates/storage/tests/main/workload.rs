@@ -138,8 +138,8 @@ impl Workload {
         identity: impl Disk + 'static,
         options: &Options,
     ) -> Result<Self, StoreError> {
-        let (store, recovery) = DurableStore::open(data, identity, options.clone())?;
-        let mut workload = Self { store, report: recovery.report, flush: None };
+        let (store, report) = DurableStore::open(data, identity, options.clone())?;
+        let mut workload = Self { store, report, flush: None };
         let mut entries = Vec::new();
         while workload.store.replay(&mut entries)? {}
         for Entry { shard, id, record } in entries {
