@@ -102,7 +102,6 @@ pub(crate) struct Memtable {
     /// Memory of rows changed in this epoch, estimated.
     changed_bytes: usize,
     changed_count: usize,
-    group_count: usize,
     eviction: Eviction,
 }
 
@@ -118,7 +117,6 @@ impl Memtable {
             bytes: 0,
             changed_bytes: 0,
             changed_count: 0,
-            group_count: 0,
             eviction: Eviction::default(),
         }
     }
@@ -188,18 +186,8 @@ impl Memtable {
         if group.is_memory_only && self.freeze.is_none() {
             return self.take(at, slot);
         }
-        if group.is_complete && group.row(at.row.column).is_none() {
-            return;
-        }
-        if let Some(freeze) = &mut self.freeze {
-            freeze.keep((slot, group), at.row);
-        }
-        let group = rows.group_mut(slot);
-        let before = group.bytes();
-        let changed = group.set(self.seed, at.row.column, None, self.epoch);
-        self.bytes = self.bytes + group.bytes() - before;
-        if changed != Some(self.epoch) {
-            self.count_change(row_bytes(at.row, 0));
+        if !group.is_complete || group.row(at.row.column).is_some() {
+            self.put_tombstone(slot, at.row);
         }
     }
 
@@ -225,7 +213,6 @@ impl Memtable {
         let slots = 0..u32::try_from(rows.slot_count()).expect("slots are counted in 32 bits");
         for group in slots.map(|slot| rows.group(slot)).filter(|group| !group.is_gone()) {
             self.bytes -= group.bytes();
-            self.group_count -= 1;
         }
         self.bytes -= rows.overhead_bytes();
         self.eviction.fruitless_rounds = 0;
@@ -322,7 +309,6 @@ impl Memtable {
             body: Body::One(One::new(at.row.group, at.row.column, value)),
         };
         self.bytes += group.bytes();
-        self.group_count += 1;
         if epoch == self.epoch {
             self.count_change(row_bytes(at.row, value.map_or(0, <[u8]>::len)));
         }
@@ -333,18 +319,35 @@ impl Memtable {
         slot
     }
 
-    fn take(&mut self, at: Hashed<'_>, slot: u32) {
-        let rows = self.shards.shard_mut(at.row.shard);
-        let group = rows.group_mut(slot);
-        let before = group.bytes();
-        if group.take(at.row.column) {
-            let overhead = rows.overhead_bytes();
-            rows.remove(at.hash, slot);
-            self.bytes = self.bytes + rows.overhead_bytes() - overhead - before;
-            self.group_count -= 1;
-        } else {
-            self.bytes = self.bytes + group.bytes() - before;
+    fn put_tombstone(&mut self, slot: u32, row: Row<'_>) {
+        let group = self.shards.shard_mut(row.shard).group_mut(slot);
+        if let Some(freeze) = &mut self.freeze {
+            freeze.keep((slot, group), row);
         }
+        let before = group.bytes();
+        let changed = group.set(self.seed, row.column, None, self.epoch);
+        self.bytes = self.bytes + group.bytes() - before;
+        if changed != Some(self.epoch) {
+            self.count_change(row_bytes(row, 0));
+        }
+    }
+
+    /// Removes a row without a tombstone, and its group with the last one.
+    fn take(&mut self, at: Hashed<'_>, slot: u32) {
+        let group = self.shards.shard_mut(at.row.shard).group_mut(slot);
+        let before = group.bytes();
+        let is_empty = group.take(at.row.column);
+        self.bytes = self.bytes + group.bytes() - before;
+        if is_empty {
+            self.remove_group(at.row.shard, at.hash, slot);
+        }
+    }
+
+    fn remove_group(&mut self, shard: u16, hash: u64, slot: u32) {
+        let rows = self.shards.shard_mut(shard);
+        let before = rows.overhead_bytes() + rows.group(slot).bytes();
+        rows.remove(hash, slot);
+        self.bytes = self.bytes + rows.overhead_bytes() - before;
     }
 }
 

@@ -86,9 +86,9 @@ impl Memtable {
             self.eviction.go_to(shard, slot + 1);
             return 0;
         }
-        let before = group.bytes();
         let mut looked_at = 0;
         if is_large {
+            let before = group.bytes();
             let within = self.eviction.within.take();
             (looked_at, self.eviction.within) =
                 group.release(self.flushed, within.as_deref(), rows_max);
@@ -99,13 +99,10 @@ impl Memtable {
                 self.eviction.fruitless_rounds = 0;
             }
         } else {
-            self.eviction.fruitless_rounds = 0;
-            self.bytes -= before;
-            self.group_count -= 1;
-            let overhead = rows.overhead_bytes();
+            let hash = self.seed.hash(shard, group.key());
             rows.is_whole = false;
-            rows.remove(self.seed.hash(shard, rows.group(slot).key()), slot);
-            self.bytes = self.bytes + rows.overhead_bytes() - overhead;
+            self.eviction.fruitless_rounds = 0;
+            self.remove_group(shard, hash, slot);
         }
         if self.eviction.within.is_none() {
             self.eviction.go_to(shard, slot + 1);

@@ -7,7 +7,7 @@
 //! So a group takes half a cache line besides this, and a lookup finds the bytes and their length
 //! in the same line.
 
-use codec::put_varint;
+use codec::{put_varint, varint_len};
 
 use super::prefetch::touch_lines;
 
@@ -29,7 +29,7 @@ struct Parts {
 impl One {
     pub(crate) fn new(group: &[u8], column: &[u8], value: Option<&[u8]>) -> Self {
         let kept = value.unwrap_or_default();
-        let heads = head_len(group.len()) + head_len(column.len() * 2);
+        let heads = varint_len(group.len() as u64) + varint_len(column.len() as u64 * 2);
         let mut data = Vec::with_capacity(heads + group.len() + column.len() + kept.len());
         put_varint(&mut data, group.len() as u64);
         put_varint(&mut data, (column.len() * 2 + usize::from(value.is_none())) as u64);
@@ -77,11 +77,6 @@ impl One {
         let column_at = group_at + group_len;
         Parts { flag_at, group_at, column_at, value_at: column_at + twice / 2 }
     }
-}
-
-/// The encoded size of a length.
-fn head_len(len: usize) -> usize {
-    len.checked_ilog2().map_or(1, |log| log as usize / 7 + 1)
 }
 
 /// Reads a varint and returns it with the offset after it.
