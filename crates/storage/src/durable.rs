@@ -360,7 +360,7 @@ impl Store for DurableStore {
     }
 
     fn admit(&mut self) -> Result<(), StoreError> {
-        self.admit_write()
+        if self.is_disk_low() { Err(StoreError::Full { what: "disk" }) } else { Ok(()) }
     }
 
     fn log_position(&self) -> LogPosition {
@@ -368,7 +368,7 @@ impl Store for DurableStore {
     }
 
     fn has_room_for_copies(&self) -> bool {
-        !self.is_disk_short()
+        self.disk_free_bytes >= self.options.free_bytes_min / 2
     }
 
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {

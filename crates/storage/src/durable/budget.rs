@@ -47,13 +47,6 @@ impl DurableStore {
         }
     }
 
-    pub(super) fn admit_write(&mut self) -> Result<(), StoreError> {
-        if self.is_disk_low() {
-            return Err(StoreError::Full { what: "disk" });
-        }
-        Ok(())
-    }
-
     /// Returns whether writes should stall because dirty rows exceed the memory budget.
     /// [`DurableStore::due_work`] then returns more work.
     #[must_use]
@@ -113,11 +106,6 @@ impl DurableStore {
         }
         self.share_memory();
         Ok(())
-    }
-
-    /// Returns whether space is so low that replicated writes are refused too.
-    pub(super) fn is_disk_short(&self) -> bool {
-        self.disk_free_bytes < self.options.free_bytes_min / 2
     }
 
     pub(super) fn is_disk_low(&self) -> bool {

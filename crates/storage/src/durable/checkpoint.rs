@@ -87,7 +87,7 @@ impl DurableStore {
         let age = self.next_age;
         self.next_age += 1;
         let writer =
-            TableWriter::new(self.hash_seed, (number, age, 0), self.memtable.changed_count());
+            TableWriter::new(self.hash_seed, number, age, 0, self.memtable.changed_count());
         let (log, states) = (self.log.checkpoint(), self.states.clone());
         let ranges = self.range_tombstones.ranges.clone();
         let left = self.owed_bytes.saturating_sub(self.worked_bytes);

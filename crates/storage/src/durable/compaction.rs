@@ -145,7 +145,7 @@ impl DurableStore {
         let is_oldest = first + count == self.tables.len();
         let number = self.take_table_number();
         let row_count = usize::try_from(rows).unwrap_or(usize::MAX);
-        let writer = TableWriter::new(self.hash_seed, (number, age, level), row_count);
+        let writer = TableWriter::new(self.hash_seed, number, age, level, row_count);
         self.compaction =
             Some(Compaction { inputs: numbers, merge, writer, is_oldest, has_all_rows: false });
         Ok(())

@@ -35,7 +35,7 @@ impl DurableStore {
 
 /// Removes the rows of a range of groups one by one.
 fn remove_rows(
-    store: &mut (impl Store + ?Sized),
+    store: &mut DurableStore,
     shard: u16,
     from: &[u8],
     to: &[u8],

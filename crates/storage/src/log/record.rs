@@ -115,11 +115,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
 /// Decodes the record at the front of `bytes`, read from position `at`, and returns its length too.
 pub(crate) fn decode(bytes: &[u8], at: Position) -> Option<(Record<'_>, usize)> {
     let header: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
-    let body_len = u32_at(header, 8)? as usize;
-    if header[4] != MARKER || body_len > BODY_BYTES_MAX {
-        return None;
-    }
-    let len = HEADER_BYTES + body_len;
+    let len = claimed_len(header)?;
     let whole = bytes.get(..len)?;
     if crc32fast::hash(&whole[4..]) ^ at.salt() != u32_at(header, 0)? {
         return None;

@@ -84,15 +84,9 @@ impl Filter {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let count = reader.count("filter", 1 << 27)?;
         let bytes = reader.take(count * BLOCK_BYTES)?;
-        let word = |chunk: &[u8]| u32::from_le_bytes([chunk[0], chunk[1], chunk[2], chunk[3]]);
-        let blocks = bytes.chunks_exact(BLOCK_BYTES).map(|block| {
-            let mut words = [0; WORDS];
-            for (held, chunk) in words.iter_mut().zip(block.chunks_exact(4)) {
-                *held = word(chunk);
-            }
-            words
-        });
-        let blocks: Vec<_> = blocks.collect();
+        let (words, _) = bytes.as_chunks();
+        let (blocks, _) = words.as_chunks::<WORDS>();
+        let blocks: Vec<_> = blocks.iter().map(|block| block.map(u32::from_le_bytes)).collect();
         if blocks.is_empty() { Err(DecodeError::Truncated) } else { Ok(Self { blocks }) }
     }
 

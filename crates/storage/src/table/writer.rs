@@ -22,9 +22,8 @@ const WRITE_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct TableWriter {
     seed: HashSeed,
-    number: u64,
-    age: u64,
-    level: u64,
+    /// Its `meta_offset` is the length of the blocks so far, written or in the buffer.
+    info: TableInfo,
     name: String,
     block: BlockBuilder,
     first: (Vec<u8>, Vec<u8>),
@@ -35,24 +34,15 @@ pub(crate) struct TableWriter {
     /// The current block's hashes, not yet added to the filter.
     hashes: Vec<u64>,
     buffer: Vec<u8>,
-    /// Bytes of the blocks, written or in the buffer.
-    len: u64,
     footer: Option<Footer>,
-    rows: u64,
 }
 
 impl TableWriter {
     /// Starts a table of a number, age and level for about this many rows.
-    pub(crate) fn new(
-        seed: HashSeed,
-        (number, age, level): (u64, u64, u64),
-        row_count: usize,
-    ) -> Self {
+    pub(crate) fn new(seed: HashSeed, number: u64, age: u64, level: u64, row_count: usize) -> Self {
         Self {
             seed,
-            number,
-            age,
-            level,
+            info: TableInfo { number, age, level, rows: 0, meta_offset: 0, meta_len: 0 },
             name: file_name(number),
             block: BlockBuilder::default(),
             first: (Vec::new(), Vec::new()),
@@ -62,9 +52,7 @@ impl TableWriter {
             filter: Filter::for_keys(2 * row_count),
             hashes: Vec::new(),
             buffer: Vec::new(),
-            len: 0,
             footer: None,
-            rows: 0,
         }
     }
 
@@ -97,7 +85,7 @@ impl TableWriter {
             self.hashes.push(row_hash(self.group_hash, row.column));
         }
         self.block.add(row, value);
-        self.rows += 1;
+        self.info.rows += 1;
         if self.block.len() >= BLOCK_BYTES {
             self.end_block();
         }
@@ -113,7 +101,7 @@ impl TableWriter {
         if !self.block.is_empty() {
             self.end_block();
         }
-        if self.rows == 0 {
+        if self.info.rows == 0 {
             return Ok(Work::Done);
         }
         let mut footer =
@@ -138,15 +126,7 @@ impl TableWriter {
 
     /// Returns the finished table; `None` if it has no rows.
     pub(crate) fn finish(self) -> Option<Table> {
-        let footer = self.footer?;
-        let info = TableInfo {
-            number: self.number,
-            age: self.age,
-            level: self.level,
-            rows: self.rows,
-            meta_offset: self.len,
-            meta_len: footer.bytes(),
-        };
+        let info = TableInfo { meta_len: self.footer?.bytes(), ..self.info };
         let (name, index, filter) = (self.name, self.index.fitted(), self.filter);
         Some(Table { info, name, index, filter })
     }
@@ -159,7 +139,7 @@ impl TableWriter {
 
     /// Counts the bytes of the blocks so far.
     pub(crate) fn len(&self) -> u64 {
-        self.len
+        self.info.meta_offset
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -171,10 +151,10 @@ impl TableWriter {
         self.hashes.clear();
         let before = self.buffer.len();
         let row = Row { shard: self.block.shard(), group: &self.first.0, column: &self.first.1 };
-        self.block.finish(salt(self.number, self.len), &mut self.buffer);
+        self.block.finish(salt(self.info.number, self.info.meta_offset), &mut self.buffer);
         let len = u32::try_from(self.buffer.len() - before).expect("blocks are short");
-        self.index.push(row, self.len, len);
-        self.len += u64::from(len);
+        self.index.push(row, self.info.meta_offset, len);
+        self.info.meta_offset += u64::from(len);
     }
 
     fn write(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
