@@ -111,7 +111,9 @@ fn execute_on_key(
     reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let outcome = match on_stream {
-        Some(operation) => streams::run(&mut reader, operation, &mut draft),
+        Some((operation, replication)) => {
+            streams::run(&mut reader, operation, replication, &mut draft)
+        }
         None => run(&mut reader, &call.operation, &mut draft, contexts),
     };
     let written = draft.changes().len();
@@ -154,7 +156,7 @@ fn run(
         Operation::Siblings => strings::siblings(cells, contexts),
         Operation::String(StringOperation::Resolve { value, lifetime, context }) => {
             let seen = contexts.open(context)?;
-            strings::resolve(cells, (value.as_deref(), *lifetime), &seen, draft)
+            strings::resolve(cells, value.as_deref(), *lifetime, &seen, draft)
         }
         Operation::Delete
         | Operation::Exists
@@ -186,7 +188,7 @@ fn run(
         | Operation::MapIncrement { .. }
         | Operation::MapIncrementDecimal { .. }
         | Operation::MapPick { .. } => maps::run(cells, operation, draft),
-        Operation::Page { of, after, limit } => pages::run(cells, *of, (after.as_deref(), *limit)),
+        Operation::Page { of, after, limit } => pages::run(cells, *of, after.as_deref(), *limit),
         Operation::String(operation) => strings::run_more(cells, operation, draft),
         Operation::Fields(operation) => fields::run(cells, operation, draft),
         Operation::List(operation) => lists::run(cells, operation, draft),

@@ -324,7 +324,7 @@ pub fn tallies(
 pub(crate) fn has_any(cells: &mut impl ReadCells, part: Part) -> Result<bool, TypeError> {
     match cells.cardinality(part)? {
         Some(count) => Ok(count > 0),
-        None => Ok(!page(cells, part, (&[], &[]), 1, |_| true)?.is_empty()),
+        None => Ok(!page(cells, part, &[], &[], 1, |_| true)?.is_empty()),
     }
 }
 
@@ -333,7 +333,8 @@ pub(crate) fn has_any(cells: &mut impl ReadCells, part: Part) -> Result<bool, Ty
 pub(crate) fn page(
     cells: &mut impl ReadCells,
     part: Part,
-    (prefix, from): (&[u8], &[u8]),
+    prefix: &[u8],
+    from: &[u8],
     limit: usize,
     fits: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<Vec<u8>>, TypeError> {

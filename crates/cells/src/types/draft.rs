@@ -77,7 +77,7 @@ impl Draft {
     }
 
     /// Asks for one operation that removes versions between two columns of the same size.
-    pub(crate) fn clear_range(&mut self, (first, last): (&[u8], &[u8]), covered: Clock) {
+    pub(crate) fn clear_range(&mut self, first: &[u8], last: &[u8], covered: Clock) {
         assert_eq!(first.len(), last.len(), "the column of the clear is split in the middle");
         let column = Family::Clear.column(&[first, last].concat());
         self.clear(Scope::Range(Box::new(RangeClear { column, covered })));

@@ -202,7 +202,7 @@ pub fn page(
     let after = after.as_deref();
     let mut subkeys = Elements { cells, family: Family::MapField }.page(after, limit)?;
     let (from, fits) = (after.unwrap_or_default(), |subkey: &[u8]| Some(subkey) != after);
-    subkeys.extend(counter::page(cells, Part::Map, (&[], from), limit, fits)?);
+    subkeys.extend(counter::page(cells, Part::Map, &[], from, limit, fits)?);
     subkeys.sort_unstable();
     subkeys.dedup();
     subkeys.iter().take(limit).map(|subkey| name_of(subkey)).collect()

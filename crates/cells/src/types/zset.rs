@@ -214,7 +214,7 @@ pub fn page(
         let (prefix, start) = (&subkey[..subkey.len() - size], after.unwrap_or_default());
         let from = [prefix, &start[..size.min(start.len())]].concat();
         let fits = |subkey: &[u8]| subkey.get(prefix.len()..) > after;
-        for subkey in counter::page(cells, Part::Zset, (prefix, &from), limit, fits)? {
+        for subkey in counter::page(cells, Part::Zset, prefix, &from, limit, fits)? {
             members.push(read_name(&subkey, Family::ZsetCount)?.to_vec());
         }
         next_run = prefix.to_vec();

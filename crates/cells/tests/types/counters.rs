@@ -151,7 +151,7 @@ fn run<C: Counter>(seed: u64, extras: Extras) -> (Cluster, Truth) {
 fn sweep_own(cluster: &mut Cluster, at: usize) {
     let me = cluster.replicas[at].me;
     let fate = |birth: Dot| if birth.actor == me { Fate::Owned } else { Fate::Kept };
-    cluster.run(at, |view, draft| sweep(view, (&[], usize::MAX), fate, draft)).unwrap();
+    cluster.run(at, |view, draft| sweep(view, &[], usize::MAX, fate, draft)).unwrap();
 }
 
 /// A replica mints a copy of any entry or floor that was ever written.
@@ -185,7 +185,7 @@ fn settled_entries_and_floors_are_swept() {
         for _ in 0..2 {
             // Entries first, then the floors that hide nothing any more.
             cluster
-                .run(0, |view, draft| sweep(view, (&[], usize::MAX), |_| Fate::Settled, draft))
+                .run(0, |view, draft| sweep(view, &[], usize::MAX, |_| Fate::Settled, draft))
                 .unwrap();
             cluster.settle(&mut fastrand::Rng::with_seed(seed));
         }
@@ -193,7 +193,7 @@ fn settled_entries_and_floors_are_swept() {
         cluster.run(1, |view, draft| key::delete(view, draft)).unwrap();
         for _ in 0..2 {
             cluster
-                .run(1, |view, draft| sweep(view, (&[], usize::MAX), |_| Fate::Settled, draft))
+                .run(1, |view, draft| sweep(view, &[], usize::MAX, |_| Fate::Settled, draft))
                 .unwrap();
         }
         assert!(cluster.replicas[1].cells.is_empty(), "seed {seed}");

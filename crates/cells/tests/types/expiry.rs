@@ -171,7 +171,7 @@ fn reaping_removes_all_expired_cells_and_no_visible_ones() {
         assert_eq!(cluster.query(0, |view| set::members(view)), [b"new"]);
     }
     for _ in 0..2 {
-        cluster.run(0, |v, d| sweep(v, (&[], usize::MAX), |_| Fate::Settled, d)).unwrap();
+        cluster.run(0, |v, d| sweep(v, &[], usize::MAX, |_| Fate::Settled, d)).unwrap();
         settle(&mut cluster);
     }
     let columns: Vec<_> = cluster.replicas[0].cells.keys().cloned().collect();

@@ -17,7 +17,7 @@ pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evalu
             Outcome::Integer(if *bit == Bit::Set { -1 } else { 0 })
         }
         StringOperation::FindBit { bit, start, end, unit } => {
-            Outcome::Integer(find(bytes, *bit, (*start, *end), *unit))
+            Outcome::Integer(find(bytes, *bit, *start, *end, *unit))
         }
         StringOperation::BitFields { steps } => {
             let mut bytes = bytes.to_vec();
@@ -28,11 +28,7 @@ pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evalu
 }
 
 /// Sets or clears a bit; answers what it was.
-pub(super) fn set(
-    cells: &mut Reader<'_>,
-    (offset, bit): (u64, Bit),
-    draft: &mut Draft,
-) -> Evaluated {
+pub(super) fn set(cells: &mut Reader<'_>, offset: u64, bit: Bit, draft: &mut Draft) -> Evaluated {
     let mut before = 0;
     let change = |bytes: &mut Vec<u8>| {
         grow(bytes, offset + 1)?;
@@ -125,7 +121,7 @@ fn skippable_count(bytes: &[u8], first: u64, end: u64, skipped: u8) -> u64 {
     (blocks.take_while(is_skipped).count() * BLOCK) as u64
 }
 
-fn find(bytes: &[u8], bit: Bit, (start, end): (Option<i64>, Option<i64>), unit: BitUnit) -> i64 {
+fn find(bytes: &[u8], bit: Bit, start: Option<i64>, end: Option<i64>, unit: BitUnit) -> i64 {
     let Some((first, last)) = span(bytes, start.unwrap_or(0), end.unwrap_or(-1), unit) else {
         return -1;
     };

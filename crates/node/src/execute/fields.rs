@@ -28,7 +28,7 @@ pub(super) fn run(
     let (mut numbers, mut values, mut size) = (Vec::new(), Vec::new(), 0);
     match action {
         FieldAction::Set { values, lifetime, condition } => {
-            return set(cells, (fields, values), (*lifetime, *condition), draft);
+            return set(cells, fields, values, *lifetime, *condition, draft);
         }
         FieldAction::AllExpiries => return Ok(Outcome::Integers(all_expiries(cells)?)),
         _ => {}
@@ -62,7 +62,7 @@ pub(super) fn run(
 fn step(action: &FieldAction, before: Option<Millis>, now: Millis) -> (i64, Option<Millis>) {
     match *action {
         FieldAction::Expire { at, presence, comparison } => {
-            match may_become(before, at, (presence, comparison)) {
+            match may_become(before, at, presence, comparison) {
                 true => (if at > now { 1 } else { 2 }, Some(at)),
                 false => (0, before),
             }
@@ -79,8 +79,10 @@ fn number_of(expiry: Option<Millis>) -> i64 {
 
 fn set(
     cells: &mut Reader<'_>,
-    (fields, values): (&[Vec<u8>], &[Vec<u8>]),
-    (lifetime, condition): (Lifetime, SetCondition),
+    fields: &[Vec<u8>],
+    values: &[Vec<u8>],
+    lifetime: Lifetime,
+    condition: SetCondition,
     draft: &mut Draft,
 ) -> Evaluated {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());

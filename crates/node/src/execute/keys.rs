@@ -18,7 +18,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
         Operation::ExpireAt { at } if *at <= cells.now() => Ok(integer(key::delete(cells, draft)?)),
         Operation::ExpireAt { at } => Ok(integer(key::expire(cells, *at, draft)?)),
         Operation::ExpireIf { at, presence, comparison } => {
-            if !may_become(key::expiry(cells)?, *at, (*presence, *comparison)) {
+            if !may_become(key::expiry(cells)?, *at, *presence, *comparison) {
                 return Ok(integer(false));
             }
             run(cells, &Operation::ExpireAt { at: *at }, draft)
@@ -49,7 +49,8 @@ pub(super) const fn word(kind: Kind) -> &'static str {
 pub(super) fn may_become(
     end: Option<Millis>,
     at: Millis,
-    (presence, comparison): (Presence, Comparison),
+    presence: Presence,
+    comparison: Comparison,
 ) -> bool {
     let fits = match presence {
         Presence::Any => true,

@@ -8,10 +8,13 @@ use replica::Reader;
 
 use super::outcomes::{Evaluated, expect_kind};
 
-/// After which name a page begins, and how many elements it has at most.
-type Window<'w> = (Option<&'w [u8]>, u64);
-
-pub(super) fn run(cells: &mut Reader<'_>, of: Paged, (after, limit): Window<'_>) -> Evaluated {
+/// Returns at most `limit` elements after a name.
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    of: Paged,
+    after: Option<&[u8]>,
+    limit: u64,
+) -> Evaluated {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     match of {
         Paged::Set => {

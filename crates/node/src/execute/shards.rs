@@ -30,7 +30,7 @@ pub(super) fn execute_on_shard(
     let replica = cx.replicas.get_mut(shard).ok_or(CallError::NoOwner)?;
     let outcome = match operation {
         ShardOperation::Keys { from, count_max } => {
-            let (keys, next) = walk(replica, &mut cx.store, now, keyspace, (*from, *count_max))?;
+            let (keys, next) = walk(replica, &mut cx.store, now, keyspace, *from, *count_max)?;
             Outcome::Keys { keys, next }
         }
         ShardOperation::Count => {
@@ -65,7 +65,7 @@ fn remove_counted(
 ) -> Result<Vec<OwnedOp>, CallError> {
     let (mut ops, mut from) = (Vec::new(), Some(Position::START));
     while let Some(position) = from {
-        let (keys, next) = walk(replica, store, now, keyspace, (position, KEYS_MAX))?;
+        let (keys, next) = walk(replica, store, now, keyspace, position, KEYS_MAX)?;
         for (key, _) in keys {
             let key = KeyAddress { keyspace, key: &key };
             let mut draft = Draft::new(replica.next_dot());
@@ -84,7 +84,8 @@ fn walk(
     store: &mut dyn Store,
     now: Millis,
     keyspace: Keyspace,
-    (from, count_max): (Position, u32),
+    from: Position,
+    count_max: u32,
 ) -> Result<Walked, CallError> {
     let mut at = None;
     let count_max = count_max.min(KEYS_MAX) as usize;

@@ -71,7 +71,8 @@ fn owner_in_each_datacenter(cx: &Context, shard: u16) -> Option<Vec<NodeId>> {
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
-    (operation, replication): (&StreamOperation, StreamReplication),
+    operation: &StreamOperation,
+    replication: StreamReplication,
     draft: &mut Draft,
 ) -> Evaluated {
     if let StreamOperation::Replace(copy) = operation {
@@ -96,7 +97,7 @@ fn run_on(
             Outcome::Nothing
         }
         StreamOperation::Add { id, fields, trim, .. } => {
-            let (id, trimmed_count) = stream.add((*id, writers), fields, *trim, draft)?;
+            let (id, trimmed_count) = stream.add(*id, writers, fields, *trim, draft)?;
             StreamOutcome::Added { id, trimmed_count }.into()
         }
         StreamOperation::Trim(trim) => count(stream.trim(*trim, None, draft)?),
@@ -117,14 +118,14 @@ fn run_on(
                 ReadFrom::LastEntry => stream.last_entry()?.and_then(|last| last.id.previous()),
             };
             let after = after.unwrap_or(stream.last_id());
-            let (entries, has_more) = stream.read((after, *limit), committed, None, draft)?;
+            let (entries, has_more) = stream.read(after, *limit, committed, None, draft)?;
             let beside = fenced_beside.filter(|_| has_more);
             let fences = beside.map(|beside| Fences { beside, clock: stream.clock() });
             StreamOutcome::Read { after, entries, fences }.into()
         }
         StreamOperation::Fence { .. } => StreamOutcome::Fenced(stream.fence(draft)?).into(),
         StreamOperation::ReadTo { after, limit, watermark } => {
-            let (entries, _) = stream.read((*after, *limit), committed, Some(watermark), draft)?;
+            let (entries, _) = stream.read(*after, *limit, committed, Some(watermark), draft)?;
             StreamOutcome::Read { after: *after, entries, fences: None }.into()
         }
         StreamOperation::Info => StreamOutcome::Info(stream.info()?).into(),
@@ -161,7 +162,7 @@ fn run_on_group(
             StreamOutcome::Entries(entries).into()
         }
         StreamOperation::DeliverAgain { by, after, limit } => {
-            StreamOutcome::Entries(stream.deliver_again(by, (*after, *limit), draft)?).into()
+            StreamOutcome::Entries(stream.deliver_again(by, *after, *limit, draft)?).into()
         }
         StreamOperation::Acknowledge { group, ids } => {
             count(stream.acknowledge(group, &distinct(ids), draft)?)
@@ -173,7 +174,7 @@ fn run_on_group(
             StreamOutcome::Claimed(stream.claim(claim, &distinct(ids), draft)?).into()
         }
         StreamOperation::ClaimIdle { claim, first, limit } => {
-            StreamOutcome::Claimed(stream.claim_idle(claim, (*first, *limit), draft)?).into()
+            StreamOutcome::Claimed(stream.claim_idle(claim, *first, *limit, draft)?).into()
         }
         StreamOperation::Groups { only, limit } => {
             StreamOutcome::Groups(stream.groups(only.as_deref(), *limit)?).into()

@@ -16,7 +16,7 @@ use super::outcomes::{Evaluated, count, expect_kind};
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     if let Operation::Set { value, lifetime, condition } = operation {
-        return write(cells, value, (*lifetime, *condition), draft);
+        return write(cells, value, *lifetime, *condition, draft);
     }
     expect_kind(cells, Kind::String)?;
     match operation {
@@ -41,7 +41,8 @@ pub(super) fn siblings(cells: &mut Reader<'_>, contexts: Contexts<'_>) -> Evalua
 /// Writes over the versions that a client was shown, or removes them, and leaves all others.
 pub(super) fn resolve(
     cells: &mut Reader<'_>,
-    (value, lifetime): (Option<&[u8]>, Lifetime),
+    value: Option<&[u8]>,
+    lifetime: Lifetime,
     shown: &string::Seen,
     draft: &mut Draft,
 ) -> Evaluated {
@@ -80,7 +81,8 @@ fn expiry_after(cells: &mut Reader<'_>, lifetime: Lifetime) -> Result<Option<Mil
 fn write(
     cells: &mut Reader<'_>,
     value: &[u8],
-    (lifetime, condition): (Lifetime, SetCondition),
+    lifetime: Lifetime,
+    condition: SetCondition,
     draft: &mut Draft,
 ) -> Evaluated {
     let is_blind_write =
@@ -111,7 +113,7 @@ pub(super) fn run_more(
     match operation {
         StringOperation::Exchange { value, lifetime, condition } => {
             let before = string::get(cells)?;
-            write(cells, value, (*lifetime, *condition), draft)?;
+            write(cells, value, *lifetime, *condition, draft)?;
             Ok(Outcome::Optionals(vec![before]))
         }
         // The caller opens the context and calls `resolve` instead.
@@ -120,7 +122,7 @@ pub(super) fn run_more(
             (None, _) => Ok(Outcome::Nothing),
             (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),
             (_, Some((value, lifetime))) => {
-                write(cells, value, (*lifetime, SetCondition::Always), draft)
+                write(cells, value, *lifetime, SetCondition::Always, draft)
             }
             (_, None) => Ok(key::delete(cells, draft).map(|_| Outcome::Done)?),
         },
@@ -145,7 +147,7 @@ pub(super) fn run_more(
         StringOperation::IncrementDecimal { by } => {
             Ok(Outcome::Value(string::increment_decimal(cells, by, draft)?))
         }
-        StringOperation::SetBit { offset, bit } => bits::set(cells, (*offset, *bit), draft),
+        StringOperation::SetBit { offset, bit } => bits::set(cells, *offset, *bit, draft),
         StringOperation::BitFields { steps } if operation.is_write() => {
             bits::fields(cells, steps, draft)
         }

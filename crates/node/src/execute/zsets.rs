@@ -37,10 +37,10 @@ pub(super) fn run(
 fn write(cells: &mut Reader<'_>, operation: &ZsetOperation, draft: &mut Draft) -> Evaluated {
     match operation {
         ZsetOperation::Add { members, rule, counted } => {
-            add(cells, members, (*rule, *counted), draft)
+            add(cells, members, *rule, *counted, draft)
         }
         ZsetOperation::Increment { member, by, rule } => {
-            increment(cells, member, (*by, *rule), draft)
+            increment(cells, member, *by, *rule, draft)
         }
         ZsetOperation::RemoveIn { range } => {
             let found = ranges::select(cells, range, Window::whole(Order::Rising))?;
@@ -82,7 +82,8 @@ fn read(cells: &mut Reader<'_>, operation: &ZsetOperation) -> Evaluated {
 fn add(
     cells: &mut Reader<'_>,
     members: &[(Score, Vec<u8>)],
-    (rule, counted): (ScoreRule, Counted),
+    rule: ScoreRule,
+    counted: Counted,
     draft: &mut Draft,
 ) -> Evaluated {
     // A member may be named repeatedly, but is written at most once.
@@ -112,7 +113,8 @@ fn add(
 fn increment(
     cells: &mut Reader<'_>,
     member: &[u8],
-    (by, rule): (Score, ScoreRule),
+    by: Score,
+    rule: ScoreRule,
     draft: &mut Draft,
 ) -> Evaluated {
     let old = zset::score(cells, member)?.and_then(Score::new);

@@ -234,8 +234,8 @@ impl Walk {
         if found.has_floors && draft.is_empty() {
             let sealed = replica.sealed();
             let fate = |birth: Dot| known.fate(birth, sealed.is_retired(birth.actor));
-            let window = (from.unwrap_or_default(), LOOKED_AT_MAX);
-            let Ok(swept) = sweep(&mut stored, window, fate, &mut draft) else {
+            let from = from.unwrap_or_default();
+            let Ok(swept) = sweep(&mut stored, from, LOOKED_AT_MAX, fate, &mut draft) else {
                 return (0, None);
             };
             next = next.into_iter().chain(swept.next).min();

@@ -36,7 +36,8 @@ pub struct Swept {
 /// Reading failed, or `Malformed` cells.
 pub fn sweep(
     stored: &mut impl ReadCells,
-    (from, visit_max): (&[u8], usize),
+    from: &[u8],
+    visit_max: usize,
     fate: impl Fn(Dot) -> Fate,
     draft: &mut Draft,
 ) -> Result<Swept, TypeError> {

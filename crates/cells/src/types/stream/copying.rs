@@ -73,7 +73,7 @@ impl<R: ReadCells> Stream<'_, R> {
     /// Reads all of the stream.
     pub fn copy(&mut self) -> Result<StreamCopy, TypeError> {
         let starts = self.starts(|_| Some(StreamId::ZERO));
-        let stored = self.collect(starts, (IdRange::ALL, Toward::Up), u64::MAX)?;
+        let stored = self.collect(starts, IdRange::ALL, Toward::Up, u64::MAX)?;
         let entries = stored.into_iter().map(|stored| (stored.node, stored.entry)).collect();
         let mut groups = BTreeMap::new();
         for (name, position) in self.get_all(&GROUPS)? {

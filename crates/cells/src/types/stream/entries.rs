@@ -123,13 +123,14 @@ impl<R: ReadCells> Stream<'_, R> {
     /// that is not above the last one.
     pub fn add(
         &mut self,
-        (id, writers): (NewId, Writers),
+        id: NewId,
+        writers: Writers,
         fields: &[Vec<u8>],
         trim: Option<Trim>,
         draft: &mut Draft,
     ) -> Result<(StreamId, u64), TypeError> {
         let node = draft.actor().node();
-        let id = id.choose(self.header.last, self.cells.now(), (node, writers))?;
+        let id = id.choose(self.header.last, self.cells.now(), node, writers)?;
         self.remove_orphaned_marks(draft)?;
         self.header.last = id;
         let trimmed_count = trim.map_or(Ok(0), |trim| self.trim(trim, Some(id), draft))?;
@@ -168,7 +169,7 @@ impl<R: ReadCells> Stream<'_, R> {
             Toward::Up => self.starts(|_| Some(range.first)),
             Toward::Down => self.ends(range.last),
         };
-        let stored = self.collect(starts, (range, toward), limit)?;
+        let stored = self.collect(starts, range, toward, limit)?;
         Ok(stored.into_iter().map(|stored| stored.entry).collect())
     }
 
@@ -191,7 +192,8 @@ impl<R: ReadCells> Stream<'_, R> {
     pub(super) fn collect(
         &mut self,
         starts: Starts,
-        (range, toward): (IdRange, Toward),
+        range: IdRange,
+        toward: Toward,
         limit: u64,
     ) -> Result<Vec<Stored>, TypeError> {
         let (mut all, mut size) = (Vec::<Stored>::new(), 0);

@@ -212,7 +212,7 @@ impl<R: ReadCells> Stream<'_, R> {
     fn undelivered(&mut self, position: &Position, limit: u64) -> Result<Vec<Stored>, TypeError> {
         let mut starts = self.starts(|node| position.offset(node).next());
         loop {
-            let mut next = self.collect(starts.clone(), (IdRange::ALL, Toward::Up), limit)?;
+            let mut next = self.collect(starts.clone(), IdRange::ALL, Toward::Up, limit)?;
             let has_gap = |one: &Stored| one.previous.is_some_and(|dot| !self.has_through(dot));
             match next.iter().position(has_gap) {
                 Some(0) => starts.retain(|start| start.node != next[0].node),

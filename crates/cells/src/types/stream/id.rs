@@ -90,7 +90,8 @@ impl NewId {
         self,
         last: StreamId,
         now: Millis,
-        (node, writers): (NodeId, Writers),
+        node: NodeId,
+        writers: Writers,
     ) -> Result<StreamId, StreamError> {
         let least = last.next().ok_or(StreamError::IdsExhausted)?;
         let from = |millis| least.max(StreamId { millis, sequence: 0 });
@@ -115,7 +116,7 @@ mod tests {
     fn nodes_that_see_the_same_last_id_choose_different_ones() {
         let last = StreamId { millis: 7, sequence: 2_000_004 };
         let chosen = |now, node| {
-            let id = NewId::Any.choose(last, Millis(now), (NodeId(node), Writers::Several));
+            let id = NewId::Any.choose(last, Millis(now), NodeId(node), Writers::Several);
             id.unwrap().to_string()
         };
         assert_eq!([1, 2, 3].map(|node| chosen(5, node)), ["8-1000000", "7-2000005", "7-3000000"]);

@@ -120,7 +120,8 @@ impl<R: ReadCells> Stream<'_, R> {
     pub fn deliver_again(
         &mut self,
         by: &Consumer,
-        (after, limit): (StreamId, u64),
+        after: StreamId,
+        limit: u64,
         draft: &mut Draft,
     ) -> Result<Vec<Entry>, TypeError> {
         self.expect_group(&by.group)?;
@@ -186,7 +187,8 @@ impl<R: ReadCells> Stream<'_, R> {
     pub fn claim_idle(
         &mut self,
         claim: &Claim,
-        (first, limit): (StreamId, u64),
+        first: StreamId,
+        limit: u64,
         draft: &mut Draft,
     ) -> Result<Claimed, TypeError> {
         let attempts = limit.saturating_mul(ATTEMPTS_FACTOR);

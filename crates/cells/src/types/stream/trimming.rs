@@ -88,7 +88,7 @@ impl<R: ReadCells> Stream<'_, R> {
         let excess = match keep {
             Keep::Last(count) => length.saturating_sub(count),
             Keep::From(id) if id > self.header.last => length,
-            Keep::From(id) => self.count_below(id, (stored, limit))?,
+            Keep::From(id) => self.count_below(id, stored, limit)?,
         };
         let count = excess.min(limit);
         let beyond_step = self.header.removed_count.wrapping_add(count) % step.max(1);
@@ -122,7 +122,7 @@ impl<R: ReadCells> Stream<'_, R> {
             Ok(if count < RECLAIMED_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop })
         })?;
         if let Some((first, last)) = range {
-            draft.clear_range((&first.column(), &last.column()), dots);
+            draft.clear_range(&first.column(), &last.column(), dots);
         }
         trimmed.count = trimmed.count.saturating_sub(count);
         if count < RECLAIMED_COUNT_MAX {
@@ -161,7 +161,7 @@ impl<R: ReadCells> Stream<'_, R> {
     }
 
     /// Counts the entries below an id, at least up to a limit, from whichever end is nearer.
-    fn count_below(&mut self, id: StreamId, (length, limit): (u64, u64)) -> Result<u64, TypeError> {
+    fn count_below(&mut self, id: StreamId, length: u64, limit: u64) -> Result<u64, TypeError> {
         let mut budget = REMOVED_COUNT_MAX;
         loop {
             let (below, _) = self.pass(Toward::Up, budget, |other| other < id)?;

@@ -65,13 +65,14 @@ impl<R: ReadCells> Stream<'_, R> {
     /// more were withheld. A `new` watermark is used and stored for later readers.
     pub fn read(
         &mut self,
-        (after, limit): (StreamId, u64),
+        after: StreamId,
+        limit: u64,
         committed: Committed,
         new: Option<&Watermark>,
         draft: &mut Draft,
     ) -> Result<(Vec<Entry>, bool), TypeError> {
         let starts = self.starts(|_| after.next());
-        let stored = self.collect(starts, (IdRange::ALL, Toward::Up), limit)?;
+        let stored = self.collect(starts, IdRange::ALL, Toward::Up, limit)?;
         let is_committed = |Stored { dot, .. }: &Stored| match committed {
             Committed::Nothing => false,
             Committed::Through(last) => dot.actor == last.actor && dot.counter <= last.counter,

@@ -47,7 +47,7 @@ pub(super) fn select(
 ) -> Result<Scored, TypeError> {
     let mut found = Vec::new();
     if let ZsetRange::Rank { start, stop } = range {
-        return by_rank(cells, (*start, *stop), window);
+        return by_rank(cells, *start, *stop, window);
     }
     let mut skip = window.skip;
     let mut left = window.limit;
@@ -145,7 +145,8 @@ const fn toward(order: Order) -> Toward {
 
 fn by_rank(
     cells: &mut Reader<'_>,
-    (start, stop): (i64, i64),
+    start: i64,
+    stop: i64,
     window: Window,
 ) -> Result<Scored, TypeError> {
     let total = zset::count(cells)?;
