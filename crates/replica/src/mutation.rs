@@ -164,8 +164,8 @@ pub fn lose_version(
 ) {
     let group = crate::format::layout::group_of(address.key);
     let at = storage::Row { shard, group: &group, column: address.column };
-    let held = store.get(at).expect("a store in memory").expect("the row is there").to_vec();
-    let mut cell = crate::format::decode_cell(&held).expect("the row was written whole");
+    let old_row = store.get(at).expect("a store in memory").expect("the row is there").to_vec();
+    let mut cell = crate::format::decode_cell(&old_row).expect("the row was written whole");
     cell.take(dot).expect("the version is live");
     let mut row = Vec::new();
     crate::format::encode_cell(&cell, &mut row);

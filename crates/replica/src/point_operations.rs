@@ -44,7 +44,7 @@ impl Replica {
         now: Millis,
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Result<Option<T>, ReplicaError> {
-        let seen = self.with_row(store, (key, item), |row| {
+        let seen = self.with_row(store, key, item, |row| {
             let Some(row) = row else { return Some(see(None)) };
             let shown = only_version(row).filter(|version| !version.is_expired(now))?;
             Some(see(Some(item.value_of(&shown)?)))
@@ -68,7 +68,7 @@ impl Replica {
         self.check_serving()?;
         let mut written = std::mem::take(&mut self.scratch.written);
         written.before.clear();
-        let looked = self.with_row(store, (key, item), |row| {
+        let looked = self.with_row(store, key, item, |row| {
             written.before.extend_from_slice(row.unwrap_or_default());
         });
         let done = looked.and_then(|looked| {
@@ -141,7 +141,7 @@ impl Replica {
         written.column.extend_from_slice(column);
         written.before.clear();
         written.before.extend_from_slice(row);
-        let done = self.add_to_entry(store, now, (key, by), &mut written);
+        let done = self.add_to_entry(store, now, key, by, &mut written);
         self.scratch.written = written;
         done
     }
@@ -166,7 +166,8 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         now: Millis,
-        (key, by): (KeyAddress<'_>, i64),
+        key: KeyAddress<'_>,
+        by: i64,
         WriteBuffers { column, payload, before }: &mut WriteBuffers,
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         let only = only_version(before).filter(|version| version.expiry.is_none());
@@ -183,7 +184,8 @@ impl Replica {
     fn with_row<T>(
         &mut self,
         store: &mut dyn Store,
-        (key, item): (KeyAddress<'_>, Item<'_>),
+        key: KeyAddress<'_>,
+        item: Item<'_>,
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Result<Option<T>, ReplicaError> {
         put_group(key, &mut self.scratch.group);

@@ -32,7 +32,7 @@ pub(crate) struct Snapshot {
 /// The snapshots that are open.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
-    held: Vec<Snapshot>,
+    open: Vec<Snapshot>,
     opened: u64,
 }
 
@@ -54,12 +54,12 @@ impl Snapshot {
 impl Snapshots {
     /// Opens a snapshot, evicting the oldest at the limit.
     pub(crate) fn open(&mut self, tree: Tree, budget: usize) -> SnapshotId {
-        if self.held.len() == SNAPSHOTS_MAX {
-            self.held.remove(0);
+        if self.open.len() == SNAPSHOTS_MAX {
+            self.open.remove(0);
         }
         self.opened += 1;
         let session = SnapshotId(self.opened);
-        self.held.push(Snapshot {
+        self.open.push(Snapshot {
             session,
             tree,
             preimages: BTreeMap::new(),
@@ -70,26 +70,26 @@ impl Snapshots {
     }
 
     pub(crate) fn close(&mut self, session: SnapshotId) {
-        self.held.retain(|snapshot| snapshot.session != session);
+        self.open.retain(|snapshot| snapshot.session != session);
     }
 
     pub(crate) fn get(&self, session: SnapshotId) -> Option<&Snapshot> {
-        self.held.iter().find(|snapshot| snapshot.session == session)
+        self.open.iter().find(|snapshot| snapshot.session == session)
     }
 
     pub(crate) fn get_mut(&mut self, session: SnapshotId) -> Option<&mut Snapshot> {
-        self.held.iter_mut().find(|snapshot| snapshot.session == session)
+        self.open.iter_mut().find(|snapshot| snapshot.session == session)
     }
 
     /// Saves a row's preimage in every snapshot that does not have one yet.
     pub(crate) fn keep_preimage(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {
-        for snapshot in &mut self.held {
+        for snapshot in &mut self.open {
             snapshot.keep(group, column, old);
         }
-        self.held.retain(|snapshot| snapshot.preimage_bytes <= snapshot.budget);
+        self.open.retain(|snapshot| snapshot.preimage_bytes <= snapshot.budget);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.open.is_empty()
     }
 }

@@ -41,8 +41,8 @@ impl DurableState {
 
     /// Returns everything applied of one actor.
     pub(crate) fn counters(&self, actor: Actor) -> Counters {
-        let held = self.applied.get(actor).or_else(|| self.sealed.get(actor));
-        held.cloned().unwrap_or_default()
+        let known = self.applied.get(actor).or_else(|| self.sealed.get(actor));
+        known.cloned().unwrap_or_default()
     }
 
     /// Returns the whole of K, sealed actors included.
@@ -55,8 +55,8 @@ impl DurableState {
     /// Returns whether every dot of `clock` has been applied.
     pub(crate) fn covers(&self, clock: &Clock) -> bool {
         clock.iter().all(|(actor, counters)| {
-            let held = self.applied.get(actor).or_else(|| self.sealed.get(actor));
-            held.is_some_and(|held| held.covers(counters))
+            let known = self.applied.get(actor).or_else(|| self.sealed.get(actor));
+            known.is_some_and(|known| known.covers(counters))
         })
     }
 

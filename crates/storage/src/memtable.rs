@@ -76,15 +76,15 @@ pub(crate) struct Hashed<'a> {
 /// What is in memory, by shard.
 #[derive(Debug)]
 struct Shards {
-    held: ByShard<ShardRows>,
-    /// There were no tables at open, so a shard that is not in `held` is empty.
-    are_whole: bool,
+    rows: ByShard<ShardRows>,
+    /// There were no tables at open, so a shard that is not in `rows` is empty.
+    are_resident: bool,
 }
 
 impl Shards {
     fn shard_mut(&mut self, shard: u16) -> &mut ShardRows {
-        let is_whole = self.are_whole;
-        self.held.get_or_insert(shard, || ShardRows::new(is_whole))
+        let is_resident = self.are_resident;
+        self.rows.get_or_insert(shard, || ShardRows::new(is_resident))
     }
 }
 
@@ -110,7 +110,7 @@ impl Memtable {
     pub(crate) fn new(seed: HashSeed, below: InTables) -> Self {
         Self {
             seed,
-            shards: Shards { held: ByShard::default(), are_whole: below == InTables::Absent },
+            shards: Shards { rows: ByShard::default(), are_resident: below == InTables::Absent },
             epoch: LOADED + 1,
             flushed: LOADED,
             freeze: None,
@@ -124,7 +124,7 @@ impl Memtable {
     /// Looks up a row; also returns the slot of its group.
     pub(crate) fn known(&mut self, at: Hashed<'_>, short: &mut Vec<u8>) -> (RowLookup, u32) {
         let rows = self.shards.shard_mut(at.row.shard);
-        let unknown = if rows.is_whole { RowLookup::Removed } else { RowLookup::Nothing };
+        let unknown = if rows.is_resident { RowLookup::Removed } else { RowLookup::Nothing };
         let Some(slot) = rows.find(at.hash, at.row.group) else { return (unknown, 0) };
         let group = rows.group_mut(slot);
         group.is_used = true;
@@ -137,18 +137,18 @@ impl Memtable {
     /// Returns the first live rows of a group that is in memory as a whole.
     pub(crate) fn opening(&mut self, at: Hashed<'_>) -> Option<FirstRows<'_>> {
         let rows = self.shards.shard_mut(at.row.shard);
-        let is_whole = rows.is_whole;
+        let is_resident = rows.is_resident;
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            return is_whole.then_some([None, None]);
+            return is_resident.then_some([None, None]);
         };
         let group = rows.group_mut(slot);
         group.is_used = true;
-        if is_whole || group.is_complete { group.opening() } else { None }
+        if is_resident || group.is_complete { group.opening() } else { None }
     }
 
     /// Returns the value of a row that is known to be live, given its group's slot.
     pub(crate) fn value(&self, row: Row<'_>, slot: u32) -> Option<&[u8]> {
-        let group = self.shards.held.get(row.shard)?.group(slot);
+        let group = self.shards.rows.get(row.shard)?.group(slot);
         debug_assert!(group.key() == row.group && !group.is_gone(), "the slot is the group's");
         group.value(row.column)
     }
@@ -157,12 +157,12 @@ impl Memtable {
     pub(crate) fn put(&mut self, at: Hashed<'_>, value: &[u8], below: impl FnOnce() -> InTables) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            let below = if rows.is_whole { InTables::Absent } else { below() };
+            let below = if rows.is_resident { InTables::Absent } else { below() };
             self.insert(at, Some(value), self.epoch, below);
             return;
         };
         if let Some(freeze) = &mut self.freeze {
-            freeze.keep((slot, rows.group(slot)), at.row);
+            freeze.keep(slot, rows.group(slot), at.row);
         }
         let group = rows.group_mut(slot);
         let before = group.bytes();
@@ -177,7 +177,7 @@ impl Memtable {
     pub(crate) fn delete(&mut self, at: Hashed<'_>, below: impl FnOnce() -> InTables) {
         let rows = self.shards.shard_mut(at.row.shard);
         let Some(slot) = rows.find(at.hash, at.row.group) else {
-            if !rows.is_whole && below() == InTables::Possible {
+            if !rows.is_resident && below() == InTables::Possible {
                 self.insert(at, None, self.epoch, InTables::Possible);
             }
             return;
@@ -209,31 +209,33 @@ impl Memtable {
         if let Some(freeze) = &mut self.freeze {
             freeze.drop_shard(shard);
         }
-        let Some(rows) = self.shards.held.remove(shard) else { return };
+        let Some(rows) = self.shards.rows.remove(shard) else { return };
         let slots = 0..u32::try_from(rows.slot_count()).expect("slots are counted in 32 bits");
         for group in slots.map(|slot| rows.group(slot)).filter(|group| !group.is_gone()) {
             self.bytes -= group.bytes();
         }
         self.bytes -= rows.overhead_bytes();
         self.eviction.fruitless_rounds = 0;
-        self.shards.shard_mut(shard).is_whole = true;
+        self.shards.shard_mut(shard).is_resident = true;
     }
 
     /// Returns whether all live rows of a shard are in memory.
-    pub(crate) fn is_whole(&self, shard: u16) -> bool {
-        self.shards.held.get(shard).map_or(self.shards.are_whole, |rows| rows.is_whole)
+    pub(crate) fn is_resident(&self, shard: u16) -> bool {
+        self.shards.rows.get(shard).map_or(self.shards.are_resident, |rows| rows.is_resident)
     }
 
     /// Returns whether all live rows of a group are in memory.
     pub(crate) fn is_complete(&self, at: Hashed<'_>) -> bool {
-        let Some(rows) = self.shards.held.get(at.row.shard) else { return self.shards.are_whole };
+        let Some(rows) = self.shards.rows.get(at.row.shard) else {
+            return self.shards.are_resident;
+        };
         let slot = rows.find(at.hash, at.row.group);
-        rows.is_whole || slot.is_some_and(|slot| rows.group(slot).is_complete)
+        rows.is_resident || slot.is_some_and(|slot| rows.group(slot).is_complete)
     }
 
     /// Sorts a shard's groups before a scan.
     pub(crate) fn sort(&mut self, shard: u16) {
-        if let Some(rows) = self.shards.held.get_mut(shard) {
+        if let Some(rows) = self.shards.rows.get_mut(shard) {
             let before = rows.overhead_bytes();
             rows.sort();
             self.bytes = self.bytes + rows.overhead_bytes() - before;
@@ -243,7 +245,7 @@ impl Memtable {
     /// Like [`Memtable::sort`], but incremental, for the groups present at its start. True when
     /// done.
     fn sort_some(&mut self, shard: u16, left: &mut usize) -> bool {
-        let Some(rows) = self.shards.held.get_mut(shard) else { return true };
+        let Some(rows) = self.shards.rows.get_mut(shard) else { return true };
         let before = rows.overhead_bytes();
         let is_done = rows.sort_some(left);
         self.bytes = self.bytes + rows.overhead_bytes() - before;
@@ -256,7 +258,7 @@ impl Memtable {
         at: Hashed<'_>,
         range: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> Option<Columns<'_>> {
-        let rows = self.shards.held.get(at.row.shard)?;
+        let rows = self.shards.rows.get(at.row.shard)?;
         Some(rows.group(rows.find(at.hash, at.row.group)?).columns(range))
     }
 
@@ -266,7 +268,7 @@ impl Memtable {
         shard: u16,
         from_group: &[u8],
     ) -> impl Iterator<Item = &'a Group> + use<'a> {
-        let rows = self.shards.held.get(shard);
+        let rows = self.shards.rows.get(shard);
         let start = rows.map_or(0, |rows| rows.place(from_group));
         let slots = rows.into_iter().flat_map(move |rows| {
             (start..).map_while(|place| rows.at_place(place)).map(|slot| rows.group(slot))
@@ -322,7 +324,7 @@ impl Memtable {
     fn put_tombstone(&mut self, slot: u32, row: Row<'_>) {
         let group = self.shards.shard_mut(row.shard).group_mut(slot);
         if let Some(freeze) = &mut self.freeze {
-            freeze.keep((slot, group), row);
+            freeze.keep(slot, group, row);
         }
         let before = group.bytes();
         let changed = group.set(self.seed, row.column, None, self.epoch);

@@ -138,8 +138,8 @@ impl Table {
     /// Counts the bytes of the blocks whose first row is under a range tombstone.
     pub(crate) fn dropped_bytes(&self, mut is_dropped: impl FnMut(u16, &[u8]) -> bool) -> u64 {
         let firsts = self.index.firsts();
-        let void = firsts.filter(|(place, group)| is_dropped(place.shard, group));
-        void.map(|(place, _)| u64::from(place.len)).sum()
+        let dropped = firsts.filter(|(place, group)| is_dropped(place.shard, group));
+        dropped.map(|(place, _)| u64::from(place.len)).sum()
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

@@ -115,11 +115,11 @@ impl Replica {
         let cut = self.mint_times.is_anything_since(moment).then_some(moment);
         let applied_count = self.state.applied.dot_count();
         let sealed_count = self.state.sealed.len();
-        if let Some(held) = self.cached_hash
-            && (held.applied_count, held.sealed_count, held.cut)
+        if let Some(cached) = self.cached_hash
+            && (cached.applied_count, cached.sealed_count, cached.cut)
                 == (applied_count, sealed_count, cut)
         {
-            return held.hash;
+            return cached.hash;
         }
         let hash = clock_hash(&self.clock_before(moment));
         self.cached_hash = Some(CachedHash { applied_count, sealed_count, cut, hash });

@@ -248,8 +248,8 @@ impl Replica {
             return Ok(true);
         }
         let row = self.read_row(store, cell)?;
-        let held = self.decode_row(&row)?;
-        Ok(held.gone.contains(&dot))
+        let stored = self.decode_row(&row)?;
+        Ok(stored.gone.contains(&dot))
     }
 
     /// Groups the missing dots by cell, keeping wanted cells; `None` if the log lacks one.
@@ -313,12 +313,12 @@ impl Replica {
         // what superseded them in the same group, or has it.
         let is_trusted = self.condition != Condition::Quarantined;
         let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
-        let held = self.decode_row(&row)?;
+        let stored = self.decode_row(&row)?;
         let mut members = Vec::with_capacity(dots.len());
         for &dot in dots {
             let member = self.read_logged(store, dot, |op| {
                 let body =
-                    if is_trusted { body_to_send(op, &held) } else { OwnedOp::from(op).body };
+                    if is_trusted { body_to_send(op, &stored) } else { OwnedOp::from(op).body };
                 Member { dot, time: op.time, removed: op.removed.into(), body }
             })?;
             members.push(member.expect("the entry was read when the missing dots were sorted"));
@@ -356,10 +356,10 @@ fn first_dots(clock: &Clock) -> impl Iterator<Item = Dot> {
     clock.iter().filter_map(|(actor, counters)| Some(Dot::new(actor, counters.iter().next()?)))
 }
 
-fn body_to_send(op: &cells::Op<'_>, held: &Cell<'_>) -> OwnedBody {
+fn body_to_send(op: &cells::Op<'_>, stored: &Cell<'_>) -> OwnedBody {
     match &op.body {
         // A version that arrived dead may have been reinstated since.
-        cells::Body::Insert(_) | cells::Body::Dead { .. } => match held.version(op.dot) {
+        cells::Body::Insert(_) | cells::Body::Dead { .. } => match stored.version(op.dot) {
             Some(version) => {
                 OwnedBody::Insert { payload: version.payload.into(), expiry: version.expiry }
             }

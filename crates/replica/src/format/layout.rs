@@ -44,8 +44,8 @@ impl Index {
 
 /// Writes the group of a key into `out`, unless it is there; returns the key's hash.
 pub(crate) fn put_group(key: KeyAddress<'_>, out: &mut Vec<u8>) -> u64 {
-    if let Some((held, hash)) = split_group(out)
-        && held == key
+    if let Some((present, hash)) = split_group(out)
+        && present == key
     {
         debug_assert_eq!(hash, key.hash(), "only groups of keys are put here");
         return hash;

@@ -39,7 +39,7 @@ impl Replica {
     ) -> Result<BTreeSet<(Keyspace, Vec<u8>)>, ReplicaError> {
         let mut ended = BTreeSet::new();
         for Expiration { at, keyspace, key } in
-            self.expirations(store, (Some(from), until), count_max)?
+            self.expirations(store, Some(from), until, count_max)?
         {
             let address = KeyAddress { keyspace, key: &key };
             let mut exists = |now| self.exists(store, address, now);
@@ -55,10 +55,11 @@ impl Replica {
     pub(crate) fn expirations(
         &self,
         store: &mut dyn Store,
-        span: (Option<Millis>, Millis),
+        from: Option<Millis>,
+        until: Millis,
         count_max: usize,
     ) -> Result<Vec<Expiration>, ReplicaError> {
-        self.expirations_in(store, |_| true, span, count_max)
+        self.expirations_in(store, |_| true, from, until, count_max)
     }
 
     /// Like [`Self::expirations`], for selected keyspaces.
@@ -66,7 +67,8 @@ impl Replica {
         &self,
         store: &mut dyn Store,
         is_wanted: fn(Keyspace) -> bool,
-        (from, until): (Option<Millis>, Millis),
+        from: Option<Millis>,
+        until: Millis,
         count_max: usize,
     ) -> Result<Vec<Expiration>, ReplicaError> {
         let mut expirations = Vec::new();

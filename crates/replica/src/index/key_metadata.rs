@@ -99,7 +99,7 @@ impl KeyMetadata {
     }
 
     fn count_of(&self, kind: u8) -> u64 {
-        self.counts.iter().find(|(held, _)| *held == kind).map_or(0, |(_, count)| *count)
+        self.counts.iter().find(|(counted, _)| *counted == kind).map_or(0, |(_, count)| *count)
     }
 
     /// Whether some of the fields that are counted may have expired.
@@ -125,7 +125,7 @@ impl KeyMetadata {
 
     /// Notes that one more cell of a family has live versions.
     pub(crate) fn raise(&mut self, family: u8) {
-        match self.counts.binary_search_by_key(&family, |(held, _)| *held) {
+        match self.counts.binary_search_by_key(&family, |(counted, _)| *counted) {
             Ok(at) => self.counts[at].1 += 1,
             Err(at) => self.counts.insert(at, (family, 1)),
         }
@@ -133,7 +133,7 @@ impl KeyMetadata {
 
     /// Decrements a family's count; an error if it is zero.
     pub(crate) fn lower(&mut self, family: u8) -> Result<(), DecodeError> {
-        let at = self.counts.binary_search_by_key(&family, |(held, _)| *held);
+        let at = self.counts.binary_search_by_key(&family, |(counted, _)| *counted);
         let Ok(at) = at else { return Err(DecodeError::Inconsistent("head")) };
         self.counts[at].1 -= 1;
         if self.counts[at].1 == 0 {

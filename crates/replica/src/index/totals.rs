@@ -67,9 +67,9 @@ impl Totals {
     /// Picks a random non-empty client keyspace.
     pub(crate) fn random_keyspace(&self, chance: u64) -> Option<Keyspace> {
         let clients = self.keys.iter().filter(|(keyspace, _)| **keyspace != Keyspace::OWN);
-        let held: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
-        let at = chance.checked_rem(held.len() as u64)?;
-        held.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
+        let filled: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
+        let at = chance.checked_rem(filled.len() as u64)?;
+        filled.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
     }
 
     /// Records that a cell became live or empty.
@@ -86,7 +86,7 @@ impl Totals {
 
     /// Whether a keyspace has nearly all keys, and the replica has only clearable cells.
     pub(crate) fn is_nearly_all(&self, keyspace: Keyspace) -> bool {
-        let others = self.keys.iter().filter(|(held, _)| **held != keyspace);
+        let others = self.keys.iter().filter(|(other, _)| **other != keyspace);
         let others: u64 = others.map(|(_, count)| count).sum();
         let count = self.keys.get(&keyspace).copied().unwrap_or(0);
         self.unclearable == 0 && count > MANY_KEYS && others < MANY_KEYS
@@ -120,8 +120,8 @@ impl TotalsBuilder {
     /// Counts the next cell, in store order.
     pub(crate) fn see(&mut self, address: CellAddress<'_>, cell: &Cell<'_>) {
         let CellAddress { key, column } = address;
-        let is_same = self.key.as_ref().is_some_and(|(keyspace, held)| {
-            *keyspace == key.keyspace && held.as_slice() == key.key
+        let is_same = self.key.as_ref().is_some_and(|(keyspace, other)| {
+            *keyspace == key.keyspace && other.as_slice() == key.key
         });
         if !is_same {
             self.end_key();
@@ -177,13 +177,15 @@ impl Replica {
         let stored = self.key_count_of(keyspace);
         // A key that expired and then got a new expiry is indexed up to this much later.
         let until = now.plus(SKEW_BOUND_MS);
-        let ending = self.expirations(store, (None, until), EXPIRED_MAX)?.into_iter();
-        let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
-        let mut ended = 0;
-        for (_, key) in ending.iter().filter(|(of, _)| *of == keyspace) {
-            ended += u64::from(self.exists(store, KeyAddress { keyspace, key }, now) == Ok(false));
+        let expiration = self.expirations(store, None, until, EXPIRED_MAX)?.into_iter();
+        let expiration: BTreeSet<_> =
+            expiration.map(|expiration| (expiration.keyspace, expiration.key)).collect();
+        let mut expired_count = 0;
+        for (_, key) in expiration.iter().filter(|(of, _)| *of == keyspace) {
+            expired_count +=
+                u64::from(self.exists(store, KeyAddress { keyspace, key }, now) == Ok(false));
         }
-        Ok(stored.saturating_sub(ended))
+        Ok(stored.saturating_sub(expired_count))
     }
 
     /// Returns the number of keys in all keyspaces, including expired ones that are still stored.
@@ -229,7 +231,8 @@ impl Replica {
     pub(crate) fn update_key_count(
         &mut self,
         store: &mut dyn Store,
-        (address, group): (CellAddress<'_>, &[u8]),
+        address: CellAddress<'_>,
+        group: &[u8],
         before: KeyStatus,
         after: CellSummary,
     ) -> Result<(), ReplicaError> {

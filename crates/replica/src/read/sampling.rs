@@ -79,13 +79,13 @@ impl Replica {
     ) -> Result<Vec<(Millis, Keyspace, Vec<u8>)>, ReplicaError> {
         let of_clients = |keyspace| keyspace != Keyspace::OWN;
         let expirations =
-            self.expirations_in(store, of_clients, (Some(now), Millis(u64::MAX)), count_max)?;
-        let shown = expirations.into_iter().take(count_max).filter(|ending| {
-            let key = KeyAddress { keyspace: ending.keyspace, key: &ending.key };
+            self.expirations_in(store, of_clients, Some(now), Millis(u64::MAX), count_max)?;
+        let shown = expirations.into_iter().take(count_max).filter(|expiration| {
+            let key = KeyAddress { keyspace: expiration.keyspace, key: &expiration.key };
             let Ok(mut cells) = self.reader(store, key, now) else { return false };
             // A field's expiry is not an expiry of its key.
             key::exists(&mut cells) == Ok(true) && matches!(key::expiry(&mut cells), Ok(Some(_)))
         });
-        Ok(shown.map(|ending| (ending.at, ending.keyspace, ending.key)).collect())
+        Ok(shown.map(|expiration| (expiration.at, expiration.keyspace, expiration.key)).collect())
     }
 }

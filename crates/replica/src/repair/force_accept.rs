@@ -37,8 +37,8 @@ impl Replica {
             self.state.floors.insert(actor, counters.highest());
         }
         for (cell, row) in &cells {
-            let held = self.decode_row(row)?;
-            self.replace_cell(store, cell.borrow(), &Cell::default(), &held)?;
+            let decoded = self.decode_row(row)?;
+            self.replace_cell(store, cell.borrow(), &Cell::default(), &decoded)?;
         }
         self.state.has_losses = false;
         self.condition = Condition::Serving;

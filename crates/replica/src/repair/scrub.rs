@@ -159,8 +159,8 @@ impl Replica {
     ) -> Result<Reinstate, ReplicaError> {
         self.check_serving()?;
         let bytes = self.read_row(store, cell.borrow())?;
-        let held = self.decode_row(&bytes)?;
-        let version = held
+        let stored = self.decode_row(&bytes)?;
+        let version = stored
             .version(dot)
             .ok_or(ReplicaError::NotReinstated { dot, why: "the sender does not hold it" })?;
         let version = state_version(version, Detail::Values);

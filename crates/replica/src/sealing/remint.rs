@@ -87,8 +87,8 @@ impl Replica {
                     }
                 }
             }
-            if let Some(held) = self.state.applied.remove(actor) {
-                self.state.applied.insert_all(actor, &held.difference(counters));
+            if let Some(stored) = self.state.applied.remove(actor) {
+                self.state.applied.insert_all(actor, &stored.difference(counters));
             }
             store.forget(self.shard, actor.bits(), counters.highest())?;
             self.state.raise_floor(actor, counters.highest());
@@ -116,8 +116,8 @@ impl Replica {
         if beyond.is_empty() {
             return Ok(live);
         }
-        self.for_each_cell(store, &mut |cell, held| {
-            for version in held.live.iter().filter(|version| beyond.contains(version.dot)) {
+        self.for_each_cell(store, &mut |cell, stored| {
+            for version in stored.live.iter().filter(|version| beyond.contains(version.dot)) {
                 let Version { dot, time, expiry, payload } = *version;
                 let body = Body::Insert(Insert { payload, expiry });
                 let op = Op { dot, time, cell, removed: &Dots::from_slice(&[dot]), body };

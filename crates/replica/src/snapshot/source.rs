@@ -70,8 +70,8 @@ impl Replica {
         }
         for cell in self.cells_with_gone(store)? {
             let bytes = self.read_row(store, cell.borrow())?;
-            let held = self.decode_row(&bytes)?;
-            let digest = snapshot_digest_of_gone(cell.borrow(), &held.gone);
+            let stored = self.decode_row(&bytes)?;
+            let digest = snapshot_digest_of_gone(cell.borrow(), &stored.gone);
             tree.add(cell.borrow().key.hash(), Digest(digest));
         }
         Ok(tree)

@@ -51,10 +51,10 @@ impl Replica {
 
     /// Records as changed the keys with data that expired after `from` and up to `until`.
     pub fn note_expired(&mut self, store: &mut dyn Store, from: Millis, until: Millis) {
-        match self.expirations(store, (Some(from), until), KEYS_COUNT_MAX) {
+        match self.expirations(store, Some(from), until, KEYS_COUNT_MAX) {
             Ok(expirations) if expirations.len() < KEYS_COUNT_MAX => {
-                for ending in expirations {
-                    self.changes.note(CellAddress::new(ending.keyspace, &ending.key, &[]));
+                for expiration in expirations {
+                    self.changes.note(CellAddress::new(expiration.keyspace, &expiration.key, &[]));
                 }
             }
             _ => self.changes.note_any(),

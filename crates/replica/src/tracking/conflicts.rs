@@ -56,9 +56,11 @@ impl NewConflicts {
             return Self::default();
         }
         let losers = effect.dropped.len().saturating_sub(1);
-        let came = effect.inserted.as_ref().filter(|_| cell.live.len() > 1);
-        let counts = Conflicts { met: u64::from(came.is_some()), losers_removed: losers as u64 };
-        let conflict = came.and_then(|came| Conflict::of(address, cell, came.dot)).map(Box::new);
+        let inserted = effect.inserted.as_ref().filter(|_| cell.live.len() > 1);
+        let counts =
+            Conflicts { met: u64::from(inserted.is_some()), losers_removed: losers as u64 };
+        let conflict =
+            inserted.and_then(|inserted| Conflict::of(address, cell, inserted.dot)).map(Box::new);
         Self { counts, conflict }
     }
 
@@ -68,24 +70,24 @@ impl NewConflicts {
 }
 
 impl Conflict {
-    fn of(address: CellAddress<'_>, cell: &Cell<'_>, came: Dot) -> Option<Self> {
+    fn of(address: CellAddress<'_>, cell: &Cell<'_>, inserted: Dot) -> Option<Self> {
         let CellAddress { key, column } = address;
         if key.key.len() + column.len() > ADDRESS_SIZE_MAX {
             return None;
         }
         let mut versions: Vec<(Dot, HybridTime)> =
             cell.live.iter().map(|version| (version.dot, version.time)).collect();
-        versions.sort_by_key(|(dot, _)| *dot != came);
+        versions.sort_by_key(|(dot, _)| *dot != inserted);
         let (keyspace, key) = (key.keyspace, key.key.to_vec());
         Some(Self { keyspace, key, column: column.to_vec(), versions })
     }
 }
 
 impl ConflictLog {
-    pub(crate) fn note(&mut self, met: &NewConflicts) {
-        self.counts.met += met.counts.met;
-        self.counts.losers_removed += met.counts.losers_removed;
-        if let Some(conflict) = &met.conflict {
+    pub(crate) fn note(&mut self, new: &NewConflicts) {
+        self.counts.met += new.counts.met;
+        self.counts.losers_removed += new.counts.losers_removed;
+        if let Some(conflict) = &new.conflict {
             if self.last.len() == CONFLICTS_COUNT_MAX {
                 self.last.pop_front();
             }

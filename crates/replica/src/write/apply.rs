@@ -303,14 +303,16 @@ impl Replica {
 
     fn compare(&self, op: &Op<'_>, record: &[u8]) -> Result<(), ReplicaError> {
         let mut removed = Dots::new();
-        let held = decode_record(op.dot, record, &mut removed)
+        let logged = decode_record(op.dot, record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
         let is_dead = |body: &Body<'_>| matches!(body, Body::Dead { .. });
-        let same_body = held.body == op.body
-            || (is_dead(&held.body) && matches!(op.body, Body::Insert(_)))
-            || (is_dead(&op.body) && matches!(held.body, Body::Insert(_)));
-        let same =
-            held.cell == op.cell && held.time == op.time && held.removed == op.removed && same_body;
+        let same_body = logged.body == op.body
+            || (is_dead(&logged.body) && matches!(op.body, Body::Insert(_)))
+            || (is_dead(&op.body) && matches!(logged.body, Body::Insert(_)));
+        let same = logged.cell == op.cell
+            && logged.time == op.time
+            && logged.removed == op.removed
+            && same_body;
         if same { Ok(()) } else { Err(ReplicaError::Equivocation { dot: op.dot }) }
     }
 }

@@ -43,8 +43,7 @@ impl Replica {
         if cell_count < self.settings.bulk_clear_min || !self.snapshots.is_empty() {
             return Ok(false);
         }
-        let Some(scanned) = self.scan_covered(store, (key, &group), covered, cell_count / 3)?
-        else {
+        let Some(scanned) = self.scan_covered(store, key, &group, covered, cell_count / 3)? else {
             return Ok(false);
         };
 
@@ -78,7 +77,8 @@ impl Replica {
     fn scan_covered(
         &self,
         store: &mut dyn Store,
-        (key, group): (KeyAddress<'_>, &[u8]),
+        key: KeyAddress<'_>,
+        group: &[u8],
         covered: &Clock,
         others_max: u64,
     ) -> Result<Option<Scanned>, ReplicaError> {

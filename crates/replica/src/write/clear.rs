@@ -137,7 +137,7 @@ impl Replica {
                 return ScanControl::Continue;
             }
             match decode_cell(bytes) {
-                Ok(held) if is_covered(&held, &clear.covered) => {
+                Ok(stored) if is_covered(&stored, &clear.covered) => {
                     picked.push((cell.into(), bytes.to_vec()));
                 }
                 Ok(_) => {}

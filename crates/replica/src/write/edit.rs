@@ -24,17 +24,17 @@ use crate::index::totals::bytes_of;
 use crate::replica::Replica;
 use crate::tracking::conflicts::NewConflicts;
 
-/// An inserted or dropped version: its dot, and its expiry for the index.
-type Named = (Dot, Option<Millis>);
+/// An inserted or dropped version; the expiry is for the index.
+type DotAndExpiry = (Dot, Option<Millis>);
 
 /// A change of one cell, apart from its row's bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Edit {
-    dropped: SmallVec<[Named; 2]>,
-    inserted: SmallVec<[Named; 2]>,
+    dropped: SmallVec<[DotAndExpiry; 2]>,
+    inserted: SmallVec<[DotAndExpiry; 2]>,
     pub(crate) before: CellSummary,
     pub(crate) after: CellSummary,
-    met: NewConflicts,
+    conflicts: NewConflicts,
 }
 
 /// The address and content of the row being written.
@@ -87,27 +87,27 @@ impl Edit {
         cell: &Cell<'_>,
         effect: &Effect<'_>,
     ) -> Self {
-        let named = |version: &cells::Version<'_>| (version.dot, version.expiry);
+        let dot_and_expiry = |version: &cells::Version<'_>| (version.dot, version.expiry);
         Self {
-            dropped: effect.dropped.iter().map(named).collect(),
-            inserted: effect.inserted.iter().map(named).collect(),
+            dropped: effect.dropped.iter().map(dot_and_expiry).collect(),
+            inserted: effect.inserted.iter().map(dot_and_expiry).collect(),
             before,
             after: CellSummary::of(address, cell),
-            met: NewConflicts::of(address, cell, effect),
+            conflicts: NewConflicts::of(address, cell, effect),
         }
     }
 
     /// Describes the step from one state of a cell to another.
     pub(crate) fn between(address: CellAddress<'_>, old: &Cell<'_>, new: &Cell<'_>) -> Self {
-        let named = |version: &cells::Version<'_>| (version.dot, version.expiry);
+        let dot_and_expiry = |version: &cells::Version<'_>| (version.dot, version.expiry);
         let lost = old.live.iter().filter(|version| new.version(version.dot).is_none());
-        let came = new.live.iter().filter(|version| old.version(version.dot).is_none());
+        let gained = new.live.iter().filter(|version| old.version(version.dot).is_none());
         Self {
-            dropped: lost.map(named).collect(),
-            inserted: came.map(named).collect(),
+            dropped: lost.map(dot_and_expiry).collect(),
+            inserted: gained.map(dot_and_expiry).collect(),
             before: CellSummary::of(address, old),
             after: CellSummary::of(address, new),
-            met: NewConflicts::default(),
+            conflicts: NewConflicts::default(),
         }
     }
 
@@ -119,7 +119,7 @@ impl Edit {
             && self.after.live
             && !self.before.gone
             && !self.after.gone
-            && self.met.is_nothing()
+            && self.conflicts.is_nothing()
     }
 
     fn is_nothing(&self) -> bool {
@@ -196,7 +196,7 @@ impl Replica {
         }
         self.sum_edit(address, key_hash, edit);
         self.totals.note_bytes(edit.before.bytes, edit.after.bytes);
-        self.conflict_log.note(&edit.met);
+        self.conflict_log.note(&edit.conflicts);
         if edit.before.live != edit.after.live {
             self.count_cell(store, address, group, edit.after)?;
         }
@@ -207,12 +207,12 @@ impl Replica {
             self.field_after(store, address.key, group, field)?;
         }
         if let Some(before) = key_status {
-            self.update_key_count(store, (address, group), before, edit.after)?;
+            self.update_key_count(store, address, group, before, edit.after)?;
         }
         if is_record && self.key_status(store, address, group, edit.after)?.exists {
             self.index_key_expiry(store, address.key, group, Listed::Yes)?;
         }
-        self.index_edit(store, (address, group), edit)
+        self.index_edit(store, address, group, edit)
     }
 
     fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) {
@@ -311,7 +311,8 @@ impl Replica {
     fn index_edit(
         &mut self,
         store: &mut dyn Store,
-        (address, group): (CellAddress<'_>, &[u8]),
+        address: CellAddress<'_>,
+        group: &[u8],
         edit: &Edit,
     ) -> Result<(), ReplicaError> {
         for (versions, listed) in [(&edit.dropped, Listed::No), (&edit.inserted, Listed::Yes)] {

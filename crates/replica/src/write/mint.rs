@@ -168,8 +168,8 @@ impl Replica {
 /// another node's clock they may not have expired, and would reappear.
 fn supersede_expired(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
     let mut live = before.live.iter();
-    let has_ended = live.clone().any(|version| version.is_expired(now));
-    if has_ended && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {
+    let has_expired = live.clone().any(|version| version.is_expired(now));
+    if has_expired && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {
         removed.extend(before.live.iter().map(|version| version.dot));
         removed.sort_unstable();
         removed.dedup();

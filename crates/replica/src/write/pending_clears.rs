@@ -24,7 +24,7 @@ pub struct Clear {
 /// The clears that are still needed: most of the time none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PendingClears {
-    held: Vec<Clear>,
+    by_dot: Vec<Clear>,
 }
 
 impl Clear {
@@ -36,38 +36,38 @@ impl Clear {
 impl PendingClears {
     /// Adds a clear; clears are kept in the order of their dots.
     pub(crate) fn add(&mut self, clear: Clear) {
-        if let Err(at) = self.held.binary_search_by_key(&clear.dot, |held| held.dot) {
-            self.held.insert(at, clear);
+        if let Err(at) = self.by_dot.binary_search_by_key(&clear.dot, |other| other.dot) {
+            self.by_dot.insert(at, clear);
         }
     }
 
     /// Returns whether a clear of the key covers the dot.
     #[inline]
     pub(crate) fn cover(&self, key: KeyAddress<'_>, dot: Dot) -> bool {
-        !self.held.is_empty()
-            && self.held.iter().any(|clear| clear.hits(key) && clear.covered.contains(dot))
+        !self.by_dot.is_empty()
+            && self.by_dot.iter().any(|clear| clear.hits(key) && clear.covered.contains(dot))
     }
 
     pub(crate) fn retain(&mut self, keep: impl FnMut(&Clear) -> bool) {
-        self.held.retain(keep);
+        self.by_dot.retain(keep);
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Clear> {
-        self.held.iter()
+        self.by_dot.iter()
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Clear> {
-        self.held.iter_mut()
+        self.by_dot.iter_mut()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.by_dot.is_empty()
     }
 }
 
 impl Coded for PendingClears {
     fn put(&self, out: &mut Vec<u8>) {
-        self.held.put(out);
+        self.by_dot.put(out);
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {

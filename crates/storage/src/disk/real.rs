@@ -74,15 +74,15 @@ impl RealDisk {
 
     /// Writes to a file, and schedules writeback once enough bytes have accumulated.
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let held = self.opened(name)?;
-        held.file.write_all_at(bytes, offset)?;
-        held.dirty_bytes += bytes.len() as u64;
-        if held.dirty_bytes < WRITEBACK_BYTES {
+        let opened = self.opened(name)?;
+        opened.file.write_all_at(bytes, offset)?;
+        opened.dirty_bytes += bytes.len() as u64;
+        if opened.dirty_bytes < WRITEBACK_BYTES {
             return Ok(());
         }
         let from =
-            (offset + bytes.len() as u64).saturating_sub(std::mem::take(&mut held.dirty_bytes));
-        let file = held.file.try_clone();
+            (offset + bytes.len() as u64).saturating_sub(std::mem::take(&mut opened.dirty_bytes));
+        let file = opened.file.try_clone();
         if let (Some(helper), Ok(file)) = (&self.helper, file) {
             let _ = helper.send(Box::new(move || start_writeback(&file, from)));
         }
@@ -150,9 +150,9 @@ impl Disk for RealDisk {
     }
 
     fn sync(&mut self, name: &str) -> io::Result<()> {
-        let held = self.opened(name)?;
-        held.dirty_bytes = 0;
-        held.file.sync_data()
+        let opened = self.opened(name)?;
+        opened.dirty_bytes = 0;
+        opened.file.sync_data()
     }
 
     fn sync_task(&mut self, name: &str) -> io::Result<SyncTask> {
@@ -177,7 +177,7 @@ impl Disk for RealDisk {
     fn remove(&mut self, name: &str) -> io::Result<()> {
         // The space is freed on the last close, which the background thread does.
         let file = match self.files.remove(name) {
-            Some(held) => held.file,
+            Some(opened) => opened.file,
             None => self.reopen(name)?,
         };
         fs::remove_file(self.directory.join(name))?;

@@ -81,12 +81,12 @@ impl DurableStore {
         if let Some(bytes) = self.dropped_bytes {
             return bytes;
         }
-        let void = self.tables.iter().map(|table| {
+        let dropped = self.tables.iter().map(|table| {
             let is_dropped =
                 |shard, group: &[u8]| table.info.age < self.compaction_age_min(shard, group);
             table.dropped_bytes(is_dropped)
         });
-        let bytes = void.sum();
+        let bytes = dropped.sum();
         self.dropped_bytes = Some(bytes);
         bytes
     }
@@ -124,9 +124,9 @@ impl DurableStore {
         }
         let bytes = self.tables[first..first + count].iter().map(|table| table.info.bytes());
         // Rows under range tombstones are not rewritten, so they need no space.
-        let (bytes, void) = (bytes.sum::<u64>(), self.dropped_bytes());
-        let written = bytes.saturating_sub(void);
-        let is_worth_it = void > written;
+        let (bytes, dropped) = (bytes.sum::<u64>(), self.dropped_bytes());
+        let written = bytes.saturating_sub(dropped);
+        let is_worth_it = dropped > written;
         let margin =
             if is_worth_it { self.compaction_headroom() } else { self.options.free_bytes_min / 2 };
         Ok(free >= written + margin)

@@ -50,14 +50,15 @@ impl DurableStore {
             let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
             let (bound, merge) = (Bound::Included(from.column), merge.as_mut());
             if direction == Direction::Up {
-                let held = self.memtable.columns(at, (bound, Bound::Unbounded));
-                let held = held.into_iter().flatten().map(|(column, _, value)| (column, value));
-                walk_group(from, held, merge, &mut blocks, direction, step)?;
+                let in_memory = self.memtable.columns(at, (bound, Bound::Unbounded));
+                let in_memory =
+                    in_memory.into_iter().flatten().map(|(column, _, value)| (column, value));
+                walk_group(from, in_memory, merge, &mut blocks, direction, step)?;
             } else {
-                let held = self.memtable.columns(at, (Bound::Unbounded, bound));
-                let held = held.into_iter().flat_map(Iterator::rev);
-                let held = held.map(|(column, _, value)| (column, value));
-                walk_group(from, held, merge, &mut blocks, direction, step)?;
+                let in_memory = self.memtable.columns(at, (Bound::Unbounded, bound));
+                let in_memory = in_memory.into_iter().flat_map(Iterator::rev);
+                let in_memory = in_memory.map(|(column, _, value)| (column, value));
+                walk_group(from, in_memory, merge, &mut blocks, direction, step)?;
             }
             if skipped_to.is_none() {
                 break;
@@ -77,8 +78,8 @@ impl DurableStore {
     ) -> Result<(), StoreError> {
         self.memtable.sort(shard);
         let from = Row { shard, group: from_group, column: &[] };
-        let is_whole = self.memtable.is_whole(shard);
-        let tables = self.tables_of(shard).filter(|_| !is_whole);
+        let is_resident = self.memtable.is_resident(shard);
+        let tables = self.tables_of(shard).filter(|_| !is_resident);
         let tables: Vec<_> = tables.map(Arc::clone).collect();
         let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
         let mut merge = Merge::seek(&mut blocks, tables, from, Direction::Up, Extent::Shard)?;
@@ -88,8 +89,7 @@ impl DurableStore {
         for group in self.memtable.groups(shard, from_group) {
             for (column, _, value) in group.columns(all) {
                 let row = Row { shard, group: group.key(), column };
-                if walk_before(row, (&mut merge, ranges), &mut blocks, visit)? == ScanControl::Stop
-                {
+                if walk_before(row, &mut merge, ranges, &mut blocks, visit)? == ScanControl::Stop {
                     return Ok(());
                 }
                 if value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
@@ -137,17 +137,17 @@ impl DurableStore {
 /// Walks one group, taking from memory and tables whichever column comes next; tombstones too.
 fn walk_group<'a>(
     from: Row<'_>,
-    held: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    in_memory: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     mut merge: Option<&mut Merge>,
     blocks: &mut Blocks<'_>,
     direction: Direction,
     mut visit: impl FnMut(&[u8], Option<&[u8]>) -> ScanControl,
 ) -> Result<(), StoreError> {
-    let mut held = held.peekable();
+    let mut in_memory = in_memory.peekable();
     loop {
         let stored = merge.as_deref().and_then(Merge::row);
         let stored = stored.filter(|(row, _)| row.shard == from.shard && row.group == from.group);
-        let is_held_next = match (held.peek(), &stored) {
+        let is_memory_next = match (in_memory.peek(), &stored) {
             (None, None) => return Ok(()),
             (Some(_), None) => true,
             (None, Some(_)) => false,
@@ -156,8 +156,8 @@ fn walk_group<'a>(
             }
             (Some((column, _)), Some((row, _))) => *column >= row.column,
         };
-        let is_stored_taken = if is_held_next {
-            let (column, value) = held.next().expect("it was looked at just now");
+        let is_stored_taken = if is_memory_next {
+            let (column, value) = in_memory.next().expect("it was looked at just now");
             let is_hidden = stored.is_some_and(|(row, _)| row.column == column);
             if visit(column, value) == ScanControl::Stop {
                 return Ok(());
@@ -180,13 +180,14 @@ fn walk_group<'a>(
 
 /// Visits the rows of tables before a row in memory, and skips the one it hides.
 fn walk_before(
-    held: Row<'_>,
-    (merge, ranges): (&mut Merge, &Ranges),
+    in_memory: Row<'_>,
+    merge: &mut Merge,
+    ranges: &Ranges,
     blocks: &mut Blocks<'_>,
     visit: VisitRow<'_>,
 ) -> Result<ScanControl, StoreError> {
-    while let Some((row, value)) = merge.row().filter(|(row, _)| *row <= held) {
-        let is_hidden = row == held;
+    while let Some((row, value)) = merge.row().filter(|(row, _)| *row <= in_memory) {
+        let is_hidden = row == in_memory;
         if !is_hidden && value.is_some_and(|value| visit(row, value) == ScanControl::Stop) {
             return Ok(ScanControl::Stop);
         }

@@ -33,34 +33,35 @@ impl TombstoneRuns {
             let next = self.0.range(hash..).chain(&self.0).next().map(|(next, _)| *next);
             self.0.remove(&next.expect("there are many"));
         }
-        let held = self.0.entry(hash).or_default();
-        if !held.is_of(row) {
-            *held = OfGroup { shard: row.shard, group: row.group.to_vec(), runs: Vec::new() };
+        let of_group = self.0.entry(hash).or_default();
+        if !of_group.is_of(row) {
+            *of_group = OfGroup { shard: row.shard, group: row.group.to_vec(), runs: Vec::new() };
         }
-        let (mut first, mut end) = (row.column.min(other).to_vec(), behind(row.column.max(other)));
-        while let Some(at) = held.runs.iter().position(|run| run.0 <= end && first <= run.1) {
-            let run = held.runs.remove(at);
+        let (mut first, mut end) =
+            (row.column.min(other).to_vec(), successor(row.column.max(other)));
+        while let Some(at) = of_group.runs.iter().position(|run| run.0 <= end && first <= run.1) {
+            let run = of_group.runs.remove(at);
             (first, end) = (first.min(run.0), end.max(run.1));
         }
-        held.push(first, end);
+        of_group.push(first, end);
     }
 
     /// Removes a newly written row from its run.
     #[inline]
     pub(super) fn split(&mut self, hash: u64, row: Row<'_>) {
-        if let Some(held) = self.0.get_mut(&hash)
-            && let Some(at) = held.find(row)
+        if let Some(of_group) = self.0.get_mut(&hash)
+            && let Some(at) = of_group.find(row)
         {
-            let (first, end) = held.runs.remove(at);
-            held.push(first, row.column.to_vec());
-            held.push(behind(row.column), end);
+            let (first, end) = of_group.runs.remove(at);
+            of_group.push(first, row.column.to_vec());
+            of_group.push(successor(row.column), end);
         }
     }
 
     /// If the row is in a run, returns the column at which the scan can resume.
     pub(super) fn skip(&self, hash: u64, row: Row<'_>, direction: Direction) -> Option<Vec<u8>> {
-        let held = self.0.get(&hash)?;
-        let (first, end) = &held.runs[held.find(row)?];
+        let of_group = self.0.get(&hash)?;
+        let (first, end) = &of_group.runs[of_group.find(row)?];
         Some(if direction == Direction::Up { end } else { first }.clone())
     }
 }
@@ -86,7 +87,7 @@ impl OfGroup {
 }
 
 /// The lowest column above another.
-fn behind(column: &[u8]) -> Vec<u8> {
+fn successor(column: &[u8]) -> Vec<u8> {
     [column, &[0]].concat()
 }
 
@@ -140,7 +141,7 @@ mod tests {
                 store.scan_group_back(row(&[0xff]), &mut check).unwrap();
                 assert_eq!(expected.next(), None);
             }
-            assert!(store.tombstone_runs.0.values().any(|held| !held.runs.is_empty()));
+            assert!(store.tombstone_runs.0.values().any(|of_group| !of_group.runs.is_empty()));
         }
     }
 }

@@ -10,7 +10,7 @@ impl Memtable {
     /// range tombstone for the tables.
     pub(crate) fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) {
         for slot in self.slots_between(shard, from, to) {
-            let group = self.shards.held[shard].group(slot);
+            let group = self.shards.rows[shard].group(slot);
             if self.freeze.is_none() {
                 self.remove_group(shard, self.seed.hash(shard, group.key()), slot);
                 continue;
@@ -30,10 +30,10 @@ impl Memtable {
     fn slots_between(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Vec<u32> {
         if to.split_last() == Some((&0, from)) {
             let hash = self.seed.hash(shard, from);
-            let rows = self.shards.held.get(shard);
+            let rows = self.shards.rows.get(shard);
             return rows.and_then(|rows| rows.find(hash, from)).into_iter().collect();
         }
         self.sort(shard);
-        self.shards.held.get(shard).map_or(Vec::new(), |rows| rows.slots_between(from, to))
+        self.shards.rows.get(shard).map_or(Vec::new(), |rows| rows.slots_between(from, to))
     }
 }

@@ -43,13 +43,13 @@ impl Memtable {
             steps_left -= 1;
             self.eviction.step_count += 1;
             let Eviction { shard, slot, .. } = self.eviction;
-            let Some(found) = self.shards.held.first_from(shard) else {
+            let Some(found) = self.shards.rows.first_from(shard) else {
                 self.eviction.go_to(0, 0);
                 self.eviction.fruitless_rounds += 1;
                 continue;
             };
             let slot = if found == shard { slot } else { 0 };
-            let rows = self.shards.held.get_mut(found).expect("the shard was found just now");
+            let rows = self.shards.rows.get_mut(found).expect("the shard was found just now");
             if slot as usize >= rows.slot_count() {
                 let next = found.checked_add(1);
                 self.eviction.fruitless_rounds += u8::from(next.is_none());
@@ -72,8 +72,8 @@ impl Memtable {
     /// Evicts the group in a slot if possible, examining at most `rows_max` rows of a large one,
     /// and advances the hand. Returns the number of rows examined.
     fn evict_at(&mut self, shard: u16, slot: u32, rows_max: usize) -> usize {
-        let held = &mut self.shards.held;
-        let rows = held.get_mut(shard).expect("the hand points to a shard that is there");
+        let rows =
+            self.shards.rows.get_mut(shard).expect("the hand points to a shard that is there");
         let group = rows.group_mut(slot);
         let is_large = group.is_large();
         if group.is_gone() || (group.epoch > self.flushed && !is_large) {
@@ -95,12 +95,12 @@ impl Memtable {
             let freed = before - group.bytes();
             self.bytes -= freed;
             if freed > 0 {
-                rows.is_whole = false;
+                rows.is_resident = false;
                 self.eviction.fruitless_rounds = 0;
             }
         } else {
             let hash = self.seed.hash(shard, group.key());
-            rows.is_whole = false;
+            rows.is_resident = false;
             self.eviction.fruitless_rounds = 0;
             self.remove_group(shard, hash, slot);
         }

@@ -47,7 +47,7 @@ pub(crate) enum Slice {
 
 impl Freeze {
     /// Keeps the frozen value of a row that is about to change.
-    pub(super) fn keep(&mut self, (slot, group): (u32, &Group), row: Row<'_>) {
+    pub(super) fn keep(&mut self, slot: u32, group: &Group, row: Row<'_>) {
         let Some((epoch, value)) = group.row(row.column) else { return };
         if self.is_frozen(epoch) && !self.is_done(row) {
             let pre_images = self.pre_images.get_or_insert(row.shard, PreImages::new);
@@ -125,7 +125,7 @@ impl Memtable {
         if let Some(freeze) = self.freeze.take() {
             // Restart the sort: the next checkpoint must include the groups added meanwhile.
             let shard = u16::try_from(freeze.shard).ok();
-            if let Some(rows) = shard.and_then(|shard| self.shards.held.get_mut(shard)) {
+            if let Some(rows) = shard.and_then(|shard| self.shards.rows.get_mut(shard)) {
                 let before = rows.overhead_bytes();
                 rows.abort_sort();
                 self.bytes = self.bytes + rows.overhead_bytes() - before;
@@ -145,7 +145,7 @@ impl Memtable {
         let mut left = bytes_max;
         let outcome = loop {
             let from = u16::try_from(freeze.shard).ok();
-            let Some(shard) = from.and_then(|from| self.shards.held.first_from(from)) else {
+            let Some(shard) = from.and_then(|from| self.shards.rows.first_from(from)) else {
                 break Ok(Slice::Last);
             };
             match self.frozen_shard(shard, &mut freeze, &mut left, &mut emit) {
@@ -174,7 +174,7 @@ impl Memtable {
         if freeze.within.is_none() && !self.sort_some(shard, left) {
             return Ok(Slice::More);
         }
-        let rows = self.shards.held.get_mut(shard).expect("the shard was found just now");
+        let rows = self.shards.rows.get_mut(shard).expect("the shard was found just now");
         let mut resumed = freeze.within.clone();
         let from = resumed.as_ref().map_or(&[][..], |reached| &reached.group);
         let mut place = rows.place(from);

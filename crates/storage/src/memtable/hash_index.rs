@@ -33,12 +33,12 @@ impl HashIndex {
         }
         let mut place = self.home(half(hash));
         loop {
-            let held = self.entries[place];
-            if held == EMPTY {
+            let stored = self.entries[place];
+            if stored == EMPTY {
                 return None;
             }
-            if held >> 32 == half(hash) && is_it(slot(held)) {
-                return Some(slot(held));
+            if stored >> 32 == half(hash) && is_it(slot(stored)) {
+                return Some(slot(stored));
             }
             place = self.next(place);
         }
@@ -61,13 +61,13 @@ impl HashIndex {
         let mut place = hole;
         loop {
             place = self.next(place);
-            let held = self.entries[place];
-            if held == EMPTY {
+            let stored = self.entries[place];
+            if stored == EMPTY {
                 break;
             }
             // An entry at least as far from its home as from the hole may move into the hole.
-            if self.distance(self.home(held >> 32), place) >= self.distance(hole, place) {
-                self.entries[hole] = held;
+            if self.distance(self.home(stored >> 32), place) >= self.distance(hole, place) {
+                self.entries[hole] = stored;
                 hole = place;
             }
         }
@@ -79,9 +79,9 @@ impl HashIndex {
     pub(crate) fn split_off(&mut self, bit: usize) -> Self {
         let len = self.entries.len() / 2 + 8;
         let [mut kept, mut taken] = [0; 2].map(|count| Self { entries: vec![EMPTY; len], count });
-        for held in self.entries.iter().filter(|held| **held != EMPTY) {
-            let half = if Self::bits(*held) & bit == 0 { &mut kept } else { &mut taken };
-            half.insert(held & !u64::from(u32::MAX), slot(*held));
+        for stored in self.entries.iter().filter(|stored| **stored != EMPTY) {
+            let half = if Self::bits(*stored) & bit == 0 { &mut kept } else { &mut taken };
+            half.insert(stored & !u64::from(u32::MAX), slot(*stored));
         }
         *self = kept;
         taken
@@ -100,8 +100,8 @@ impl HashIndex {
     fn grow(&mut self) {
         let len = (self.entries.len() + self.entries.len() / 2).max(8);
         let old = std::mem::replace(&mut self.entries, vec![EMPTY; len]);
-        for held in old.into_iter().filter(|held| *held != EMPTY) {
-            self.put(held);
+        for stored in old.into_iter().filter(|stored| *stored != EMPTY) {
+            self.put(stored);
         }
     }
 
@@ -186,7 +186,7 @@ mod tests {
                 }
                 let hash = hash(&mut rng, spread);
                 let found = lookup.find(hash, |slot| model.get(&slot) == Some(&hash));
-                let is_known = model.values().any(|held| *held == hash);
+                let is_known = model.values().any(|stored| *stored == hash);
                 assert_eq!(found.is_some(), is_known, "seed {seed}");
             }
         }

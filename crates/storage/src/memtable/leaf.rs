@@ -50,8 +50,8 @@ impl Leaf {
 
     /// The rows, prefetched so that their cache misses overlap.
     pub(super) fn prefetched_rows(&self) -> &[LeafRow] {
-        black_box(self.rows.iter().fold(0, |all, held| all ^ held.epoch));
-        self.rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
+        black_box(self.rows.iter().fold(0, |all, row| all ^ row.epoch));
+        self.rows.iter().filter_map(|row| row.value.as_deref()).for_each(touch_lines);
         &self.rows
     }
 
@@ -77,19 +77,19 @@ impl Leaf {
         black_box((self.tags[0], self.rows.len()));
     }
 
-    pub(super) fn insert(&mut self, at: usize, hash: u64, held: LeafRow) {
+    pub(super) fn insert(&mut self, at: usize, hash: u64, row: LeafRow) {
         self.tags.copy_within(at..self.rows.len(), at + 1);
         self.tags[at] = tag(hash);
-        self.rows.insert(at, held);
+        self.rows.insert(at, row);
     }
 
     pub(super) fn remove(&mut self, at: usize) -> LeafRow {
         self.tags.copy_within(at + 1..self.rows.len(), at);
-        let held = self.rows.remove(at);
+        let row = self.rows.remove(at);
         if self.rows.len() * 4 <= self.rows.capacity() {
             self.rows.shrink_to(self.rows.len() * 2);
         }
-        held
+        row
     }
 
     /// Keeps the rows before `at`, and returns a leaf with the others.

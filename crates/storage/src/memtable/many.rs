@@ -90,8 +90,8 @@ impl Many {
         leaves.iter().for_each(|(leaf, _)| leaf.touch());
         let rows = leaves.iter().flat_map(|(leaf, hash)| leaf.likely(*hash));
         let rows: Vec<&LeafRow> = rows.collect();
-        black_box(rows.iter().fold(0, |all, held| all ^ held.epoch));
-        rows.iter().filter_map(|held| held.value.as_deref()).for_each(touch_lines);
+        black_box(rows.iter().fold(0, |all, stored| all ^ stored.epoch));
+        rows.iter().filter_map(|stored| stored.value.as_deref()).for_each(touch_lines);
     }
 
     /// The rows within a range, which must not end before it begins.
@@ -123,17 +123,17 @@ impl Many {
         let hash = self.hash(column);
         self.removed_count += usize::from(value.is_none());
         let Some((leaf, at)) = self.find(hash, column) else {
-            let held = LeafRow::new(row);
-            self.bytes += held.bytes();
-            self.insert(hash, held);
+            let stored = LeafRow::new(row);
+            self.bytes += stored.bytes();
+            self.insert(hash, stored);
             return None;
         };
-        let held = self.leaves[leaf as usize].row_mut(at);
-        let (removed, bytes) = (usize::from(held.value.is_none()), held.bytes());
-        Bytes::replace(&mut held.value, value);
-        self.bytes = self.bytes + held.bytes() - bytes;
+        let stored = self.leaves[leaf as usize].row_mut(at);
+        let (removed, bytes) = (usize::from(stored.value.is_none()), stored.bytes());
+        Bytes::replace(&mut stored.value, value);
+        self.bytes = self.bytes + stored.bytes() - bytes;
         self.removed_count -= removed;
-        Some(std::mem::replace(&mut held.epoch, epoch))
+        Some(std::mem::replace(&mut stored.epoch, epoch))
     }
 
     pub(super) fn remove(&mut self, column: &[u8]) {
@@ -168,8 +168,8 @@ impl Many {
                 if self.removed_count == 0 {
                     return;
                 }
-                let held = &self.leaf(leaf).rows()[at];
-                if held.value.is_none() && held.epoch <= flushed {
+                let stored = &self.leaf(leaf).rows()[at];
+                if stored.value.is_none() && stored.epoch <= flushed {
                     self.take(leaf, at);
                 }
             }
@@ -177,11 +177,11 @@ impl Many {
     }
 
     /// Inserts a new row, splitting its leaf if it is full.
-    fn insert(&mut self, hash: u64, held: LeafRow) {
-        let (_, leaf, at) = self.place(&held.column, false);
+    fn insert(&mut self, hash: u64, stored: LeafRow) {
+        let (_, leaf, at) = self.place(&stored.column, false);
         if self.leaf(leaf).rows().len() < SIZE_MAX {
             self.lookup.insert(hash, leaf);
-            self.leaves[leaf as usize].insert(at, hash, held);
+            self.leaves[leaf as usize].insert(at, hash, stored);
             return;
         }
         // Sequential inserts leave full leaves.
@@ -189,27 +189,27 @@ impl Many {
         let kept = if is_last { SIZE_MAX } else { SIZE_MAX / 2 };
         let rest = self.leaves[leaf as usize].split_off(kept);
         let next = self.free.pop().unwrap_or_else(|| number(self.leaves.len()));
-        let moved = rest.rows().iter().map(|held| self.hash(held.column.as_bytes()));
+        let moved = rest.rows().iter().map(|stored| self.hash(stored.column.as_bytes()));
         let moved: Vec<u64> = moved.collect();
         moved.iter().for_each(|hash| self.lookup.touch(*hash));
         moved.iter().for_each(|hash| self.lookup.replace(*hash, leaf, next));
-        let from = rest.rows().first().unwrap_or(&held).column.clone();
+        let from = rest.rows().first().unwrap_or(&stored).column.clone();
         self.order.insert(from, next);
         match self.leaves.get_mut(next as usize) {
             Some(free) => *free = rest,
             None => self.leaves.push(rest),
         }
-        self.insert(hash, held);
+        self.insert(hash, stored);
     }
 
     /// Takes a row out of its leaf.
     fn take(&mut self, leaf: u32, at: usize) {
-        let held = self.leaves[leaf as usize].remove(at);
-        self.lookup.remove(self.hash(held.column.as_bytes()), leaf);
-        self.bytes -= held.bytes();
-        self.removed_count -= usize::from(held.value.is_none());
+        let stored = self.leaves[leaf as usize].remove(at);
+        self.lookup.remove(self.hash(stored.column.as_bytes()), leaf);
+        self.bytes -= stored.bytes();
+        self.removed_count -= usize::from(stored.value.is_none());
         if self.leaf(leaf).rows().is_empty() {
-            let (from, _, _) = self.place(&held.column, false);
+            let (from, _, _) = self.place(&stored.column, false);
             // The first leaf stays: there is one for every column.
             if !from.as_bytes().is_empty() {
                 let from = from.clone();
@@ -238,7 +238,7 @@ impl Many {
         let mut up_to = self.order.range(..=column);
         let (from, leaf) = up_to.next_back().expect("there is a leaf for every column");
         let is_before =
-            |held: &LeafRow| held.column < *column || is_behind && held.column == *column;
+            |stored: &LeafRow| stored.column < *column || is_behind && stored.column == *column;
         (from, *leaf, self.leaf(*leaf).rows().partition_point(is_before))
     }
 
@@ -258,8 +258,8 @@ impl<'a> Iterator for ManyRows<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(held) = self.front.next() {
-                return Some(held.row());
+            if let Some(stored) = self.front.next() {
+                return Some(stored.row());
             }
             let Some((_, leaf)) = self.between.next() else {
                 return self.back.next().map(LeafRow::row);
@@ -272,8 +272,8 @@ impl<'a> Iterator for ManyRows<'a> {
 impl DoubleEndedIterator for ManyRows<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(held) = self.back.next_back() {
-                return Some(held.row());
+            if let Some(stored) = self.back.next_back() {
+                return Some(stored.row());
             }
             let Some((_, leaf)) = self.between.next_back() else {
                 return self.front.next_back().map(LeafRow::row);
@@ -296,14 +296,14 @@ mod tests {
     type Model = BTreeMap<Vec<u8>, (Epoch, Option<Vec<u8>>)>;
 
     fn check(many: &Many, model: &Model, range: (Bound<&[u8]>, Bound<&[u8]>)) {
-        let held: Vec<Column<'_>> = (model.iter())
+        let stored: Vec<Column<'_>> = (model.iter())
             .filter(|(column, _)| range.contains(&column[..]))
             .map(|(column, (epoch, value))| (&column[..], *epoch, value.as_deref()))
             .collect();
-        assert_eq!(many.range(range).collect::<Vec<_>>(), held);
+        assert_eq!(many.range(range).collect::<Vec<_>>(), stored);
         let mut back: Vec<_> = many.range(range).rev().collect();
         back.reverse();
-        assert_eq!(back, held);
+        assert_eq!(back, stored);
     }
 
     #[test]
@@ -324,15 +324,15 @@ mod tests {
                     let known = model.insert(column.clone(), (epoch, value));
                     assert_eq!(before, known.map(|(epoch, _)| epoch));
                 }
-                let held = model.get(&column).map(|(epoch, value)| (*epoch, value.as_deref()));
-                assert_eq!(many.get(&column).map(|(_, epoch, value)| (epoch, value)), held);
+                let stored = model.get(&column).map(|(epoch, value)| (*epoch, value.as_deref()));
+                assert_eq!(many.get(&column).map(|(_, epoch, value)| (epoch, value)), stored);
                 assert_eq!(many.len(), model.len());
                 if epoch % 1_000 == 0 {
                     let bound = [rng.u8(..9)];
                     check(&many, &model, (Bound::Unbounded, Bound::Excluded(&bound)));
                     check(&many, &model, (Bound::Included(&bound), Bound::Included(&[9, 1])));
                     many.remove_tombstones(epoch / 2);
-                    model.retain(|_, (held, value)| value.is_some() || *held > epoch / 2);
+                    model.retain(|_, (stored, value)| value.is_some() || *stored > epoch / 2);
                     check(&many, &model, (Bound::Excluded(&bound), Bound::Unbounded));
                 }
             }
@@ -340,8 +340,8 @@ mod tests {
             assert_eq!(looked_at, 500);
             let last = model.keys().nth(499).cloned();
             assert_eq!(stopped.as_deref(), last.as_deref());
-            let is_kept = |column: &Vec<u8>, held| held > 2_000 || Some(column) > last.as_ref();
-            model.retain(|column, (held, _)| is_kept(column, *held));
+            let is_kept = |column: &Vec<u8>, stored| stored > 2_000 || Some(column) > last.as_ref();
+            model.retain(|column, (stored, _)| is_kept(column, *stored));
             check(&many, &model, (Bound::Unbounded, Bound::Unbounded));
             let _ = many.release(Epoch::MAX, Bound::Unbounded, usize::MAX);
             assert_eq!((many.len(), many.bytes, many.removed_count), (0, b"group".len(), 0));

@@ -23,7 +23,7 @@ impl Memtable {
     /// Prefetches those rows that are in the memtable.
     pub(crate) fn fetch(&self, rows: &[Prefetched]) {
         for rows in rows.chunks(AT_ONCE) {
-            let held = |row: &Prefetched| Some((self.shards.held.get(row.shard)?, *row));
+            let held = |row: &Prefetched| Some((self.shards.rows.get(row.shard)?, *row));
             let places: Vec<_> = rows.iter().filter_map(held).collect();
             places.iter().for_each(|(shard, row)| shard.touch_place(row.hash));
             let likely = places

@@ -18,7 +18,7 @@ const TOUCHED_AT_ONCE: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct ShardRows {
     /// All live rows of the shard are here; the tables need not be read.
-    pub(crate) is_whole: bool,
+    pub(crate) is_resident: bool,
     lookup: HashIndex,
     slots: Vec<Group>,
     free: Vec<u32>,
@@ -31,8 +31,8 @@ pub(crate) struct ShardRows {
 }
 
 impl ShardRows {
-    pub(crate) fn new(is_whole: bool) -> Self {
-        Self { is_whole, ..Self::default() }
+    pub(crate) fn new(is_resident: bool) -> Self {
+        Self { is_resident, ..Self::default() }
     }
 
     pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<u32> {
