@@ -66,8 +66,6 @@ pub struct Usage {
     pub table_bytes: u64,
     /// How many tables there are.
     pub table_count: usize,
-    /// Bytes written to tables since the store was opened.
-    pub table_bytes_written: u64,
     /// Slots and rows examined for eviction since the store was opened.
     pub eviction_step_count: u64,
     /// Free disk space at the last check.
@@ -118,7 +116,6 @@ pub struct DurableStore {
     owed_bytes: usize,
     /// Background work done since then.
     worked_bytes: usize,
-    table_bytes_written: u64,
     /// Cached estimate of the table bytes under range tombstones.
     dropped_bytes: Option<u64>,
     turns_since_disk_check: u32,
@@ -190,11 +187,6 @@ impl DurableStore {
     #[must_use]
     pub fn durable(&self) -> Ticket {
         Ticket(self.log.synced().0)
-    }
-
-    /// Visits the entries that pin the oldest part of the log; forgetting them frees it.
-    pub fn oldest_entries(&self, visit: impl FnMut(u16, EntryId)) {
-        self.log.oldest_entries(visit);
     }
 
     /// Flushes and records a clean shutdown. A checkpoint just before makes the next opening fast.

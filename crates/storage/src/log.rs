@@ -281,20 +281,6 @@ impl Log {
         (later.sum::<u64>() + self.buffer.len() as u64).saturating_sub(skipped)
     }
 
-    /// Visits the entries that pin the oldest segment.
-    pub(crate) fn oldest_entries(&self, mut visit: impl FnMut(u16, EntryId)) {
-        let Some((&oldest, _)) = self.segments.iter().find(|(_, held)| held.entries > 0) else {
-            return;
-        };
-        for (shard, held) in self.shards.iter() {
-            held.index.for_each(|id, at| {
-                if at.segment() == oldest {
-                    visit(shard, id);
-                }
-            });
-        }
-    }
-
     /// Estimates the memory held.
     pub(crate) fn memory_bytes(&self) -> usize {
         let shards = self.shards.iter().map(|(_, held)| held.index.bytes() + 128);

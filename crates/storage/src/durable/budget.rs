@@ -40,7 +40,6 @@ impl DurableStore {
             log_bytes: self.log.bytes(),
             table_bytes: self.tables.iter().map(|table| table.info.bytes()).sum(),
             table_count: self.tables.len(),
-            table_bytes_written: self.table_bytes_written,
             eviction_step_count: self.memtable.eviction_step_count(),
             disk_free_bytes: self.disk_free_bytes,
             is_disk_low: self.is_disk_low(),

@@ -185,7 +185,6 @@ impl DurableStore {
         let table = writer.finish();
         let info = table.as_ref().map(|table| table.info);
         if let Some(table) = table {
-            self.table_bytes_written += table.info.bytes();
             tables.insert(0, Arc::new(table));
         }
         let position = log.position;

@@ -184,7 +184,6 @@ impl DurableStore {
         let Compaction { inputs, writer, .. } = compaction;
         let merged = writer.finish().map(Arc::new);
         let info = merged.as_ref().map(|table| table.info);
-        self.table_bytes_written += info.map_or(0, |info| info.bytes());
         let mut tables = self.tables.clone();
         let is_input = |table: &Arc<Table>| inputs.contains(&table.info.number);
         let place = tables.iter().position(is_input).expect("inputs stay until they are merged");

@@ -88,7 +88,6 @@ impl DurableStore {
             manifest,
             checkpointing: None,
             compaction: None,
-            table_bytes_written: 0,
             dropped_bytes: None,
             turns_since_disk_check: 0,
             disk_free_bytes: u64::MAX,
