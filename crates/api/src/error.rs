@@ -1,5 +1,6 @@
 //! The errors that a call returns to the client.
 
+use cells::TypeError;
 use codec::coded_enum;
 use thiserror::Error;
 
@@ -172,3 +173,21 @@ coded_enum!(CallError {
     42 => TooManyReads,
     43 => TooManyWrites,
 });
+
+impl From<TypeError> for CallError {
+    fn from(error: TypeError) -> Self {
+        match error {
+            TypeError::NotAnInteger => Self::NotAnInteger,
+            TypeError::Overflow => Self::Overflow,
+            TypeError::NotANumber => Self::NotANumber,
+            TypeError::NotFinite => Self::NotFinite,
+            TypeError::NoSuchIndex => Self::NoSuchIndex,
+            TypeError::PositionTooLong => Self::PositionTooLong,
+            TypeError::Siblings { count, limit } => Self::TooManySiblings { count, limit },
+            TypeError::Stream(error) => Self::Stream(error),
+            TypeError::AnswerTooLarge => Self::TooLarge { what: "the answer".into() },
+            TypeError::TooLong => Self::StringTooLong,
+            other => Self::Storage(other.to_string()),
+        }
+    }
+}

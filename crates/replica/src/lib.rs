@@ -23,8 +23,7 @@ mod state;
 mod tracking;
 mod write;
 
-pub use anti_entropy::clock_cutoff::CUT_GRID_MS;
-pub use anti_entropy::clock_hash::clock_hash;
+pub use anti_entropy::clock_cutoff::{CUT_GRID_MS, clock_hash};
 pub use anti_entropy::exchange::{AppliedGroups, SealedDetail};
 pub use error::ReplicaError;
 #[cfg(feature = "mutation")]
@@ -37,7 +36,7 @@ pub use repair::diff::Differences;
 pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};
 pub use sealing::remint::Reminted;
-pub use sealing::{Ballot, Freeze, RoundStep, SealingRound};
+pub use sealing::{Ballot, Freeze, SealingRound};
 pub use snapshot::receiver::{EVERY_KEY, StagedSnapshot};
 pub use tracking::conflicts::{Conflict, Conflicts};
 pub use write::apply::Applied;

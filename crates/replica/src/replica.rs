@@ -11,6 +11,8 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Dot, HybridClock, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
+use cells::Cell;
+use codec::Coded;
 use merkle::Tree;
 use storage::{Entry, Store};
 use wire::shard::Summary;
@@ -19,7 +21,7 @@ use crate::anti_entropy::clock_cutoff::{CachedHash, MintTimes};
 use crate::anti_entropy::key_exchange::LogKeyIndex;
 use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
-use crate::format::{decode_record, decode_state, encode_state};
+use crate::format::{decode_cell, decode_record};
 use crate::index::ranks::Ranks;
 use crate::index::reused_keys::ReusedKeys;
 use crate::index::totals::Totals;
@@ -146,11 +148,8 @@ impl Replica {
         store: &mut dyn Store,
     ) -> Result<Self, ReplicaError> {
         let state = match store.state(shard)? {
-            Some(blob) => decode_state(&blob).map_err(|source| ReplicaError::Damaged {
-                shard,
-                what: "state",
-                source,
-            })?,
+            Some(blob) => DurableState::from_bytes(&blob)
+                .map_err(|source| ReplicaError::Damaged { shard, what: "state", source })?,
             None => DurableState::default(),
         };
         let mut replica = Self {
@@ -221,9 +220,7 @@ impl Replica {
     /// The store failed.
     pub fn save_state(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         self.state.last_time = self.time.last();
-        let mut blob = Vec::new();
-        encode_state(&self.state, &mut blob);
-        Ok(store.set_state(self.shard, &blob)?)
+        Ok(store.set_state(self.shard, &self.state.to_bytes())?)
     }
 
     /// Takes a new incarnation: called on any doubt about what was minted before.
@@ -281,7 +278,7 @@ impl Replica {
     #[must_use]
     pub fn covers_except_retired(&self, clock: &Clock) -> bool {
         let missing = clock.difference(&self.state.whole_clock());
-        missing.iter().all(|(actor, _)| self.state.sealed.is_retired(*actor))
+        missing.iter().all(|(actor, _)| self.state.sealed.is_retired(actor))
     }
 
     /// Returns whether an operation is unapplied and would still be accepted.
@@ -334,6 +331,12 @@ impl Replica {
         source: codec::DecodeError,
     ) -> ReplicaError {
         ReplicaError::Damaged { shard: self.shard, what, source }
+    }
+
+    /// Decodes the row of a cell.
+    #[inline]
+    pub(crate) fn decode_row<'a>(&self, row: &'a [u8]) -> Result<Cell<'a>, ReplicaError> {
+        decode_cell(row).map_err(|source| self.damaged("row", source))
     }
 
     pub(crate) const fn check_serving(&self) -> Result<(), ReplicaError> {

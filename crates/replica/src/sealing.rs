@@ -20,11 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Counters, Dot, NodeId, Sealed};
 use cells::OwnedCellAddress;
-use storage::{Row, ScanControl, Store};
+use storage::{ScanControl, Store};
 use wire::shard::Sealing;
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{Index, read_index_cell};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
@@ -64,15 +63,6 @@ pub struct SealingRound {
     complete: BTreeSet<NodeId>,
 }
 
-/// What the leader sends next, to every replica of the shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RoundStep {
-    /// Keep waiting.
-    Wait,
-    /// Send this to all.
-    Broadcast(Sealing),
-}
-
 impl SealingRound {
     /// Starts an attempt over ALL current replicas of the shard (old owners, new owners, joiners).
     #[must_use]
@@ -96,36 +86,25 @@ impl SealingRound {
         &self.replicas
     }
 
-    /// Records an answer; returns the next broadcast once every replica has answered.
-    pub fn answered(&mut self, node: NodeId, answer: &Sealing) -> RoundStep {
+    /// Records an answer; returns the step to send to all replicas once every one has answered.
+    pub fn answered(&mut self, node: NodeId, answer: &Sealing) -> Option<Sealing> {
         if !self.replicas.contains(&node) {
-            return RoundStep::Wait;
+            return None;
         }
-        match answer {
-            Sealing::Frozen { actor, ballot, counters }
-                if *actor == self.actor && *ballot == self.ballot.0 =>
-            {
-                let is_last = self.frozen.len() + 1 == self.replicas.len();
+        let round = (self.actor, self.ballot.0);
+        match *answer {
+            Sealing::Frozen { actor, ballot, ref counters } if (actor, ballot) == round => {
                 let is_new = self.frozen.insert(node, counters.clone()).is_none();
-                if is_new && is_last { RoundStep::Broadcast(self.allow()) } else { RoundStep::Wait }
+                let is_last = is_new && self.frozen.len() == self.replicas.len();
+                is_last.then(|| Sealing::Allow { actor, ballot, counters: self.union() })
             }
-            Sealing::Complete { actor, ballot }
-                if *actor == self.actor && *ballot == self.ballot.0 =>
-            {
+            Sealing::Complete { actor, ballot } if (actor, ballot) == round => {
                 let is_new = self.complete.insert(node);
-                if is_new && self.complete.len() == self.replicas.len() {
-                    let (actor, counters) = (self.actor, self.union());
-                    RoundStep::Broadcast(Sealing::Seal { actor, counters })
-                } else {
-                    RoundStep::Wait
-                }
+                let is_last = is_new && self.complete.len() == self.replicas.len();
+                is_last.then(|| Sealing::Seal { actor, counters: self.union() })
             }
-            _ => RoundStep::Wait,
+            _ => None,
         }
-    }
-
-    fn allow(&self) -> Sealing {
-        Sealing::Allow { actor: self.actor, ballot: self.ballot.0, counters: self.union() }
     }
 
     fn union(&self) -> Counters {
@@ -193,8 +172,8 @@ impl Replica {
                 return Err(ReplicaError::OwnActor(actor));
             }
             let mine = self.state.counters(actor);
-            if let Some(extra) = mine.difference(counters).first() {
-                return Err(ReplicaError::Sealed { dot: Dot::new(actor, extra.first) });
+            if let Some(extra) = mine.difference(counters).iter().next() {
+                return Err(ReplicaError::Sealed { dot: Dot::new(actor, extra) });
             }
             if mine == *counters {
                 self.seal(store, actor, counters)?;
@@ -347,12 +326,10 @@ impl Replica {
         store: &mut dyn Store,
         keep: impl Fn(&Self, Dot) -> bool,
     ) -> Result<(), ReplicaError> {
-        for cell in self.cells_with_gone(store)? {
-            let bytes = self.read_row(store, cell.borrow())?;
-            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
-            let mut new = old.clone();
-            new.gone.retain(|dot| keep(self, *dot));
-            self.replace_cell(store, cell.borrow(), &old, &new)?;
+        for address in self.cells_with_gone(store)? {
+            self.update_cell(store, address.borrow(), |replica, cell| {
+                cell.gone.retain(|dot| keep(replica, *dot));
+            })?;
         }
         Ok(())
     }
@@ -362,18 +339,10 @@ impl Replica {
         store: &mut dyn Store,
     ) -> Result<Vec<OwnedCellAddress>, ReplicaError> {
         let mut cells = Vec::new();
-        let mut failed = Ok(());
-        let from = Row { shard: self.shard, group: Index::Gone.group(), column: &[] };
-        store.scan_group(from, &mut |column, _| match read_index_cell(column) {
-            Ok(cell) => {
-                cells.push(cell.into());
-                ScanControl::Continue
-            }
-            Err(source) => {
-                failed = Err(self.damaged("gone index", source));
-                ScanControl::Stop
-            }
+        self.scan_index(store, Index::Gone, &[], |column| {
+            cells.push(read_index_cell(column)?.into());
+            Ok(ScanControl::Continue)
         })?;
-        failed.map(|()| cells)
+        Ok(cells)
     }
 }

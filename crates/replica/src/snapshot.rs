@@ -19,10 +19,11 @@ const SNAPSHOTS_MAX: usize = 2;
 type RowKey = (Vec<u8>, Vec<u8>);
 
 /// The state of one moment.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) session: SnapshotId,
     pub(crate) tree: Tree,
+    /// What changed rows were; `None` if they did not exist.
     preimages: BTreeMap<RowKey, Option<Vec<u8>>>,
     preimage_bytes: usize,
     budget: usize,
@@ -31,25 +32,14 @@ pub(crate) struct Snapshot {
 /// The snapshots that are open.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots {
-    held: Vec<Snapshot>,
+    open: Vec<Snapshot>,
     opened: u64,
 }
 
 impl Snapshot {
-    /// Returns what a row was, if it has changed since.
-    pub(crate) fn preimage(&self, group: &[u8], column: &[u8]) -> Option<Option<&[u8]>> {
-        let held = self.preimages.get(&(group.to_vec(), column.to_vec()));
-        held.map(|row| row.as_deref())
-    }
-
-    /// Returns the preimages from a row on, in order.
-    pub(crate) fn preimages_from<'a>(
-        &'a self,
-        group: &[u8],
-        column: &[u8],
-    ) -> impl Iterator<Item = (&'a RowKey, Option<&'a [u8]>)> + use<'a> {
-        let from = (group.to_vec(), column.to_vec());
-        self.preimages.range(from..).map(|(key, row)| (key, row.as_deref()))
+    /// Returns whether a row has changed since.
+    fn has_preimage(&self, group: &[u8], column: &[u8]) -> bool {
+        self.preimages.contains_key(&(group.to_vec(), column.to_vec()))
     }
 
     fn keep(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {
@@ -64,12 +54,12 @@ impl Snapshot {
 impl Snapshots {
     /// Opens a snapshot, evicting the oldest at the limit.
     pub(crate) fn open(&mut self, tree: Tree, budget: usize) -> SnapshotId {
-        if self.held.len() == SNAPSHOTS_MAX {
-            self.held.remove(0);
+        if self.open.len() == SNAPSHOTS_MAX {
+            self.open.remove(0);
         }
         self.opened += 1;
         let session = SnapshotId(self.opened);
-        self.held.push(Snapshot {
+        self.open.push(Snapshot {
             session,
             tree,
             preimages: BTreeMap::new(),
@@ -80,26 +70,26 @@ impl Snapshots {
     }
 
     pub(crate) fn close(&mut self, session: SnapshotId) {
-        self.held.retain(|snapshot| snapshot.session != session);
+        self.open.retain(|snapshot| snapshot.session != session);
     }
 
     pub(crate) fn get(&self, session: SnapshotId) -> Option<&Snapshot> {
-        self.held.iter().find(|snapshot| snapshot.session == session)
+        self.open.iter().find(|snapshot| snapshot.session == session)
     }
 
     pub(crate) fn get_mut(&mut self, session: SnapshotId) -> Option<&mut Snapshot> {
-        self.held.iter_mut().find(|snapshot| snapshot.session == session)
+        self.open.iter_mut().find(|snapshot| snapshot.session == session)
     }
 
     /// Saves a row's preimage in every snapshot that does not have one yet.
     pub(crate) fn keep_preimage(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {
-        for snapshot in &mut self.held {
+        for snapshot in &mut self.open {
             snapshot.keep(group, column, old);
         }
-        self.held.retain(|snapshot| snapshot.preimage_bytes <= snapshot.budget);
+        self.open.retain(|snapshot| snapshot.preimage_bytes <= snapshot.budget);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.held.is_empty()
+        self.open.is_empty()
     }
 }

@@ -22,13 +22,12 @@ mod sweep;
 use std::collections::BTreeMap;
 
 use causality::{Actor, Dot, Dots};
-use codec::{DecodeError, Reader, put_varint};
+use codec::{DecodeError, Reader, put_slice, put_varint};
 use smallvec::SmallVec;
 
 use super::pick::Ordered;
-use super::walk::walk;
 use super::{Draft, Elements, Fixed, TypeError};
-use crate::{Cell, Family, KeyAddress, ReadCells, ReadControl};
+use crate::{Cell, Family, ReadCells, ReadControl};
 
 pub use integer::{begin, grow};
 pub(crate) use sweep::reset_entry;
@@ -108,15 +107,14 @@ impl Observed {
     }
 
     /// Raises a string's floors to these amounts, also where the entries have not arrived yet.
-    pub(crate) fn reset<R: ReadCells>(
+    pub(crate) fn reset(
         &self,
-        cells: &mut R,
-        key: KeyAddress<'_>,
+        cells: &mut impl ReadCells,
         draft: &mut Draft,
     ) -> Result<(), TypeError> {
         for &(birth, counted) in &self.0 {
             let column = column(Part::String.floor(), &[], birth);
-            let entry = sweep::read_entry(cells, key, Part::String, &column[1..])?;
+            let entry = sweep::read_entry(cells, Part::String, &column[1..])?;
             Entry { counted, ..entry }.reset(column, draft);
         }
         Ok(())
@@ -277,22 +275,13 @@ impl Tally {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn tally<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    part: Part,
-    subkey: &[u8],
-) -> Result<Tally, TypeError> {
+pub fn tally(cells: &mut impl ReadCells, part: Part, subkey: &[u8]) -> Result<Tally, TypeError> {
     let mut tally = Tally::default();
-    let families = cells.families(key)?;
+    let families = cells.families();
     if !families.may_have(part.count()) {
         return Ok(tally);
     }
-    walk(cells, key, &part.count().column(subkey), |rest, cell| {
-        if rest.len() != BIRTH_SIZE {
-            // The entry of a field further down the same path.
-            return Ok(ReadControl::Continue);
-        }
+    cells.scan_prefix(&part.count().column(subkey), |rest, cell| {
         let counted = Amounts::of(cell, part.count())?;
         let birth = read_birth(rest, part.count())?;
         let entry = tally.entry(birth);
@@ -300,7 +289,7 @@ pub fn tally<R: ReadCells>(
         Ok(ReadControl::Continue)
     })?;
     if !tally.entries.is_empty() && families.may_have(part.floor()) {
-        read_floors(cells, key, part, subkey, &mut tally)?;
+        read_floors(cells, part, subkey, &mut tally)?;
     }
     Ok(tally)
 }
@@ -309,20 +298,19 @@ pub fn tally<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn tallies<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn tallies(
+    cells: &mut impl ReadCells,
     part: Part,
 ) -> Result<BTreeMap<Vec<u8>, Tally>, TypeError> {
     let mut tallies: BTreeMap<Vec<u8>, Tally> = BTreeMap::new();
-    walk(cells, key, &[part.count() as u8], |rest, cell| {
+    cells.scan_prefix(&[part.count() as u8], |rest, cell| {
         let (subkey, birth) = split_birth(rest, part.count())?;
         let entry = tallies.entry(subkey.to_vec()).or_default().entry(birth);
         entry.counted = Amounts::of(cell, part.count())?;
         entry.counted_dots = cell.dots();
         Ok(ReadControl::Continue)
     })?;
-    walk(cells, key, &[part.floor() as u8], |rest, cell| {
+    cells.scan_prefix(&[part.floor() as u8], |rest, cell| {
         let (subkey, birth) = split_birth(rest, part.floor())?;
         let entry = tallies.entry(subkey.to_vec()).or_default().entry(birth);
         entry.floor = Amounts::of(cell, part.floor())?;
@@ -333,36 +321,32 @@ pub fn tallies<R: ReadCells>(
 }
 
 /// Whether a type that has no registers exists through an increment that was not reset.
-pub(crate) fn has_any<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    part: Part,
-) -> Result<bool, TypeError> {
-    match cells.cardinality(key, part)? {
+pub(crate) fn has_any(cells: &mut impl ReadCells, part: Part) -> Result<bool, TypeError> {
+    match cells.cardinality(part)? {
         Some(count) => Ok(count > 0),
-        None => Ok(!page(cells, key, part, (&[], &[]), 1, |_| true)?.is_empty()),
+        None => Ok(!page(cells, part, &[], &[], 1, |_| true)?.is_empty()),
     }
 }
 
 /// Returns the subkeys of up to `limit` counters that were not reset, in order: those that begin
 /// with `prefix`, from `from` on, and fit.
-pub(crate) fn page<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub(crate) fn page(
+    cells: &mut impl ReadCells,
     part: Part,
-    (prefix, from): (&[u8], &[u8]),
+    prefix: &[u8],
+    from: &[u8],
     limit: usize,
     fits: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<Vec<u8>>, TypeError> {
     let (family, mut from) = (part.count(), from.to_vec());
     let mut found: Vec<Vec<u8>> = Vec::new();
     while found.len() < limit
-        && let Some(name) = (Elements { cells, key, family }).first_from(&from)?
+        && let Some(name) = (Elements { cells, family }).first_from(&from)?
         && name.starts_with(prefix)
     {
         let (subkey, _) = split_birth(&name, family)?;
         let is_new = found.last().is_none_or(|last| last != subkey);
-        if is_new && fits(subkey) && tally(cells, key, part, subkey)?.total().is_some() {
+        if is_new && fits(subkey) && tally(cells, part, subkey)?.total().is_some() {
             found.push(subkey.to_vec());
         }
         from = [&name[..], &[0]].concat();
@@ -370,17 +354,13 @@ pub(crate) fn page<R: ReadCells>(
     Ok(found)
 }
 
-fn read_floors<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn read_floors(
+    cells: &mut impl ReadCells,
     part: Part,
     subkey: &[u8],
     tally: &mut Tally,
 ) -> Result<(), TypeError> {
-    walk(cells, key, &part.floor().column(subkey), |rest, cell| {
-        if rest.len() != BIRTH_SIZE {
-            return Ok(ReadControl::Continue);
-        }
+    cells.scan_prefix(&part.floor().column(subkey), |rest, cell| {
         // A floor without an entry has nothing to hide.
         if let Ok(at) = tally.find(read_birth(rest, part.floor())?) {
             let entry = &mut tally.entries[at].1;
@@ -409,13 +389,26 @@ pub fn split_birth(subkey: &[u8], family: Family) -> Result<(&[u8], Dot), TypeEr
     Ok((&subkey[..at], read_birth(&subkey[at..], family)?))
 }
 
+/// Returns the subkey for the name of a field or member: its length, then its bytes. So no name's
+/// entries lie among those of another.
+pub(crate) fn name_subkey(name: &[u8]) -> Vec<u8> {
+    let mut subkey = Vec::with_capacity(name.len() + 2);
+    put_slice(&mut subkey, name);
+    subkey
+}
+
+/// Decodes a [`name_subkey`].
+pub(crate) fn read_name(subkey: &[u8], family: Family) -> Result<&[u8], TypeError> {
+    let mut reader = Reader::new(subkey);
+    let name = reader.slice("name", subkey.len()).ok();
+    name.filter(|_| reader.is_empty()).ok_or(TypeError::Malformed(family))
+}
+
 fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
-    let mut reader = Reader::new(bytes);
-    let mut number = || reader.array().map(u64::from_be_bytes);
-    let birth = number().and_then(|bits| Ok(Dot::new(Actor::from_bits(bits), number()?)));
-    birth
-        .and_then(|birth| reader.finish().map(|()| birth))
-        .map_err(|_| TypeError::Malformed(family))
+    let ([actor, counter], []) = bytes.as_chunks() else {
+        return Err(TypeError::Malformed(family));
+    };
+    Ok(Dot::new(Actor::from_bits(u64::from_be_bytes(*actor)), u64::from_be_bytes(*counter)))
 }
 
 /// Splits an amount into its digits without trailing decimal zeros, and the number of decimal

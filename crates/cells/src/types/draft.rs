@@ -6,7 +6,7 @@
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
 
-use crate::{Change, Family};
+use crate::{Change, Family, ReadCells, TypeError};
 
 /// Changes of one key that are minted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +77,7 @@ impl Draft {
     }
 
     /// Asks for one operation that removes versions between two columns of the same size.
-    pub(crate) fn clear_range(&mut self, (first, last): (&[u8], &[u8]), covered: Clock) {
+    pub(crate) fn clear_range(&mut self, first: &[u8], last: &[u8], covered: Clock) {
         assert_eq!(first.len(), last.len(), "the column of the clear is split in the middle");
         let column = Family::Clear.column(&[first, last].concat());
         self.clear(Scope::Range(Box::new(RangeClear { column, covered })));
@@ -111,6 +111,32 @@ impl Draft {
         if !removed.is_empty() {
             self.push(Change { column, removed, insert: None });
         }
+    }
+
+    /// Adds a change that supersedes the visible versions of a cell; returns whether it had none.
+    pub(crate) fn overwrite(
+        &mut self,
+        cells: &mut impl ReadCells,
+        column: Vec<u8>,
+        payload: Vec<u8>,
+        expiry: Option<Millis>,
+    ) -> Result<bool, TypeError> {
+        let removed = cells.live_dots(&column)?;
+        let is_new = removed.is_empty();
+        self.insert(column, removed, payload, expiry);
+        Ok(is_new)
+    }
+
+    /// Adds a change that removes the visible versions of a cell; returns whether it had any.
+    pub(crate) fn delete(
+        &mut self,
+        cells: &mut impl ReadCells,
+        column: Vec<u8>,
+    ) -> Result<bool, TypeError> {
+        let removed = cells.live_dots(&column)?;
+        let was_there = !removed.is_empty();
+        self.remove(column, removed);
+        Ok(was_there)
     }
 
     /// Requires the changes to get times after `moment`.

@@ -4,13 +4,13 @@
 //! increments it saw. An expiry lives in the register's version; increments expire with the key's
 //! own record, so that one made by a replica that does not know the expiry expires all the same.
 
-use causality::{Dot, HybridTime, Millis};
+use causality::{Dot, Dots, HybridTime, Millis};
 
 use super::counter::{Observed, Part};
 use super::number::{Number, ValueAddress};
-use super::register::SiblingCount;
+use super::register::SIBLING_COUNT_MAX;
 use super::{Draft, KeyExpiry, TypeError, counter, register};
-use crate::{Family, KeyAddress, ReadCells};
+use crate::{Family, ReadCells};
 
 /// The longest string: what one operation carries.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
@@ -44,29 +44,26 @@ pub struct OwnedSibling {
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn get<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Vec<u8>>, TypeError> {
-    ADDRESS.show(cells, key)
+pub fn get(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
+    ADDRESS.show(cells)
 }
 
 /// Returns the value with its expiry.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn shown<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Option<Shown>, TypeError> {
-    let number = ADDRESS.read(cells, key)?;
+pub fn shown(cells: &mut impl ReadCells) -> Result<Option<Shown>, TypeError> {
+    let number = ADDRESS.read(cells)?;
     let Some(value) = number.show() else { return Ok(None) };
-    Ok(Some(Shown { value, expiry: expiry_of(cells, key, &number)? }))
+    Ok(Some(Shown { value, expiry: expiry_of(cells, &number)? }))
 }
 
 /// Returns the concurrent values, the winner first; their dots are the client's context.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn siblings<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Vec<OwnedSibling>, TypeError> {
-    cells.read(key, &ADDRESS.column(), |cell| {
+pub fn siblings(cells: &mut impl ReadCells) -> Result<Vec<OwnedSibling>, TypeError> {
+    cells.read(&ADDRESS.column(), |cell| {
         let own = |sibling: &register::Sibling<'_>| OwnedSibling {
             dot: sibling.dot,
             time: sibling.time,
@@ -81,16 +78,15 @@ pub fn siblings<R: ReadCells>(
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn set<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set(
+    cells: &mut impl ReadCells,
     value: &[u8],
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
-    register::write(cells, key, &ADDRESS.column(), value, expiry, draft)?;
-    reset(cells, key, draft)
+    draft.overwrite(cells, ADDRESS.column(), register::write_payload(value), expiry)?;
+    reset(cells, draft)
 }
 
 /// The client's context for a string.
@@ -102,55 +98,68 @@ pub struct Seen {
     pub added: Observed,
 }
 
+impl Seen {
+    /// The dots in order, each once.
+    fn sorted_dots(&self) -> Dots {
+        let mut dots = Dots::from_slice(&self.dots);
+        dots.sort_unstable();
+        dots.dedup();
+        dots
+    }
+}
+
 /// Returns the increments that were not reset.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn added<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Observed, TypeError> {
-    Ok(counter::tally(cells, key, Part::String, &[])?.observed())
+pub fn added(cells: &mut impl ReadCells) -> Result<Observed, TypeError> {
+    Ok(counter::tally(cells, Part::String, &[])?.observed())
 }
 
-/// Overwrites exactly the versions that the client has read. Later increments are kept.
+/// Overwrites exactly the versions that the client has read, including those that have not arrived
+/// here yet. All others stay as siblings, and later increments are kept.
 ///
 /// # Errors
 /// `Siblings` when too many would stay; reading failed, or `Malformed` cells.
-pub fn resolve<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    value: (&[u8], Option<Millis>),
+pub fn resolve(
+    cells: &mut impl ReadCells,
+    value: &[u8],
+    expiry: Option<Millis>,
     seen: &Seen,
     draft: &mut Draft,
-) -> Result<SiblingCount, TypeError> {
-    check_size(value.0.len())?;
-    let crowd = register::resolve(cells, key, &ADDRESS.column(), value, &seen.dots, draft)?;
-    reset_seen(cells, key, &seen.added, draft)?;
-    Ok(crowd)
+) -> Result<(), TypeError> {
+    check_size(value.len())?;
+    let live = cells.live_dots(&ADDRESS.column())?;
+    let count = 1 + live.iter().filter(|dot| !seen.dots.contains(dot)).count();
+    if count > SIBLING_COUNT_MAX {
+        return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
+    }
+    draft.insert(ADDRESS.column(), seen.sorted_dots(), register::write_payload(value), expiry);
+    reset_seen(cells, &seen.added, draft)
 }
 
 /// Removes exactly the versions that the client has read. Later increments are kept.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
-pub fn remove_observed<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn remove_observed(
+    cells: &mut impl ReadCells,
     seen: &Seen,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    draft.remove(ADDRESS.column(), register::context_dots(&seen.dots));
-    reset_seen(cells, key, &seen.added, draft)
+    draft.remove(ADDRESS.column(), seen.sorted_dots());
+    reset_seen(cells, &seen.added, draft)
 }
 
 /// Resets exactly the increments that the client has read.
-fn reset_seen<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn reset_seen(
+    cells: &mut impl ReadCells,
     seen: &Observed,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    seen.reset(cells, key, draft)?;
-    if counter::tally(cells, key, Part::String, &[])?.total().is_some() {
-        remove_counter_expiry(cells, key, draft)?;
+    seen.reset(cells, draft)?;
+    if counter::tally(cells, Part::String, &[])?.total().is_some() {
+        KeyExpiry::set(cells, None, draft)?;
     }
     Ok(())
 }
@@ -159,19 +168,17 @@ fn reset_seen<R: ReadCells>(
 ///
 /// # Errors
 /// As `change`; `TooLong`; reading failed, or `Malformed` cells.
-pub fn edit<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn edit(
+    cells: &mut impl ReadCells,
     change: impl FnOnce(&mut Vec<u8>) -> Result<(), TypeError>,
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
-    let number = ADDRESS.read(cells, key)?;
-    let expiry = expiry_of(cells, key, &number)?;
+    let number = ADDRESS.read(cells)?;
+    let expiry = expiry_of(cells, &number)?;
     let mut value = number.show().unwrap_or_default();
     change(&mut value)?;
     check_size(value.len())?;
-    draft.insert(ADDRESS.column(), number.dots, register::write_payload(&value), expiry);
-    number.tally.reset(Part::String, &[], draft);
+    ADDRESS.replace(&Number { expiry, ..number }, &value, draft);
     Ok(value.len())
 }
 
@@ -179,9 +186,8 @@ pub fn edit<R: ReadCells>(
 ///
 /// # Errors
 /// As [`edit`].
-pub fn append<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn append(
+    cells: &mut impl ReadCells,
     bytes: &[u8],
     draft: &mut Draft,
 ) -> Result<usize, TypeError> {
@@ -190,16 +196,15 @@ pub fn append<R: ReadCells>(
         value.extend_from_slice(bytes);
         Ok(())
     };
-    edit(cells, key, extend, draft)
+    edit(cells, extend, draft)
 }
 
 /// Overwrites bytes from `offset` on, with zeros in any gap; returns the new length.
 ///
 /// # Errors
 /// As [`edit`].
-pub fn set_range<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn set_range(
+    cells: &mut impl ReadCells,
     offset: usize,
     bytes: &[u8],
     draft: &mut Draft,
@@ -213,22 +218,17 @@ pub fn set_range<R: ReadCells>(
         value[offset..end].copy_from_slice(bytes);
         Ok(())
     };
-    edit(cells, key, overwrite, draft)
+    edit(cells, overwrite, draft)
 }
 
 /// Adds an integer; returns the sum. An absent string counts as zero.
 ///
 /// # Errors
 /// `NotAnInteger`, `Overflow`; reading failed, or `Malformed` cells.
-pub fn increment<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    by: i64,
-    draft: &mut Draft,
-) -> Result<i64, TypeError> {
-    let number = ADDRESS.read(cells, key)?;
+pub fn increment(cells: &mut impl ReadCells, by: i64, draft: &mut Draft) -> Result<i64, TypeError> {
+    let number = ADDRESS.read(cells)?;
     let sum = ADDRESS.add_integer(&number, by, draft)?;
-    expire_with_string(cells, key, &number, draft)?;
+    expire_with_string(cells, &number, draft)?;
     Ok(sum)
 }
 
@@ -236,98 +236,48 @@ pub fn increment<R: ReadCells>(
 ///
 /// # Errors
 /// `NotANumber`, `NotFinite`; reading failed, or `Malformed` cells.
-pub fn increment_decimal<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+pub fn increment_decimal(
+    cells: &mut impl ReadCells,
     by: &[u8],
     draft: &mut Draft,
 ) -> Result<Vec<u8>, TypeError> {
-    let mut number = ADDRESS.read(cells, key)?;
+    let mut number = ADDRESS.read(cells)?;
     // A sum that does not fit a counter is written as a value, which takes the counter's expiry.
-    number.expiry = expiry_of(cells, key, &number)?;
+    number.expiry = expiry_of(cells, &number)?;
     let sum = ADDRESS.add_decimal(&number, by, draft)?;
-    expire_with_string(cells, key, &number, draft)?;
+    expire_with_string(cells, &number, draft)?;
     Ok(sum)
 }
 
-/// Removes the string and resets the observed increments; returns whether it existed.
-///
-/// # Errors
-/// Reading failed, or `Malformed` cells.
-pub fn remove<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    ADDRESS.remove(cells, key, draft)
-}
-
-/// Sets or removes the register's expiry.
-pub(crate) fn touch<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    expiry: Option<Millis>,
-    draft: &mut Draft,
-) -> Result<bool, TypeError> {
-    register::touch(cells, key, &ADDRESS.column(), expiry, draft)
-}
-
 /// The register's expiry; or the key's, if the string has only increments.
-fn expiry_of<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    number: &Number,
-) -> Result<Option<Millis>, TypeError> {
+fn expiry_of(cells: &mut impl ReadCells, number: &Number) -> Result<Option<Millis>, TypeError> {
     if number.written.is_some() || number.tally.total().is_none() {
         return Ok(number.expiry);
     }
     let now = cells.now();
-    Ok(KeyExpiry::read(cells, key)?.expiry(now))
+    Ok(KeyExpiry::read(cells)?.expiry(now))
 }
 
 /// Resets the observed increments and removes the key's expiry, which applied only to them.
-fn reset<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    let tally = counter::tally(cells, key, Part::String, &[])?;
+fn reset(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    let tally = counter::tally(cells, Part::String, &[])?;
     if tally.total().is_none() {
         return Ok(());
     }
     tally.reset(Part::String, &[], draft);
-    remove_counter_expiry(cells, key, draft)
-}
-
-fn remove_counter_expiry<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
-    if record.expiry(now).is_some() {
-        record.change(cells, None, draft);
-    }
-    Ok(())
+    KeyExpiry::set(cells, None, draft)
 }
 
 /// Makes the increments of a written string expire together with it.
-fn expire_with_string<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
+fn expire_with_string(
+    cells: &mut impl ReadCells,
     number: &Number,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     if number.written.is_none() || draft.is_empty() {
         return Ok(());
     }
-    let now = cells.now();
-    let record = KeyExpiry::read(cells, key)?;
-    if record.expiry(now) != number.expiry {
-        record.change(cells, number.expiry, draft);
-    }
-    Ok(())
+    KeyExpiry::set(cells, number.expiry, draft)
 }
 
 fn check_size(size: usize) -> Result<(), TypeError> {

@@ -3,12 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cells::types::flag::{self, Bias, Switch};
-use cells::types::map::{self, Path};
+use cells::types::map;
 use cells::types::{set, string, zset};
 use cells::{Family, OwnedBody};
 
-use crate::cluster::{Cluster, KEY};
+use crate::cluster::Cluster;
 use crate::commands::{Command, Step, Type, name, random_cluster};
 use crate::seed_count;
 
@@ -166,10 +165,10 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
             value.map(|text| String::from_utf8(text).unwrap().parse::<i64>().unwrap())
         };
         let shown = cluster.query(0, |view| match of {
-            Type::String => Ok(if element == 0 { text(string::get(view, KEY)?) } else { None }),
-            Type::Map => Ok(text(map::get(view, KEY, &Path::field(&name))?)),
-            Type::Zset => Ok(zset::score(view, KEY, &name)?.map(|score| score as i64)),
-            _ => Ok(set::contains(view, KEY, &name)?.then_some(0)),
+            Type::String => Ok(if element == 0 { text(string::get(view)?) } else { None }),
+            Type::Map => Ok(text(map::get(view, &name)?)),
+            Type::Zset => Ok(zset::score(view, &name)?.map(|score| score as i64)),
+            _ => Ok(set::contains(view, &name)?.then_some(0)),
         });
         let expected = expected.get(&element).copied();
         let expected = if of == Type::Set { expected.map(|_| 0) } else { expected };
@@ -178,42 +177,19 @@ fn check_shown(of: Type, cluster: &Cluster, expected: &BTreeMap<u8, i64>, seed: 
     let count = expected.len() as u64;
     match of {
         Type::Set => {
-            assert_eq!(cluster.query(0, |view| set::count(view, KEY)), count, "seed {seed}");
+            assert_eq!(cluster.query(0, |view| set::count(view)), count, "seed {seed}");
         }
         Type::Map => {
-            assert_eq!(cluster.query(0, |view| map::count(view, KEY)), count, "seed {seed}");
-            let fields = cluster.query(0, |view| map::below(view, KEY, &Path::default()));
+            assert_eq!(cluster.query(0, |view| map::count(view)), count, "seed {seed}");
+            let fields = cluster.query(0, |view| map::fields(view));
             assert_eq!(fields.len() as u64, count, "seed {seed}");
         }
         Type::Zset => {
-            assert_eq!(cluster.query(0, |view| zset::count(view, KEY)), count, "seed {seed}");
-            let members = cluster.query(0, |view| zset::members(view, KEY));
+            assert_eq!(cluster.query(0, |view| zset::count(view)), count, "seed {seed}");
+            let members = cluster.query(0, |view| zset::members(view));
             assert_eq!(members.len() as u64, count, "seed {seed}");
             assert!(members.is_sorted_by(|a, b| (a.1, &a.0) <= (b.1, &b.0)), "seed {seed}");
         }
         _ => {}
-    }
-}
-
-#[test]
-fn flags_match_the_reference_under_each_bias() {
-    for seed in 0..seed_count(150) {
-        let (mut cluster, steps) = random_cluster(seed, Type::Flag, 30);
-        cluster.settle(&mut fastrand::Rng::with_seed(seed));
-        let written = History { cluster: &cluster, steps: &steps }.written();
-        let switches: Vec<bool> = written.values().flatten().map(|value| value % 2 != 0).collect();
-        let switch = |on: bool| if on { Switch::On } else { Switch::Off };
-        let expected = (!switches.is_empty()).then(|| switch(switches.contains(&true)));
-        assert_eq!(
-            cluster.query(0, |view| flag::get(view, KEY, Bias::On)),
-            expected,
-            "seed {seed}"
-        );
-        let expected = (!switches.is_empty()).then(|| switch(!switches.contains(&false)));
-        assert_eq!(
-            cluster.query(0, |view| flag::get(view, KEY, Bias::Off)),
-            expected,
-            "seed {seed}"
-        );
     }
 }

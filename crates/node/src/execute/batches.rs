@@ -131,17 +131,17 @@ pub(super) fn version(
         ReplicaKind::Fallback => cx.fallbacks.replica(shard),
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
-    let mut reader = replica.reader(&mut cx.store, time);
+    let mut reader = replica.reader(&mut cx.store, key, time)?;
     // Cells may outlive their key: counters that were reset, and what has expired.
-    if !key::exists(&mut reader, key).map_err(|error| CallError::Storage(error.to_string()))? {
+    if !key::exists(&mut reader)? {
         return Ok(0);
     }
     let (mut sum, mut count) = (0_u64, 0);
     let mut bytes = Vec::new();
-    let read = reader.scan(key, &[], &mut |column, cell| {
+    reader.scan_prefix(&[], |column, cell| {
         // Readers of streams write these.
         if column.first() == Some(&(Family::StreamMark as u8)) {
-            return ReadControl::Continue;
+            return Ok(ReadControl::Continue);
         }
         for version in &cell.live {
             bytes.clear();
@@ -151,9 +151,8 @@ pub(super) fn version(
             sum = sum.wrapping_add(xxh3_64(&bytes));
         }
         count += 1;
-        if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop }
-    });
-    read.map_err(|error| CallError::Storage(error.to_string()))?;
+        Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
+    })?;
     if count >= CELLS_MAX {
         sum = replica::clock_hash(&replica.whole_clock());
     }

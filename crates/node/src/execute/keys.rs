@@ -2,47 +2,41 @@
 
 use api::{Comparison, KeyType, Operation, Outcome, Presence};
 use causality::Millis;
+use cells::ReadCells;
 use cells::types::key::Kind;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::outcomes::{Evaluated, integer};
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &Operation,
-    draft: &mut Draft,
-) -> Evaluated {
+pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     match operation {
-        Operation::Delete => Ok(integer(key::delete(cells, key, draft)?)),
+        Operation::Delete => Ok(integer(key::delete(cells, draft)?)),
         Operation::Type => Ok(Outcome::Type(
-            key::kinds(cells, key)?.map_or(KeyType::None, |kinds| type_of(kinds.shown)),
+            key::kinds(cells)?.map_or(KeyType::None, |kinds| type_of(kinds.shown)),
         )),
-        Operation::ExpireAt { at } if *at <= cells.now() => {
-            Ok(integer(key::delete(cells, key, draft)?))
-        }
-        Operation::ExpireAt { at } => Ok(integer(key::expire(cells, key, *at, draft)?)),
+        Operation::ExpireAt { at } if *at <= cells.now() => Ok(integer(key::delete(cells, draft)?)),
+        Operation::ExpireAt { at } => Ok(integer(key::expire(cells, *at, draft)?)),
         Operation::ExpireIf { at, presence, comparison } => {
-            if !may_become(key::expiry(cells, key)?, *at, (*presence, *comparison)) {
+            if !may_become(key::expiry(cells)?, *at, *presence, *comparison) {
                 return Ok(integer(false));
             }
-            run(cells, key, &Operation::ExpireAt { at: *at }, draft)
+            run(cells, &Operation::ExpireAt { at: *at }, draft)
         }
-        Operation::Persist => Ok(integer(key::persist(cells, key, draft)?)),
+        Operation::Persist => Ok(integer(key::persist(cells, draft)?)),
         Operation::ExpiryOf => {
-            if !key::exists(cells, key)? {
+            if !key::exists(cells)? {
                 return Ok(Outcome::Nothing);
             }
-            Ok(Outcome::Expiry(key::expiry(cells, key)?))
+            Ok(Outcome::Expiry(key::expiry(cells)?))
         }
-        _ => Ok(integer(key::exists(cells, key)?)),
+        _ => Ok(integer(key::exists(cells)?)),
     }
 }
 
 pub(super) const fn type_of(kind: Kind) -> KeyType {
     match kind {
-        Kind::String | Kind::Sketch | Kind::Flag => KeyType::String,
+        Kind::String | Kind::Sketch => KeyType::String,
         Kind::Set => KeyType::Set,
         Kind::Map => KeyType::Hash,
         Kind::Zset => KeyType::Zset,
@@ -55,7 +49,8 @@ pub(super) const fn type_of(kind: Kind) -> KeyType {
 pub(super) fn may_become(
     end: Option<Millis>,
     at: Millis,
-    (presence, comparison): (Presence, Comparison),
+    presence: Presence,
+    comparison: Comparison,
 ) -> bool {
     let fits = match presence {
         Presence::Any => true,

@@ -2,12 +2,13 @@
 
 use api::{Amount, Operation, Outcome, Pick};
 use cells::types::key::Kind;
-use cells::types::map::{self, Path};
-use cells::types::{AnswerSize, Draft, Elements, TypeError, pick};
-use cells::{Family, KeyAddress, ReadCells};
+use cells::types::map;
+use cells::types::{AnswerSize, Draft, Elements, TypeError};
+use cells::{Family, ReadCells};
+use replica::Reader;
 use smallvec::SmallVec;
 
-use super::outcomes::{Evaluated, count, each_once, expect_kind, integer};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, integer, sample};
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
@@ -18,13 +19,8 @@ type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 /// How many fields a map may have to be shown in the order of writing.
 const ORDERED_COUNT_MAX: usize = 128;
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    operation: &Operation,
-    draft: &mut Draft,
-) -> Evaluated {
-    expect_kind(cells, key, Kind::Map)?;
+pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+    expect_kind(cells, Kind::Map)?;
     match operation {
         Operation::MapSet { fields } => {
             // Of a field named twice, the last value counts; they are written in their order.
@@ -34,7 +30,7 @@ pub(super) fn run<R: ReadCells>(
             last.sort_unstable_by_key(|(at, _)| *at);
             let mut count = 0;
             for (_, (field, value)) in last {
-                count += i64::from(map::set(cells, key, &Path::field(field), value, draft)?);
+                count += i64::from(map::set(cells, field, value, draft)?);
             }
             Ok(Outcome::Integer(count))
         }
@@ -42,7 +38,7 @@ pub(super) fn run<R: ReadCells>(
             let mut values = Vec::with_capacity(fields.len());
             let mut size = AnswerSize::default();
             for field in fields {
-                let value = map::get(cells, key, &Path::field(field))?;
+                let value = map::get(cells, field)?;
                 size.add(value.as_ref().map_or(0, Vec::len))?;
                 values.push(value);
             }
@@ -51,90 +47,64 @@ pub(super) fn run<R: ReadCells>(
         Operation::MapRemove { fields } => {
             let mut count = 0;
             for field in each_once(fields) {
-                count += i64::from(map::remove(cells, key, &Path::field(field), draft)?);
+                count += i64::from(map::remove(cells, field, draft)?);
             }
             Ok(Outcome::Integer(count))
         }
         Operation::MapIncrement { field, by } => {
-            let sum = map::increment(cells, key, &Path::field(field), *by, draft)?;
+            let sum = map::increment(cells, field, *by, draft)?;
             Ok(Outcome::Integer(sum))
         }
         Operation::MapSetAbsent { field, value } => {
-            let path = Path::field(field);
-            let is_absent = map::get(cells, key, &path)?.is_none();
+            let is_absent = map::get(cells, field)?.is_none();
             if is_absent {
-                map::set(cells, key, &path, value, draft)?;
+                map::set(cells, field, value, draft)?;
             }
             Ok(integer(is_absent))
         }
         Operation::MapIncrementDecimal { field, by } => {
-            Ok(Outcome::Value(map::increment_decimal(cells, key, &Path::field(field), by, draft)?))
+            Ok(Outcome::Value(map::increment_decimal(cells, field, by, draft)?))
         }
-        Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, key, *pick)?)),
-        Operation::MapCount => Ok(count(map::count(cells, key)?)),
-        _ => Ok(Outcome::Pairs(all_as_written(cells, key)?)),
+        Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, *pick)?)),
+        Operation::MapCount => Ok(count(map::count(cells)?)),
+        _ => Ok(Outcome::Pairs(all_as_written(cells)?)),
     }
 }
 
 /// Returns the fields of a small map in the order in which they were written last, as clients
-/// expect; those of a larger one as [`all`] does.
-pub(super) fn all_as_written<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-) -> Result<Pairs, TypeError> {
-    let mut fields = map::ranked_below(cells, key, &Path::default())?;
+/// expect; those of a larger one in the order of their subkeys.
+pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
+    let mut fields = map::fields(cells)?;
     if fields.len() <= ORDERED_COUNT_MAX {
-        fields.sort_by_key(|(_, _, rank)| *rank);
+        // Fields that have only increments come last.
+        fields.sort_by_key(|field| (field.written.is_none(), field.written));
     }
-    flat(fields.into_iter().map(|(path, value, _)| (path, value)))
+    Ok(fields.into_iter().map(|field| (field.name, field.value)).collect())
 }
 
-/// Returns the fields of the key's own map: those of nested maps have no place in a flat reply.
-pub(super) fn all<R: ReadCells>(cells: &mut R, key: KeyAddress<'_>) -> Result<Pairs, TypeError> {
-    flat(map::below(cells, key, &Path::default())?)
-}
-
-fn flat(fields: impl IntoIterator<Item = (Path, Vec<u8>)>) -> Result<Pairs, TypeError> {
-    let mut pairs = Vec::new();
-    for (path, value) in fields {
-        if let [field] = path.components()?[..] {
-            pairs.push((field.to_vec(), value));
-        }
-    }
-    Ok(pairs)
-}
-
-fn choose<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    pick: Pick,
-) -> Result<Pairs, TypeError> {
-    let written = cells.count(key, Family::MapField)?;
-    let mut rng = fastrand::Rng::with_seed(pick.seed);
-    if map::count(cells, key)? != written {
+fn choose(cells: &mut Reader<'_>, pick: Pick) -> Result<Pairs, TypeError> {
+    let written = cells.count(Family::MapField)?;
+    if map::count(cells)? != written {
         // Fields that were only ever incremented are found by reading everything.
-        return choose_among(&all(cells, key)?, pick.amount, &mut rng);
+        let all = map::fields(cells)?.into_iter().map(|field| (field.name, field.value));
+        return choose_among(&all.collect(), pick);
     }
-    let mut from = Elements { cells, key, family: Family::MapField };
-    let paths = match pick.amount {
-        Amount::Distinct(wanted) => pick::distinct(&mut from, written, wanted, &mut rng),
-        Amount::Repeated(wanted) => pick::repeated(&mut from, written, wanted, &mut rng),
-    }?;
-    let mut pairs = Vec::with_capacity(paths.len());
+    let subkeys = sample(&mut Elements { cells, family: Family::MapField }, written, pick)?;
+    let mut pairs = Vec::with_capacity(subkeys.len());
     let mut size = AnswerSize::default();
-    for path in paths.into_iter().map(Path::from_subkey) {
-        if let [field] = path.components()?[..]
-            && let Some(value) = map::get(cells, key, &path)?
-        {
+    for subkey in subkeys {
+        let field = map::name_of(&subkey)?;
+        if let Some(value) = map::get(cells, &field)? {
             size.add(value.len())?;
-            pairs.push((field.to_vec(), value));
+            pairs.push((field, value));
         }
     }
     Ok(pairs)
 }
 
-fn choose_among(all: &Pairs, amount: Amount, rng: &mut fastrand::Rng) -> Result<Pairs, TypeError> {
-    match amount {
+fn choose_among(all: &Pairs, pick: Pick) -> Result<Pairs, TypeError> {
+    let mut rng = fastrand::Rng::with_seed(pick.seed);
+    match pick.amount {
         Amount::Distinct(wanted) => {
             let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
             let mut shuffled: Vec<usize> = (0..all.len()).collect();

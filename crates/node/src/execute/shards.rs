@@ -30,7 +30,7 @@ pub(super) fn execute_on_shard(
     let replica = cx.replicas.get_mut(shard).ok_or(CallError::NoOwner)?;
     let outcome = match operation {
         ShardOperation::Keys { from, count_max } => {
-            let (keys, next) = walk(replica, &mut cx.store, now, keyspace, (*from, *count_max))?;
+            let (keys, next) = walk(replica, &mut cx.store, now, keyspace, *from, *count_max)?;
             Outcome::Keys { keys, next }
         }
         ShardOperation::Count => {
@@ -65,12 +65,11 @@ fn remove_counted(
 ) -> Result<Vec<OwnedOp>, CallError> {
     let (mut ops, mut from) = (Vec::new(), Some(Position::START));
     while let Some(position) = from {
-        let (keys, next) = walk(replica, store, now, keyspace, (position, KEYS_MAX))?;
+        let (keys, next) = walk(replica, store, now, keyspace, position, KEYS_MAX)?;
         for (key, _) in keys {
             let key = KeyAddress { keyspace, key: &key };
             let mut draft = Draft::new(replica.next_dot());
-            key::delete(&mut replica.reader(store, now), key, &mut draft)
-                .map_err(|error| CallError::Storage(error.to_string()))?;
+            key::delete(&mut replica.reader(store, key, now)?, &mut draft)?;
             let minted = mint(replica, store, now, key, draft);
             ops.extend(minted.map_err(|error| replica_error(&error))?);
         }
@@ -85,7 +84,8 @@ fn walk(
     store: &mut dyn Store,
     now: Millis,
     keyspace: Keyspace,
-    (from, count_max): (Position, u32),
+    from: Position,
+    count_max: u32,
 ) -> Result<Walked, CallError> {
     let mut at = None;
     let count_max = count_max.min(KEYS_MAX) as usize;
@@ -101,12 +101,10 @@ fn walk(
         storage::ScanControl::Continue
     });
     scanned.map_err(|error| replica_error(&error))?;
-    let mut reader = replica.reader(store, now);
     let mut keys = Vec::with_capacity(seen.len());
     for key in seen {
-        let shown = key::kinds(&mut reader, KeyAddress { keyspace, key: &key });
-        let shown = shown.map_err(|error| CallError::Storage(error.to_string()))?;
-        if let Some(kinds) = shown {
+        let mut cells = replica.reader(store, KeyAddress { keyspace, key: &key }, now)?;
+        if let Some(kinds) = key::kinds(&mut cells)? {
             keys.push((key, type_of(kinds.shown)));
         }
     }

@@ -11,7 +11,7 @@ use cells::types::key::Kind;
 use cells::types::stream::{Committed, Stream, Writers};
 use cells::types::zset::Toward;
 use cells::types::{Draft, TypeError, key};
-use cells::{KeyAddress, ReadCells};
+use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
 use crate::cluster::levels::Owner;
@@ -69,23 +69,23 @@ fn owner_in_each_datacenter(cx: &Context, shard: u16) -> Option<Vec<NodeId>> {
     datacenters.into_values().map(best).collect()
 }
 
-pub(super) fn run<R: ReadCells>(
-    cells: &mut R,
-    key: KeyAddress<'_>,
-    (operation, replication): (&StreamOperation, StreamReplication),
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &StreamOperation,
+    replication: StreamReplication,
     draft: &mut Draft,
 ) -> Evaluated {
     if let StreamOperation::Replace(copy) = operation {
-        key::delete(cells, key, draft)?;
+        key::delete(cells, draft)?;
         copy.write(draft);
         return Ok(Outcome::Done);
     }
-    expect_kind(cells, key, Kind::Stream)?;
-    Ok(run_on(&mut Stream::open(cells, key)?, operation, replication, draft)?)
+    expect_kind(cells, Kind::Stream)?;
+    Ok(run_on(&mut Stream::open(cells)?, operation, replication, draft)?)
 }
 
-fn run_on<R: ReadCells>(
-    stream: &mut Stream<'_, '_, R>,
+fn run_on(
+    stream: &mut Stream<'_, Reader<'_>>,
     operation: &StreamOperation,
     StreamReplication { writers, committed, fenced_beside }: StreamReplication,
     draft: &mut Draft,
@@ -97,7 +97,7 @@ fn run_on<R: ReadCells>(
             Outcome::Nothing
         }
         StreamOperation::Add { id, fields, trim, .. } => {
-            let (id, trimmed_count) = stream.add((*id, writers), fields, *trim, draft)?;
+            let (id, trimmed_count) = stream.add(*id, writers, fields, *trim, draft)?;
             StreamOutcome::Added { id, trimmed_count }.into()
         }
         StreamOperation::Trim(trim) => count(stream.trim(*trim, None, draft)?),
@@ -118,14 +118,14 @@ fn run_on<R: ReadCells>(
                 ReadFrom::LastEntry => stream.last_entry()?.and_then(|last| last.id.previous()),
             };
             let after = after.unwrap_or(stream.last_id());
-            let (entries, has_more) = stream.read((after, *limit), committed, None, draft)?;
+            let (entries, has_more) = stream.read(after, *limit, committed, None, draft)?;
             let beside = fenced_beside.filter(|_| has_more);
             let fences = beside.map(|beside| Fences { beside, clock: stream.clock() });
             StreamOutcome::Read { after, entries, fences }.into()
         }
         StreamOperation::Fence { .. } => StreamOutcome::Fenced(stream.fence(draft)?).into(),
         StreamOperation::ReadTo { after, limit, watermark } => {
-            let (entries, _) = stream.read((*after, *limit), committed, Some(watermark), draft)?;
+            let (entries, _) = stream.read(*after, *limit, committed, Some(watermark), draft)?;
             StreamOutcome::Read { after: *after, entries, fences: None }.into()
         }
         StreamOperation::Info => StreamOutcome::Info(stream.info()?).into(),
@@ -134,8 +134,8 @@ fn run_on<R: ReadCells>(
     })
 }
 
-fn run_on_group<R: ReadCells>(
-    stream: &mut Stream<'_, '_, R>,
+fn run_on_group(
+    stream: &mut Stream<'_, Reader<'_>>,
     operation: &StreamOperation,
     draft: &mut Draft,
 ) -> Result<Outcome, TypeError> {
@@ -162,7 +162,7 @@ fn run_on_group<R: ReadCells>(
             StreamOutcome::Entries(entries).into()
         }
         StreamOperation::DeliverAgain { by, after, limit } => {
-            StreamOutcome::Entries(stream.deliver_again(by, (*after, *limit), draft)?).into()
+            StreamOutcome::Entries(stream.deliver_again(by, *after, *limit, draft)?).into()
         }
         StreamOperation::Acknowledge { group, ids } => {
             count(stream.acknowledge(group, &distinct(ids), draft)?)
@@ -174,7 +174,7 @@ fn run_on_group<R: ReadCells>(
             StreamOutcome::Claimed(stream.claim(claim, &distinct(ids), draft)?).into()
         }
         StreamOperation::ClaimIdle { claim, first, limit } => {
-            StreamOutcome::Claimed(stream.claim_idle(claim, (*first, *limit), draft)?).into()
+            StreamOutcome::Claimed(stream.claim_idle(claim, *first, *limit, draft)?).into()
         }
         StreamOperation::Groups { only, limit } => {
             StreamOutcome::Groups(stream.groups(only.as_deref(), *limit)?).into()

@@ -6,17 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Actor, Clock, Dot, Dots, Millis, Run, Sealed};
+use causality::{Clock, Dot, Dots, Millis, Sealed};
 use cells::{Cell, CellAddress, Family, OwnedBody, OwnedCellAddress, OwnedOp};
-use storage::{EntryId, Row, Store};
+use codec::Coded;
+use storage::{Row, Store};
 use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
+use xxhash_rust::xxh3::xxh3_64;
 
-use crate::anti_entropy::clock_hash::sealed_hash;
 use crate::error::ReplicaError;
-use crate::format::layout::put_group;
-use crate::format::{decode_cell, decode_record, record_cell};
+use crate::format::layout::group_of;
 use crate::mutation::Mutation;
-use crate::read::inspect::entry_id;
 use crate::replica::{Condition, Replica};
 
 /// The result of applying groups.
@@ -36,7 +35,7 @@ pub(crate) type Missing = BTreeMap<(Order, OwnedCellAddress), Dots>;
 /// The dots that a requester has not applied.
 pub(crate) enum Missed {
     /// The dots, and the local retired actors if the requester's differ.
-    These { dots: Vec<(Actor, Vec<Run>)>, sealed: Option<Sealed> },
+    These { dots: Clock, sealed: Option<Sealed> },
     /// The retired actors differ, and the requester sent only their hash.
     Unknown,
 }
@@ -110,7 +109,7 @@ impl Replica {
         };
         let is_settled = |dot: Dot| moment.is_none_or(|moment| self.is_before(dot, moment));
         let mut missing = Missing::new();
-        if missing_dots.iter().any(|(actor, runs)| is_settled(Dot::new(*actor, runs[0].first))) {
+        if first_dots(&missing_dots).any(is_settled) {
             let Some(found) = self.group_by_cell(store, &missing_dots, |_| true)? else {
                 return Ok(OpsResponse::SnapshotNeeded);
             };
@@ -143,11 +142,9 @@ impl Replica {
     }
 
     /// Returns whether any missing operation has been truncated from the log.
-    pub(crate) fn is_any_truncated(&self, missing: &[(Actor, Vec<Run>)]) -> bool {
-        let is_short = |(actor, runs): &(Actor, Vec<Run>)| {
-            runs.first().is_some_and(|run| run.first <= self.state.floor(*actor))
-        };
-        missing.iter().any(is_short) && !self.is_mutated(Mutation::TruncatedMeansSuperseded)
+    pub(crate) fn is_any_truncated(&self, missing: &Clock) -> bool {
+        first_dots(missing).any(|dot| dot.counter <= self.state.floor(dot.actor))
+            && !self.is_mutated(Mutation::TruncatedMeansSuperseded)
     }
 
     /// Applies the groups of an answer, each as one batch.
@@ -165,17 +162,14 @@ impl Replica {
         if horizon <= now {
             self.advance_horizon(store, horizon)?;
         }
-        let mut taken = AppliedGroups::default();
+        let mut outcome = AppliedGroups::default();
         let mut unproven = Vec::new();
         for group in groups {
-            match self.apply_group(store, now, group, &mut taken) {
-                Err(ReplicaError::NoEvidence { dots }) => unproven.extend(dots),
-                other => other?,
-            }
+            self.apply_group(store, now, group, &mut outcome, &mut unproven)?;
         }
         self.seal_completed(store)?;
         if unproven.is_empty() {
-            Ok(taken)
+            Ok(outcome)
         } else {
             Err(ReplicaError::NoEvidence { dots: unproven })
         }
@@ -189,18 +183,18 @@ impl Replica {
         store: &mut dyn Store,
         now: Millis,
         group: &Group,
-        taken: &mut AppliedGroups,
+        outcome: &mut AppliedGroups,
+        unproven: &mut Vec<Dot>,
     ) -> Result<(), ReplicaError> {
-        let mut unproven = Vec::new();
         for member in in_order_of_evidence(&group.members) {
             if self.state.is_applied(member.dot) {
-                taken.known_count += 1;
+                outcome.known_count += 1;
                 continue;
             }
             match self.check_actor(member.dot) {
                 // Left missing until the actor's sealing round is over.
                 Err(ReplicaError::Frozen { .. }) => {
-                    taken.is_refused = true;
+                    outcome.is_refused = true;
                     continue;
                 }
                 // A retired actor's dot that no other replica has does not count.
@@ -217,12 +211,12 @@ impl Replica {
                 };
                 self.check_form(&op.borrow())?;
                 self.apply_new(store, now, &op.borrow())?;
-                taken.applied.push(member.dot);
+                outcome.applied.push(member.dot);
             } else {
                 unproven.push(member.dot);
             }
         }
-        if unproven.is_empty() { Ok(()) } else { Err(ReplicaError::NoEvidence { dots: unproven }) }
+        Ok(())
     }
 
     /// Looks for what may have removed a version that the sender no longer holds.
@@ -250,19 +244,19 @@ impl Replica {
         dot: Dot,
     ) -> Result<bool, ReplicaError> {
         let is_clearable = cell.family().is_none_or(Family::is_clearable);
-        if is_clearable && self.clears().cover(cell.key, dot) {
+        if is_clearable && self.state.clears.cover(cell.key, dot) {
             return Ok(true);
         }
         let row = self.read_row(store, cell)?;
-        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
-        Ok(held.gone.contains(&dot))
+        let stored = self.decode_row(&row)?;
+        Ok(stored.gone.contains(&dot))
     }
 
     /// Groups the missing dots by cell, keeping wanted cells; `None` if the log lacks one.
     pub(crate) fn group_by_cell(
         &self,
         store: &mut dyn Store,
-        missing: &[(Actor, Vec<Run>)],
+        missing: &Clock,
         is_wanted: impl Fn(CellAddress<'_>) -> bool,
     ) -> Result<Option<Missing>, ReplicaError> {
         let mut by_cell = Missing::new();
@@ -271,28 +265,18 @@ impl Replica {
             return Ok(None);
         }
         let is_forgiving = self.is_mutated(Mutation::TruncatedMeansSuperseded);
-        for (actor, runs) in missing {
-            for counter in runs.iter().flat_map(|run| run.first..=run.last) {
-                let id = EntryId { actor: actor.bits(), counter };
-                if !store.entry(self.shard, id, &mut record)? {
-                    if is_forgiving {
-                        continue;
-                    }
-                    return Ok(None);
-                }
-                let cell = record_cell(&record).map_err(|source| self.damaged("record", source))?;
-                if !is_wanted(cell) {
-                    continue;
-                }
-                let order = match cell.family() {
-                    Some(Family::Clear) if self.is_mutated(Mutation::ClearsLast) => {
-                        Order::AfterCells
-                    }
-                    Some(Family::Clear) => Order::Clear,
-                    _ => Order::Cell,
-                };
-                by_cell.entry((order, cell.into())).or_default().push(Dot::new(*actor, counter));
-            }
+        for dot in missing.dots() {
+            let cell = match self.logged_cell(store, dot, &mut record)? {
+                None if !is_forgiving => return Ok(None),
+                Some(cell) if is_wanted(cell) => cell,
+                _ => continue,
+            };
+            let order = match cell.family() {
+                Some(Family::Clear) if self.is_mutated(Mutation::ClearsLast) => Order::AfterCells,
+                Some(Family::Clear) => Order::Clear,
+                _ => Order::Cell,
+            };
+            by_cell.entry((order, cell.into())).or_default().push(dot);
         }
         Ok(Some(by_cell))
     }
@@ -329,18 +313,15 @@ impl Replica {
         // what superseded them in the same group, or has it.
         let is_trusted = self.condition != Condition::Quarantined;
         let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
-        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
+        let stored = self.decode_row(&row)?;
         let mut members = Vec::with_capacity(dots.len());
-        let mut record = Vec::new();
-        for dot in dots {
-            let found = store.entry(self.shard, entry_id(*dot), &mut record)?;
-            assert!(found, "the entry was read when the missing dots were sorted");
-            let mut removed = Dots::new();
-            let op = decode_record(*dot, &record, &mut removed)
-                .map_err(|source| self.damaged("record", source))?;
-            let time = op.time;
-            let body = if is_trusted { body_to_send(&op, &held) } else { OwnedOp::from(&op).body };
-            members.push(Member { dot: *dot, time, removed: op.removed.into(), body });
+        for &dot in dots {
+            let member = self.read_logged(store, dot, |op| {
+                let body =
+                    if is_trusted { body_to_send(op, &stored) } else { OwnedOp::from(op).body };
+                Member { dot, time: op.time, removed: op.removed.into(), body }
+            })?;
+            members.push(member.expect("the entry was read when the missing dots were sorted"));
         }
         Ok(Group { cell, members })
     }
@@ -351,8 +332,7 @@ impl Replica {
         store: &mut dyn Store,
         cell: CellAddress<'_>,
     ) -> Result<Vec<u8>, ReplicaError> {
-        let mut group = Vec::new();
-        put_group(cell.key, &mut group);
+        let group = group_of(cell.key);
         let at = Row { shard: self.shard, group: &group, column: cell.column };
         Ok(store.get(at)?.map_or_else(|| vec![0], <[u8]>::to_vec))
     }
@@ -367,10 +347,19 @@ pub enum SealedDetail {
     Whole,
 }
 
-fn body_to_send(op: &cells::Op<'_>, held: &Cell<'_>) -> OwnedBody {
+fn sealed_hash(sealed: &Sealed) -> u64 {
+    xxh3_64(&sealed.to_bytes())
+}
+
+/// The first dot of each actor.
+fn first_dots(clock: &Clock) -> impl Iterator<Item = Dot> {
+    clock.iter().filter_map(|(actor, counters)| Some(Dot::new(actor, counters.iter().next()?)))
+}
+
+fn body_to_send(op: &cells::Op<'_>, stored: &Cell<'_>) -> OwnedBody {
     match &op.body {
         // A version that arrived dead may have been reinstated since.
-        cells::Body::Insert(_) | cells::Body::Dead { .. } => match held.version(op.dot) {
+        cells::Body::Insert(_) | cells::Body::Dead { .. } => match stored.version(op.dot) {
             Some(version) => {
                 OwnedBody::Insert { payload: version.payload.into(), expiry: version.expiry }
             }

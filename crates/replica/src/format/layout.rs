@@ -30,7 +30,7 @@ const LOCAL_KEYSPACE_SIZE: usize = 4;
 const HASH_SIZE: usize = 8;
 
 /// The bytes before the key in a group.
-pub(crate) const GROUP_PREFIX_SIZE: usize = LOCAL_KEYSPACE_SIZE + HASH_SIZE;
+const GROUP_PREFIX_SIZE: usize = LOCAL_KEYSPACE_SIZE + HASH_SIZE;
 
 impl Index {
     pub(crate) const fn group(self) -> &'static [u8] {
@@ -44,8 +44,8 @@ impl Index {
 
 /// Writes the group of a key into `out`, unless it is there; returns the key's hash.
 pub(crate) fn put_group(key: KeyAddress<'_>, out: &mut Vec<u8>) -> u64 {
-    if let Some((held, hash)) = split_group(out)
-        && held == key
+    if let Some((present, hash)) = split_group(out)
+        && present == key
     {
         debug_assert_eq!(hash, key.hash(), "only groups of keys are put here");
         return hash;
@@ -59,6 +59,13 @@ pub(crate) fn put_group(key: KeyAddress<'_>, out: &mut Vec<u8>) -> u64 {
     out.extend_from_slice(&prefix);
     out.extend_from_slice(key.key);
     hash
+}
+
+/// Returns the group of a key.
+pub(crate) fn group_of(key: KeyAddress<'_>) -> Vec<u8> {
+    let mut group = Vec::new();
+    put_group(key, &mut group);
+    group
 }
 
 /// The first group of a keyspace whose key hash is at least `hash`.

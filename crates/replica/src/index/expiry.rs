@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 
 use causality::Millis;
-use cells::types::{KeyExpiry, key};
-use cells::{CellAddress, Family, KeyAddress, Keyspace};
+use cells::types::KeyExpiry;
+use cells::{Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{
     Index, put_key_expiry_column, read_expiry_column, read_key_expiry_column,
 };
@@ -40,12 +39,12 @@ impl Replica {
     ) -> Result<BTreeSet<(Keyspace, Vec<u8>)>, ReplicaError> {
         let mut ended = BTreeSet::new();
         for Expiration { at, keyspace, key } in
-            self.expirations(store, (Some(from), until), count_max)?
+            self.expirations(store, Some(from), until, count_max)?
         {
             let address = KeyAddress { keyspace, key: &key };
-            let mut shows = |now| key::exists(&mut self.reader(store, now), address);
+            let mut exists = |now| self.exists(store, address, now);
             // Malformed cells are left to verification.
-            if shows(at.minus(1)) == Ok(true) && shows(until) == Ok(false) {
+            if exists(at.minus(1)) == Ok(true) && exists(until) == Ok(false) {
                 ended.insert((keyspace, key));
             }
         }
@@ -56,10 +55,11 @@ impl Replica {
     pub(crate) fn expirations(
         &self,
         store: &mut dyn Store,
-        span: (Option<Millis>, Millis),
+        from: Option<Millis>,
+        until: Millis,
         count_max: usize,
     ) -> Result<Vec<Expiration>, ReplicaError> {
-        self.expirations_in(store, |_| true, span, count_max)
+        self.expirations_in(store, |_| true, from, until, count_max)
     }
 
     /// Like [`Self::expirations`], for selected keyspaces.
@@ -67,33 +67,38 @@ impl Replica {
         &self,
         store: &mut dyn Store,
         is_wanted: fn(Keyspace) -> bool,
-        (from, until): (Option<Millis>, Millis),
+        from: Option<Millis>,
+        until: Millis,
         count_max: usize,
     ) -> Result<Vec<Expiration>, ReplicaError> {
         let mut expirations = Vec::new();
         let first = from.map_or(0, |from| from.0.saturating_add(1)).to_be_bytes();
-        for (index, read) in [
-            (Index::Expiry, read_version_expiry as ReadExpiry),
-            (Index::KeyExpiry, |column| read_key_expiry_column(column).map(Some)),
-        ] {
-            let (mut failed, mut left) = (Ok(()), count_max);
-            let at = Row { shard: self.shard, group: index.group(), column: &first };
-            store.scan_group(at, &mut |column, _| {
-                match read(column) {
-                    Ok(Some((at, _))) if at > until || left == 0 => return ScanControl::Stop,
-                    Ok(Some((at, KeyAddress { keyspace, key }))) if is_wanted(keyspace) => {
-                        expirations.push(Expiration { at, keyspace, key: key.to_vec() });
-                        left -= 1;
-                    }
-                    Ok(_) => {}
-                    Err(source) => {
-                        failed = Err(self.damaged("index of ends", source));
-                        return ScanControl::Stop;
-                    }
+        for index in [Index::Expiry, Index::KeyExpiry] {
+            let mut left = count_max;
+            self.scan_index(store, index, &first, |column| {
+                let (at, KeyAddress { keyspace, key }) = match index {
+                    Index::KeyExpiry => read_key_expiry_column(column)?,
+                    _ => match read_expiry_column(column)? {
+                        (at, cell)
+                            if matches!(
+                                cell.family(),
+                                Some(Family::Register | Family::MapField)
+                            ) =>
+                        {
+                            (at, cell.key)
+                        }
+                        _ => return Ok(ScanControl::Continue),
+                    },
+                };
+                if at > until || left == 0 {
+                    return Ok(ScanControl::Stop);
                 }
-                ScanControl::Continue
+                if is_wanted(keyspace) {
+                    expirations.push(Expiration { at, keyspace, key: key.to_vec() });
+                    left -= 1;
+                }
+                Ok(ScanControl::Continue)
             })?;
-            failed?;
         }
         expirations.sort_unstable();
         Ok(expirations)
@@ -107,33 +112,22 @@ impl Replica {
         group: &[u8],
         listed: Listed,
     ) -> Result<(), ReplicaError> {
-        let column = [Family::KeyExpiry as u8];
-        let Some(bytes) = store.get(Row { shard: self.shard, group, column: &column })? else {
-            return Ok(());
-        };
-        let record = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
-        // A malformed record hides nothing.
-        let moments = KeyExpiry::of(&record)
-            .map(|key_expiry| key_expiry.moments())
-            .ok()
-            .into_iter()
-            .flatten();
-        drop(record);
-        for moment in moments {
+        for moment in self.read_key_expiry(store, group)?.iter().flat_map(KeyExpiry::moments) {
             put_key_expiry_column(moment, key, &mut self.scratch.index);
             self.list(store, Index::KeyExpiry, listed)?;
         }
         Ok(())
     }
-}
 
-/// Reads a key and its expiry from an index row, if the row is relevant.
-type ReadExpiry = fn(&[u8]) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError>;
-
-fn read_version_expiry(
-    column: &[u8],
-) -> Result<Option<(Millis, KeyAddress<'_>)>, codec::DecodeError> {
-    let (at, cell) = read_expiry_column(column)?;
-    let CellAddress { key, .. } = cell;
-    Ok(matches!(cell.family(), Some(Family::Register | Family::MapField)).then_some((at, key)))
+    /// Reads a key's expiry record. A malformed one counts as absent: the key's data is worth more
+    /// than its expiry.
+    pub(crate) fn read_key_expiry(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+    ) -> Result<Option<KeyExpiry>, ReplicaError> {
+        let at = Row { shard: self.shard, group, column: &[Family::KeyExpiry as u8] };
+        let Some(bytes) = store.get(at)? else { return Ok(None) };
+        Ok(KeyExpiry::of(&self.decode_row(bytes)?).ok())
+    }
 }

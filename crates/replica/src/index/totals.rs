@@ -7,13 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Millis, SKEW_BOUND_MS};
-use cells::types::key;
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
-use crate::format::layout::METADATA_COLUMN;
+use crate::format::layout::{METADATA_COLUMN, REGISTER};
 use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Edit, Listed};
@@ -69,9 +67,9 @@ impl Totals {
     /// Picks a random non-empty client keyspace.
     pub(crate) fn random_keyspace(&self, chance: u64) -> Option<Keyspace> {
         let clients = self.keys.iter().filter(|(keyspace, _)| **keyspace != Keyspace::OWN);
-        let held: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
-        let at = chance.checked_rem(held.len() as u64)?;
-        held.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
+        let filled: Vec<_> = clients.filter(|(_, count)| **count > 0).collect();
+        let at = chance.checked_rem(filled.len() as u64)?;
+        filled.get(usize::try_from(at).ok()?).map(|(keyspace, _)| **keyspace)
     }
 
     /// Records that a cell became live or empty.
@@ -88,7 +86,7 @@ impl Totals {
 
     /// Whether a keyspace has nearly all keys, and the replica has only clearable cells.
     pub(crate) fn is_nearly_all(&self, keyspace: Keyspace) -> bool {
-        let others = self.keys.iter().filter(|(held, _)| **held != keyspace);
+        let others = self.keys.iter().filter(|(other, _)| **other != keyspace);
         let others: u64 = others.map(|(_, count)| count).sum();
         let count = self.keys.get(&keyspace).copied().unwrap_or(0);
         self.unclearable == 0 && count > MANY_KEYS && others < MANY_KEYS
@@ -122,8 +120,8 @@ impl TotalsBuilder {
     /// Counts the next cell, in store order.
     pub(crate) fn see(&mut self, address: CellAddress<'_>, cell: &Cell<'_>) {
         let CellAddress { key, column } = address;
-        let is_same = self.key.as_ref().is_some_and(|(keyspace, held)| {
-            *keyspace == key.keyspace && held.as_slice() == key.key
+        let is_same = self.key.as_ref().is_some_and(|(keyspace, other)| {
+            *keyspace == key.keyspace && other.as_slice() == key.key
         });
         if !is_same {
             self.end_key();
@@ -158,9 +156,8 @@ impl Replica {
     pub(crate) fn finish_count(&self, store: &mut dyn Store, mut builder: TotalsBuilder) -> Totals {
         builder.end_key();
         let TotalsBuilder { mut totals, unsure, .. } = builder;
-        let mut reader = self.stored_reader(store);
         for (keyspace, key) in unsure {
-            if key::exists(&mut reader, KeyAddress { keyspace, key: &key }).unwrap_or(true) {
+            if self.is_stored(store, KeyAddress { keyspace, key: &key }) {
                 totals.note_key(keyspace, Listed::Yes);
             }
         }
@@ -180,15 +177,15 @@ impl Replica {
         let stored = self.key_count_of(keyspace);
         // A key that expired and then got a new expiry is indexed up to this much later.
         let until = now.plus(SKEW_BOUND_MS);
-        let ending = self.expirations(store, (None, until), EXPIRED_MAX)?.into_iter();
-        let ending: BTreeSet<_> = ending.map(|ending| (ending.keyspace, ending.key)).collect();
-        let mut reader = self.reader(store, now);
-        let mut ended = 0;
-        for (_, key) in ending.iter().filter(|(of, _)| *of == keyspace) {
-            let shows = key::exists(&mut reader, KeyAddress { keyspace, key }).unwrap_or(true);
-            ended += u64::from(!shows);
+        let expiration = self.expirations(store, None, until, EXPIRED_MAX)?.into_iter();
+        let expiration: BTreeSet<_> =
+            expiration.map(|expiration| (expiration.keyspace, expiration.key)).collect();
+        let mut expired_count = 0;
+        for (_, key) in expiration.iter().filter(|(of, _)| *of == keyspace) {
+            expired_count +=
+                u64::from(self.exists(store, KeyAddress { keyspace, key }, now) == Ok(false));
         }
-        Ok(stored.saturating_sub(ended))
+        Ok(stored.saturating_sub(expired_count))
     }
 
     /// Returns the number of keys in all keyspaces, including expired ones that are still stored.
@@ -234,7 +231,8 @@ impl Replica {
     pub(crate) fn update_key_count(
         &mut self,
         store: &mut dyn Store,
-        (address, group): (CellAddress<'_>, &[u8]),
+        address: CellAddress<'_>,
+        group: &[u8],
         before: KeyStatus,
         after: CellSummary,
     ) -> Result<(), ReplicaError> {
@@ -267,10 +265,7 @@ impl Replica {
             Existence::Present => true,
             Existence::Absent if family == Some(Family::Register) => false,
             Existence::Absent => self.has_register(store, group)?,
-            // A key with malformed cells counts as existing.
-            Existence::Unsure => {
-                key::exists(&mut self.stored_reader(store), address.key).unwrap_or(true)
-            }
+            Existence::Unsure => self.is_stored(store, address.key),
         };
         Ok(KeyStatus { exists, may_expire: metadata.count(Family::KeyExpiry) > 0 })
     }
@@ -289,11 +284,10 @@ impl Replica {
     }
 
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
-        let column = [Family::Register as u8];
-        let Some(bytes) = store.get(Row { shard: self.shard, group, column: &column })? else {
+        let Some(bytes) = store.get(Row { shard: self.shard, group, column: REGISTER })? else {
             return Ok(false);
         };
-        let cell = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+        let cell = self.decode_row(bytes)?;
         Ok(!cell.live.is_empty())
     }
 

@@ -1,12 +1,13 @@
 //! Read-only access to raw cells and log entries, for tracing and for checkers.
 
 use causality::{Dot, Dots, HybridTime};
-use cells::{Body, Cell, CellAddress, OwnedOp};
-use storage::{EntryId, ScanControl, Store};
+use cells::{Cell, CellAddress, Op, OwnedBody, OwnedOp};
+use codec::DecodeError;
+use storage::{EntryId, Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
-use crate::format::layout::{is_cell_column, scan_keys};
-use crate::format::{decode_cell, decode_record};
+use crate::format::layout::{Index, is_cell_column, scan_keys};
+use crate::format::{decode_cell, decode_record, record_cell};
 use crate::replica::Replica;
 use crate::tracking::conflicts::{Conflict, Conflicts};
 use crate::write::pending_clears::Clear;
@@ -38,14 +39,7 @@ impl Replica {
         store: &mut dyn Store,
         dot: Dot,
     ) -> Result<Option<HybridTime>, ReplicaError> {
-        let mut record = Vec::new();
-        if !store.entry(self.shard, entry_id(dot), &mut record)? {
-            return Ok(None);
-        }
-        let mut removed = Dots::new();
-        let op = decode_record(dot, &record, &mut removed)
-            .map_err(|source| self.damaged("record", source))?;
-        Ok(Some(op.time))
+        self.read_logged(store, dot, |op| op.time)
     }
 
     /// Returns the counts of concurrent writes.
@@ -61,7 +55,7 @@ impl Replica {
 
     /// Returns the clears that cover versions which have not arrived yet.
     pub fn outstanding_clears(&self) -> impl Iterator<Item = &Clear> {
-        self.clears().iter()
+        self.state.clears.iter()
     }
 
     /// Reads an operation from the log; `None` if it was truncated or arrived without its value.
@@ -69,14 +63,37 @@ impl Replica {
     /// # Errors
     /// The record is malformed or the store failed.
     pub fn logged(&self, store: &mut dyn Store, dot: Dot) -> Result<Option<OwnedOp>, ReplicaError> {
+        let op = self.read_logged(store, dot, |op| OwnedOp::from(op))?;
+        Ok(op.filter(|op| !matches!(op.body, OwnedBody::Dead { .. })))
+    }
+
+    /// Hands an operation of the log to `see`; `None` if the log does not have it.
+    pub(crate) fn read_logged<T>(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+        see: impl FnOnce(&Op<'_>) -> T,
+    ) -> Result<Option<T>, ReplicaError> {
         let (mut record, mut removed) = (Vec::new(), Dots::new());
         if !store.entry(self.shard, entry_id(dot), &mut record)? {
             return Ok(None);
         }
         let op = decode_record(dot, &record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
-        let is_whole = !matches!(op.body, Body::Dead { .. });
-        Ok(is_whole.then(|| OwnedOp::from(&op)))
+        Ok(Some(see(&op)))
+    }
+
+    /// Reads an operation of the log into `record`, and returns only its cell.
+    pub(crate) fn logged_cell<'a>(
+        &self,
+        store: &mut dyn Store,
+        dot: Dot,
+        record: &'a mut Vec<u8>,
+    ) -> Result<Option<CellAddress<'a>>, ReplicaError> {
+        if !store.entry(self.shard, entry_id(dot), record)? {
+            return Ok(None);
+        }
+        record_cell(record).map(Some).map_err(|source| self.damaged("record", source))
     }
 
     pub(crate) fn for_each_row(
@@ -101,5 +118,24 @@ impl Replica {
             }
         })?;
         failed
+    }
+
+    /// Visits the columns of an index from one on; what `visit` cannot decode is damage.
+    pub(crate) fn scan_index(
+        &self,
+        store: &mut dyn Store,
+        index: Index,
+        from: &[u8],
+        mut visit: impl FnMut(&[u8]) -> Result<ScanControl, DecodeError>,
+    ) -> Result<(), ReplicaError> {
+        let mut last = Ok(ScanControl::Stop);
+        store.scan_group(
+            Row { shard: self.shard, group: index.group(), column: from },
+            &mut |column, _| {
+                last = visit(column);
+                last.unwrap_or(ScanControl::Stop)
+            },
+        )?;
+        last.map(drop).map_err(|source| self.damaged("index", source))
     }
 }

@@ -8,14 +8,14 @@
 use causality::{Clock, HybridTime, Millis};
 use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::{Digest, Tree};
-use storage::{EntryId, Store};
-use wire::shard::{Reinstate, StateVersion, Summary};
+use storage::Store;
+use wire::shard::{Detail, Reinstate, Summary};
 
 use crate::error::ReplicaError;
-use crate::format::{decode_cell, record_cell};
 use crate::index::totals::{Totals, TotalsBuilder};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
+use crate::snapshot::source::state_version;
 use crate::write::edit::gone_digest;
 
 /// What a scrub found. Anything but `Sound` quarantines the replica.
@@ -159,16 +159,11 @@ impl Replica {
     ) -> Result<Reinstate, ReplicaError> {
         self.check_serving()?;
         let bytes = self.read_row(store, cell.borrow())?;
-        let held = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
-        let version = held
+        let stored = self.decode_row(&bytes)?;
+        let version = stored
             .version(dot)
             .ok_or(ReplicaError::NotReinstated { dot, why: "the sender does not hold it" })?;
-        let version = StateVersion {
-            dot,
-            time: version.time,
-            expiry: version.expiry,
-            payload: Some(version.payload.into()),
-        };
+        let version = state_version(version, Detail::Values);
         Ok(Reinstate { clock: self.state.whole_clock(), cell: cell.clone(), version })
     }
 
@@ -200,7 +195,7 @@ impl Replica {
             return refuse("it has expired");
         }
         let bytes = self.read_row(store, offered.cell.borrow())?;
-        let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+        let old = self.decode_row(&bytes)?;
         if old.version(dot).is_some() {
             return refuse("it is not lost here");
         }
@@ -220,25 +215,18 @@ impl Replica {
         clock: &Clock,
     ) -> Result<bool, ReplicaError> {
         let unknown = self.state.whole_clock().difference(clock);
-        let count = unknown.iter().flat_map(|(_, runs)| runs).map(|run| run.last - run.first + 1);
-        if count.fold(0, u64::saturating_add) > UNKNOWN_COUNT_MAX {
+        if unknown.dot_count() > UNKNOWN_COUNT_MAX {
             return Ok(true);
         }
         let mut record = Vec::new();
-        for (actor, runs) in unknown {
-            for counter in runs.iter().flat_map(|run| run.first..=run.last) {
-                let id = EntryId { actor: actor.bits(), counter };
-                // A truncated entry may have touched any cell.
-                if counter <= self.state.floor(actor)
-                    || !store.entry(self.shard, id, &mut record)?
-                {
-                    return Ok(true);
-                }
-                let touched =
-                    record_cell(&record).map_err(|source| self.damaged("record", source))?;
-                if touched == cell || is_clear_of(touched, cell) {
-                    return Ok(true);
-                }
+        for dot in unknown.dots() {
+            // A truncated entry may have touched any cell.
+            let may_touch = dot.counter <= self.state.floor(dot.actor)
+                || self
+                    .logged_cell(store, dot, &mut record)?
+                    .is_none_or(|touched| touched == cell || is_clear_of(touched, cell));
+            if may_touch {
+                return Ok(true);
             }
         }
         Ok(false)

@@ -11,12 +11,11 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Actor, Clock, Counters, Dot, Dots, Millis, Sealed};
-use cells::{Body, CellAddress, Insert, Op, OwnedBody, OwnedOp, Version};
+use causality::{Clock, Dot, Dots, Millis, Sealed};
+use cells::{Body, Insert, Op, OwnedBody, OwnedOp, Version};
 use storage::Store;
 
 use crate::error::ReplicaError;
-use crate::format::{decode_cell, decode_record};
 use crate::read::inspect::entry_id;
 use crate::replica::Replica;
 
@@ -38,10 +37,7 @@ impl Replica {
             if self.state.sealed.is_retired(actor) || actor == self.me {
                 continue;
             }
-            let mut extra = Counters::default();
-            let runs = self.state.counters(actor).difference(counters);
-            runs.into_iter().for_each(|run| extra.insert_run(run));
-            uncounted.insert_all(actor, &extra);
+            uncounted.insert_all(actor, &self.state.counters(actor).difference(counters));
         }
         uncounted
     }
@@ -63,7 +59,7 @@ impl Replica {
         let mut live = self.unlogged_versions(store, uncounted)?;
         let mut reminted = Reminted::default();
         for (actor, counters) in uncounted.iter() {
-            for dot in dots(actor, counters) {
+            for dot in counters.iter().map(|counter| Dot::new(actor, counter)) {
                 let old = match live.remove(&dot) {
                     Some(old) => Some(old),
                     None => self.repeat_logged(store, dot)?,
@@ -72,7 +68,7 @@ impl Replica {
                 reminted.count += 1;
                 match derive_dot(dot) {
                     Some(known) if self.state.is_applied(known) => {
-                        self.drop_version(store, old.cell.borrow(), dot)?;
+                        self.update_cell(store, old.cell.borrow(), |_, cell| _ = cell.take(dot))?;
                     }
                     Some(dot) if self.may_arrive(dot) => {
                         self.apply_new(store, now, &Op { dot, ..old.borrow() })?;
@@ -91,33 +87,16 @@ impl Replica {
                     }
                 }
             }
-            if let Some(held) = self.state.applied.remove(actor) {
-                let mut rest = Counters::default();
-                held.difference(counters).into_iter().for_each(|run| rest.insert_run(run));
-                self.state.applied.insert_all(actor, &rest);
+            if let Some(stored) = self.state.applied.remove(actor) {
+                self.state.applied.insert_all(actor, &stored.difference(counters));
             }
             store.forget(self.shard, actor.bits(), counters.highest())?;
-            let floor = self.state.floors.entry(actor).or_default();
-            *floor = counters.highest().max(*floor);
+            self.state.raise_floor(actor, counters.highest());
         }
         // This is the only place where a clock shrinks, so caches derived from it are invalid.
         self.cached_hash = None;
         self.drop_index();
         Ok(reminted)
-    }
-
-    /// Drops a version whose operation is already applied under its new dot.
-    fn drop_version(
-        &mut self,
-        store: &mut dyn Store,
-        cell: CellAddress<'_>,
-        dot: Dot,
-    ) -> Result<(), ReplicaError> {
-        let row = self.read_row(store, cell)?;
-        let old = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
-        let mut new = old.clone();
-        new.live.retain(|version| version.dot != dot);
-        self.replace_cell(store, cell, &old, &new)
     }
 
     /// Finds the live versions that arrived by snapshot sync and have no log record. Returns for
@@ -129,16 +108,16 @@ impl Replica {
     ) -> Result<BTreeMap<Dot, OwnedOp>, ReplicaError> {
         let (mut beyond, mut live) = (Clock::new(), BTreeMap::new());
         let mut record = Vec::new();
-        for dot in uncounted.iter().flat_map(|(actor, counters)| dots(actor, counters)) {
+        for dot in uncounted.dots() {
             if !store.entry(self.shard, entry_id(dot), &mut record)? {
                 beyond.insert(dot);
             }
         }
-        if beyond.dot_count() == 0 {
+        if beyond.is_empty() {
             return Ok(live);
         }
-        self.for_each_cell(store, &mut |cell, held| {
-            for version in held.live.iter().filter(|version| beyond.contains(version.dot)) {
+        self.for_each_cell(store, &mut |cell, stored| {
+            for version in stored.live.iter().filter(|version| beyond.contains(version.dot)) {
                 let Version { dot, time, expiry, payload } = *version;
                 let body = Body::Insert(Insert { payload, expiry });
                 let op = Op { dot, time, cell, removed: &Dots::from_slice(&[dot]), body };
@@ -154,30 +133,19 @@ impl Replica {
         store: &mut dyn Store,
         dot: Dot,
     ) -> Result<Option<OwnedOp>, ReplicaError> {
-        let (mut record, mut removed) = (Vec::new(), Dots::new());
-        if !store.entry(self.shard, entry_id(dot), &mut record)? {
+        let Some(mut op) = self.read_logged(store, dot, |op| OwnedOp::from(op))? else {
             return Ok(None);
-        }
-        let old = decode_record(dot, &record, &mut removed)
-            .map_err(|source| self.damaged("record", source))?;
-        let row = self.read_row(store, old.cell)?;
-        let held = decode_cell(&row).map_err(|source| self.damaged("row", source))?;
-        let mut superseded = Dots::from_slice(old.removed);
-        let body = match (old.body, held.version(dot)) {
-            (Body::Clear(covered), _) => Body::Clear(covered),
+        };
+        let row = self.read_row(store, op.cell.borrow())?;
+        match (&op.body, self.decode_row(&row)?.version(dot)) {
+            (OwnedBody::Clear(_), _) => {}
             (_, Some(live)) => {
-                superseded.push(dot);
-                Body::Insert(Insert { payload: live.payload, expiry: live.expiry })
+                op.removed.push(dot);
+                op.body = OwnedBody::Insert { payload: live.payload.into(), expiry: live.expiry };
             }
             // What it inserted is gone from here, by an operation, a clear or its expiry.
-            (_, None) => Body::Remove,
-        };
-        let (time, cell) = (old.time, old.cell);
-        Ok(Some(OwnedOp::from(&Op { dot, time, cell, removed: &superseded, body })))
+            (_, None) => op.body = OwnedBody::Remove,
+        }
+        Ok(Some(op))
     }
-}
-
-fn dots(actor: Actor, counters: &Counters) -> impl Iterator<Item = Dot> {
-    let counters = counters.spans().flat_map(|run| run.first..=run.last);
-    counters.map(move |counter| Dot::new(actor, counter))
 }

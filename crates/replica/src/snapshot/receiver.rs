@@ -7,14 +7,13 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Clock, Dot, Millis, Run};
+use causality::{Clock, Counters, Dot, Millis};
 use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::HashRange;
 use storage::{ScanControl, Store};
 use wire::shard::{CellsResponse, SnapshotOpened, StateCell};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::{is_cell_column, scan_keys};
 use crate::mutation::Mutation;
 use crate::replica::{Condition, Replica};
@@ -108,8 +107,9 @@ impl Replica {
     /// Starts a snapshot sync; nothing else changes in this replica until it is published or
     /// aborted.
     ///
-    /// # Errors The snapshot's horizon lies in this node's future; one side holds operations of an
-    /// actor that was retired without them, which must be minted again first; or the rows here are
+    /// # Errors
+    /// The snapshot's horizon lies in this node's future; one side holds operations of an actor
+    /// that was retired without them, which must be minted again first; or the rows here are
     /// damaged.
     pub fn begin_snapshot_sync(
         &mut self,
@@ -145,29 +145,29 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed midway: open the replica again from its last checkpoint.
-    #[expect(clippy::needless_pass_by_value, reason = "a taking is published once")]
+    #[expect(clippy::needless_pass_by_value, reason = "a snapshot is published once")]
     pub fn publish(
         &mut self,
         store: &mut dyn Store,
-        taking: StagedSnapshot,
+        snapshot: StagedSnapshot,
     ) -> Result<(), ReplicaError> {
-        assert_eq!(self.condition, Condition::Fetching, "published without taking");
-        let mut theirs = taking.opened.applied.clone();
-        taking.opened.sealed.add_to(&mut theirs);
-        for (address, mine) in self.cells_to_join(store, &taking)? {
-            let old = decode_cell(&mine).map_err(|source| self.damaged("row", source))?;
-            let received = taking.staged(&address);
+        assert_eq!(self.condition, Condition::Fetching, "published outside a snapshot sync");
+        let mut theirs = snapshot.opened.applied.clone();
+        snapshot.opened.sealed.add_to(&mut theirs);
+        for (address, mine) in self.cells_to_join(store, &snapshot)? {
+            let old = self.decode_row(&mine)?;
+            let received = snapshot.staged(&address);
             let new = self.join(address.borrow(), &old, received, |dot| theirs.contains(dot));
             self.replace_cell(store, address.borrow(), &old, &new)?;
         }
         if !self.is_mutated(Mutation::FloorsNotRaised) {
             self.raise_truncation_points(&theirs);
         }
-        self.join_clock(&taking.opened);
+        self.join_clock(&snapshot.opened);
         self.drop_index();
-        self.join_clears(store, &taking.opened)?;
+        self.join_clears(store, &snapshot.opened)?;
         self.condition = Condition::Serving;
-        for (actor, counters) in taking.opened.sealed.iter() {
+        for (actor, counters) in snapshot.opened.sealed.iter() {
             self.trim_clears(actor, counters);
             self.drop_lost_gone(store, actor, counters)?;
         }
@@ -178,7 +178,7 @@ impl Replica {
 
     /// Finds a dot that one side has although the other sealed its actor without it.
     fn uncounted_with(&self, opened: &SnapshotOpened) -> Option<Dot> {
-        let first = |actor, extra: &[Run]| extra.first().map(|run| Dot::new(actor, run.first));
+        let first = |actor, extra: &Counters| Some(Dot::new(actor, extra.iter().next()?));
         let here = opened.sealed.iter().find_map(|(actor, theirs)| {
             first(actor, &self.state.counters(actor).difference(theirs))
         });
@@ -194,13 +194,13 @@ impl Replica {
     fn cells_to_join(
         &self,
         store: &mut dyn Store,
-        taking: &StagedSnapshot,
+        snapshot: &StagedSnapshot,
     ) -> Result<BTreeMap<OwnedCellAddress, Vec<u8>>, ReplicaError> {
         let absent = || vec![0];
         let mut rows: BTreeMap<OwnedCellAddress, Vec<u8>> =
-            taking.staged.keys().map(|(_, cell)| (cell.clone(), absent())).collect();
+            snapshot.staged.keys().map(|(_, cell)| (cell.clone(), absent())).collect();
         scan_keys(store, self.shard, &[], &mut |row, (key, hash), bytes| {
-            if is_cell_column(row.column) && taking.is_in_range(hash) {
+            if is_cell_column(row.column) && snapshot.is_in_range(hash) {
                 let cell = CellAddress { key, column: row.column };
                 rows.insert(cell.into(), bytes.to_vec());
             }
@@ -232,7 +232,7 @@ impl Replica {
                     && mine.gone.contains(&version.dot))
                 || (is_clearable
                     && !self.is_mutated(Mutation::JoinIgnoresClears)
-                    && self.clears().cover(address.key, version.dot));
+                    && self.state.clears.cover(address.key, version.dot));
             let Some(payload) = version.payload.as_deref() else { continue };
             // A faulty source may send a version twice; that must not panic.
             if !is_known_here && joined.version(version.dot).is_none() {
@@ -252,10 +252,8 @@ impl Replica {
     /// Raises the truncation points over the dots that arrived without log entries.
     fn raise_truncation_points(&mut self, theirs: &Clock) {
         let mine = self.state.whole_clock();
-        for (actor, runs) in theirs.difference(&mine) {
-            let highest = runs.last().map_or(0, |run| run.last);
-            let floor = self.state.floors.entry(actor).or_default();
-            *floor = highest.max(*floor);
+        for (actor, counters) in theirs.difference(&mine).iter() {
+            self.state.raise_floor(actor, counters.highest());
         }
     }
 

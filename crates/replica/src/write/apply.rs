@@ -7,17 +7,17 @@ use std::borrow::Cow;
 
 use causality::{Dot, Dots, Millis};
 use cells::{Body, Cell, CellAddress, Facts, KeyAddress, Op, apply};
-use storage::{EntryId, Row, Store};
+use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::put_group;
-use crate::format::{decode_cell, decode_record, encode_cell, encode_record};
+use crate::format::{decode_record, encode_cell, encode_record};
 use crate::mutation::Mutation;
+use crate::read::inspect::entry_id;
 use crate::replica::{Condition, Replica};
 use crate::state::DurableState;
 use crate::write::edit::{CellSummary, Edit, Target};
 use crate::write::overwrite::Overwrite;
-use crate::write::pending_clears::PendingClears;
 
 /// The outcome of applying an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let mut record = std::mem::take(&mut self.scratch.record);
         encode_record(op, &mut record);
-        let id = EntryId { actor: op.dot.actor.bits(), counter: op.dot.counter };
+        let id = entry_id(op.dot);
         let appended = store.append(self.shard, id, &record);
         self.scratch.record = record;
         appended?;
@@ -195,7 +195,7 @@ impl Replica {
         at: Row<'_>,
     ) -> Result<Cell<'s>, ReplicaError> {
         match store.get(at)? {
-            Some(bytes) => decode_cell(bytes).map_err(|source| self.damaged("row", source)),
+            Some(bytes) => self.decode_row(bytes),
             None => Ok(Cell::default()),
         }
     }
@@ -290,36 +290,29 @@ impl Replica {
     /// Fails with `Equivocation` if the log has a different operation under the same dot. The
     /// payload of a dead version is unavailable and is not compared.
     fn check_same(&mut self, store: &mut dyn Store, op: &Op<'_>) -> Result<(), ReplicaError> {
-        let id = EntryId { actor: op.dot.actor.bits(), counter: op.dot.counter };
+        let id = entry_id(op.dot);
         let mut record = std::mem::take(&mut self.scratch.record);
         let found = store.entry(self.shard, id, &mut record);
-        let outcome = self.compare(found, op, &record);
+        let outcome = match found {
+            Ok(true) => self.compare(op, &record),
+            other => other.map(drop).map_err(ReplicaError::from),
+        };
         self.scratch.record = record;
         outcome
     }
 
-    fn compare(
-        &self,
-        found: Result<bool, storage::StoreError>,
-        op: &Op<'_>,
-        record: &[u8],
-    ) -> Result<(), ReplicaError> {
-        if !found? {
-            return Ok(());
-        }
+    fn compare(&self, op: &Op<'_>, record: &[u8]) -> Result<(), ReplicaError> {
         let mut removed = Dots::new();
-        let held = decode_record(op.dot, record, &mut removed)
+        let logged = decode_record(op.dot, record, &mut removed)
             .map_err(|source| self.damaged("record", source))?;
         let is_dead = |body: &Body<'_>| matches!(body, Body::Dead { .. });
-        let same_body = held.body == op.body
-            || (is_dead(&held.body) && matches!(op.body, Body::Insert(_)))
-            || (is_dead(&op.body) && matches!(held.body, Body::Insert(_)));
-        let same =
-            held.cell == op.cell && held.time == op.time && held.removed == op.removed && same_body;
+        let same_body = logged.body == op.body
+            || (is_dead(&logged.body) && matches!(op.body, Body::Insert(_)))
+            || (is_dead(&op.body) && matches!(logged.body, Body::Insert(_)));
+        let same = logged.cell == op.cell
+            && logged.time == op.time
+            && logged.removed == op.removed
+            && same_body;
         if same { Ok(()) } else { Err(ReplicaError::Equivocation { dot: op.dot }) }
-    }
-
-    pub(crate) fn clears(&self) -> &PendingClears {
-        &self.state.clears
     }
 }

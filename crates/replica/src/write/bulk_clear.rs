@@ -43,15 +43,14 @@ impl Replica {
         if cell_count < self.settings.bulk_clear_min || !self.snapshots.is_empty() {
             return Ok(false);
         }
-        let Some(scanned) = self.scan_covered(store, (key, &group), covered, cell_count / 3)?
-        else {
+        let Some(scanned) = self.scan_covered(store, key, &group, covered, cell_count / 3)? else {
             return Ok(false);
         };
 
         let mut survivors = Vec::new();
         for (column, bytes) in &scanned.others {
             let address = CellAddress { key, column };
-            let mut cell = decode_cell(bytes).map_err(|source| self.damaged("row", source))?;
+            let mut cell = self.decode_row(bytes)?;
             self.replace_cell(store, address, &cell, &Cell::default())?;
             if address.family().is_none_or(cells::Family::is_clearable) {
                 cell.live.retain(|version| !covered.contains(version.dot));
@@ -78,7 +77,8 @@ impl Replica {
     fn scan_covered(
         &self,
         store: &mut dyn Store,
-        (key, group): (KeyAddress<'_>, &[u8]),
+        key: KeyAddress<'_>,
+        group: &[u8],
         covered: &Clock,
         others_max: u64,
     ) -> Result<Option<Scanned>, ReplicaError> {

@@ -6,7 +6,7 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{Index, first_group, is_cell_column, put_group, scan_keys, successor};
+use crate::format::layout::{Index, first_group, group_of, is_cell_column, scan_keys, successor};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::write::pending_clears::Clear;
@@ -66,7 +66,7 @@ impl Replica {
             return Ok(());
         }
         for (cell, bytes) in self.pick_covered(store, clear, range)? {
-            let old = decode_cell(&bytes).map_err(|source| self.damaged("row", source))?;
+            let old = self.decode_row(&bytes)?;
             let mut new = old.clone();
             new.live.retain(|version| !clear.covered.contains(version.dot));
             self.replace_cell(store, cell.borrow(), &old, &new)?;
@@ -137,7 +137,7 @@ impl Replica {
                 return ScanControl::Continue;
             }
             match decode_cell(bytes) {
-                Ok(held) if is_covered(&held, &clear.covered) => {
+                Ok(stored) if is_covered(&stored, &clear.covered) => {
                     picked.push((cell.into(), bytes.to_vec()));
                 }
                 Ok(_) => {}
@@ -152,8 +152,7 @@ impl Replica {
             scan_keyspace(store, self.shard, clear.keyspace, &mut look)?;
         } else {
             let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
-            let mut group = Vec::new();
-            put_group(key, &mut group);
+            let group = group_of(key);
             let (first, last) = range.split_at(range.len() / 2);
             let from = Row { shard: self.shard, group: &group, column: first };
             store.scan_group(from, &mut |column, bytes| {

@@ -13,7 +13,6 @@ use cells::{
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
-use crate::format::decode_cell;
 use crate::format::layout::put_group;
 use crate::replica::Replica;
 
@@ -161,7 +160,7 @@ impl Replica {
         let Some(bytes) = store.get(at)? else { return Ok(Cell::default()) };
         row.clear();
         row.extend_from_slice(bytes);
-        decode_cell(row).map_err(|source| self.damaged("row", source))
+        self.decode_row(row)
     }
 }
 
@@ -169,8 +168,8 @@ impl Replica {
 /// another node's clock they may not have expired, and would reappear.
 fn supersede_expired(before: &Cell<'_>, now: Millis, removed: &mut Dots) {
     let mut live = before.live.iter();
-    let has_ended = live.clone().any(|version| version.is_expired(now));
-    if has_ended && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {
+    let has_expired = live.clone().any(|version| version.is_expired(now));
+    if has_expired && live.all(|one| one.is_expired(now) || removed.contains(&one.dot)) {
         removed.extend(before.live.iter().map(|version| version.dot));
         removed.sort_unstable();
         removed.dedup();

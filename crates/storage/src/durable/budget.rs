@@ -40,18 +40,10 @@ impl DurableStore {
             log_bytes: self.log.bytes(),
             table_bytes: self.tables.iter().map(|table| table.info.bytes()).sum(),
             table_count: self.tables.len(),
-            table_bytes_written: self.table_bytes_written,
             eviction_step_count: self.memtable.eviction_step_count(),
             disk_free_bytes: self.disk_free_bytes,
             is_disk_low: self.is_disk_low(),
         }
-    }
-
-    pub(super) fn admit_write(&mut self) -> Result<(), StoreError> {
-        if self.is_disk_low() {
-            return Err(StoreError::Full { what: "disk" });
-        }
-        Ok(())
     }
 
     /// Returns whether writes should stall because dirty rows exceed the memory budget.
@@ -113,11 +105,6 @@ impl DurableStore {
         }
         self.share_memory();
         Ok(())
-    }
-
-    /// Returns whether space is so low that replicated writes are refused too.
-    pub(super) fn is_disk_short(&self) -> bool {
-        self.disk_free_bytes < self.options.free_bytes_min / 2
     }
 
     pub(super) fn is_disk_low(&self) -> bool {

@@ -87,7 +87,7 @@ impl DurableStore {
         let age = self.next_age;
         self.next_age += 1;
         let writer =
-            TableWriter::new(self.hash_seed, (number, age, 0), self.memtable.changed_count());
+            TableWriter::new(self.hash_seed, number, age, 0, self.memtable.changed_count());
         let (log, states) = (self.log.checkpoint(), self.states.clone());
         let ranges = self.range_tombstones.ranges.clone();
         let left = self.owed_bytes.saturating_sub(self.worked_bytes);
@@ -185,7 +185,6 @@ impl DurableStore {
         let table = writer.finish();
         let info = table.as_ref().map(|table| table.info);
         if let Some(table) = table {
-            self.table_bytes_written += table.info.bytes();
             tables.insert(0, Arc::new(table));
         }
         let position = log.position;

@@ -4,31 +4,21 @@ use std::sync::Arc;
 
 use super::DurableStore;
 use super::last_lookup::LastLookup;
-use crate::checksummed::Copies;
+use crate::checksummed::{Copies, Found};
 use crate::disk::{Disk, LockOutcome, WithReserve};
-use crate::identity::{self, Identity};
+use crate::identity::Identity;
 use crate::log::Log;
-use crate::manifest::{self, Manifest};
+use crate::manifest::Manifest;
 use crate::memtable::{HashSeed, InTables, Memtable};
 use crate::options::Options;
 use crate::report::{Affected, Damage, Report};
 use crate::store::StoreError;
 use crate::table::{self, Cache, Table};
 
-/// The result of opening a store. The entries after the checkpoint follow through
-/// [`Store::replay`](crate::Store::replay).
-#[derive(Clone, Debug)]
-pub struct Recovery {
-    /// The state blob of each shard at the last checkpoint, by shard. A shard that was dropped
-    /// since is not among them.
-    pub states: Vec<(u16, Vec<u8>)>,
-    /// What recovery found.
-    pub report: Report,
-}
-
 impl DurableStore {
     /// Opens a directory, initializing it if it is empty. The identity file is best kept on another
-    /// disk, but may share the directory.
+    /// disk, but may share the directory. The entries after the checkpoint follow through
+    /// [`Store::replay`](crate::Store::replay).
     ///
     /// # Errors
     /// `Locked` when another process has it, `Foreign` when it is another cluster's or its parts do
@@ -38,7 +28,7 @@ impl DurableStore {
         disk: impl Disk + 'static,
         identity_disk: impl Disk + 'static,
         options: Options,
-    ) -> Result<(Self, Recovery), StoreError> {
+    ) -> Result<(Self, Report), StoreError> {
         let (disk, identity_disk) = (WithReserve::new(disk), WithReserve::new(identity_disk));
         Self::open_on(Box::new(disk), Box::new(identity_disk), options)
     }
@@ -47,14 +37,17 @@ impl DurableStore {
         mut disk: Box<dyn Disk>,
         mut identity_disk: Box<dyn Disk>,
         options: Options,
-    ) -> Result<(Self, Recovery), StoreError> {
+    ) -> Result<(Self, Report), StoreError> {
         let mut report = Report::default();
         let (mut identity, mut manifest) =
             lock_and_read(&mut *disk, &mut *identity_disk, &options, &mut report)?;
         let closed_at = identity.closed_at.take();
         identity.run = identity.run.max(manifest.run) + 1;
         identity.write(&mut *identity_disk)?;
-        begin_manifest(&mut manifest, identity.run, &mut *disk, &report)?;
+        if report.is_new {
+            manifest.run = identity.run;
+            manifest.write(&mut *disk)?;
+        }
         let tables = open_tables(&mut *disk, &manifest, &mut report)?;
         let (run, durable) = (identity.run, identity.durable);
         let opened = Log::open(&mut *disk, &options, run, &manifest.log, durable, &mut report)?;
@@ -95,7 +88,6 @@ impl DurableStore {
             manifest,
             checkpointing: None,
             compaction: None,
-            table_bytes_written: 0,
             dropped_bytes: None,
             turns_since_disk_check: 0,
             disk_free_bytes: u64::MAX,
@@ -105,9 +97,7 @@ impl DurableStore {
             store.range_tombstones.drop_shard(shard, store.next_age);
         }
         store.settle()?;
-        let states = store.states.iter().map(|(shard, state)| (*shard, state.to_vec()));
-        let recovery = Recovery { states: states.collect(), report };
-        Ok((store, recovery))
+        Ok((store, report))
     }
 
     /// Records in the identity file that this run has started its log.
@@ -116,20 +106,6 @@ impl DurableStore {
         self.identity.write(&mut *self.identity_disk)?;
         self.check_disk()
     }
-}
-
-/// Writes the manifest of a new directory.
-fn begin_manifest(
-    manifest: &mut Manifest,
-    run: u64,
-    disk: &mut dyn Disk,
-    report: &Report,
-) -> Result<(), StoreError> {
-    if !report.is_new {
-        return Ok(());
-    }
-    manifest.run = run;
-    manifest.write(disk)
 }
 
 /// Locks the directory and reads its identity and contents.
@@ -146,8 +122,8 @@ fn lock_and_read(
     let manifest = Manifest::read(disk)?;
     let found = Identity::read(identity_disk)?;
     let names = disk.list().map_err(failed)?;
-    let has_data = names.iter().any(|name| name.starts_with("log-"))
-        || !matches!(manifest, manifest::Found::Nothing);
+    let has_data =
+        names.iter().any(|name| name.starts_with("log-")) || !matches!(manifest, Found::Nothing);
     let mut identity = known_identity(found, options, has_data, report)?;
     let manifest = known_manifest(manifest, &identity, has_data, report)?;
     identity.store = manifest.store;
@@ -156,24 +132,24 @@ fn lock_and_read(
 }
 
 fn known_identity(
-    found: identity::Found,
+    found: Found<Identity>,
     options: &Options,
     has_data: bool,
     report: &mut Report,
 ) -> Result<Identity, StoreError> {
     let fresh = Identity { store: options.store, cluster: options.cluster, ..Identity::default() };
     let identity = match found {
-        identity::Found::Identity(identity, copies) => {
+        Found::Valid(identity, copies) => {
             if copies == Copies::One {
                 report.healed.push("identity".to_owned());
             }
             identity
         }
-        identity::Found::Damaged => {
+        Found::Damaged => {
             report.is_identity_lost = true;
             fresh
         }
-        identity::Found::Nothing => {
+        Found::Nothing => {
             report.is_identity_lost = has_data;
             fresh
         }
@@ -185,14 +161,14 @@ fn known_identity(
 }
 
 fn known_manifest(
-    found: manifest::Found,
+    found: Found<Manifest>,
     identity: &Identity,
     has_data: bool,
     report: &mut Report,
 ) -> Result<Manifest, StoreError> {
     let fresh = Manifest { store: identity.store, next_age: 1, ..Manifest::default() };
     let is_lost = match found {
-        manifest::Found::Manifest(manifest, copies) => {
+        Found::Valid(manifest, copies) => {
             if copies == Copies::One {
                 report.healed.push("manifest".to_owned());
             }
@@ -201,10 +177,10 @@ fn known_manifest(
                     what: "the identity file and the data belong to different stores",
                 });
             }
-            return Ok(*manifest);
+            return Ok(manifest);
         }
-        manifest::Found::Damaged => true,
-        manifest::Found::Nothing => has_data || identity.run_in_data > 0,
+        Found::Damaged => true,
+        Found::Nothing => has_data || identity.run_in_data > 0,
     };
     report.is_new = !is_lost;
     if is_lost {

@@ -75,7 +75,7 @@ pub fn leaves_trimmed(draft: &Draft) -> bool {
     draft.changes().iter().any(|change| change.column == TRIMMED && change.insert.is_some())
 }
 
-impl<R: ReadCells> Stream<'_, '_, R> {
+impl<R: ReadCells> Stream<'_, R> {
     /// Trims as if the entry `added` were already appended; returns how many are removed.
     pub fn trim(
         &mut self,
@@ -88,7 +88,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         let excess = match keep {
             Keep::Last(count) => length.saturating_sub(count),
             Keep::From(id) if id > self.header.last => length,
-            Keep::From(id) => self.count_below(id, (stored, limit))?,
+            Keep::From(id) => self.count_below(id, stored, limit)?,
         };
         let count = excess.min(limit);
         let beyond_step = self.header.removed_count.wrapping_add(count) % step.max(1);
@@ -112,17 +112,17 @@ impl<R: ReadCells> Stream<'_, '_, R> {
         let (mut dots, mut count) = (Clock::new(), 0);
         let mut range: Option<(EntryAddress, EntryAddress)> = None;
         let from = EntryAddress { id: StreamId::ZERO, node }.column();
-        self.cells.scan(self.key, &from, &mut |column, cell| {
+        self.cells.scan(&[], &from, |column, cell| {
             let place =
                 EntryAddress::of(column).filter(|place| place.node == node && place.id <= id);
-            let Some(place) = place else { return ReadControl::Stop };
+            let Some(place) = place else { return Ok(ReadControl::Stop) };
             cell.live.iter().for_each(|version| _ = dots.insert(version.dot));
             range.get_or_insert((place, place)).1 = place;
             count += 1;
-            if count < RECLAIMED_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop }
+            Ok(if count < RECLAIMED_COUNT_MAX { ReadControl::Continue } else { ReadControl::Stop })
         })?;
         if let Some((first, last)) = range {
-            draft.clear_range((&first.column(), &last.column()), dots);
+            draft.clear_range(&first.column(), &last.column(), dots);
         }
         trimmed.count = trimmed.count.saturating_sub(count);
         if count < RECLAIMED_COUNT_MAX {
@@ -161,7 +161,7 @@ impl<R: ReadCells> Stream<'_, '_, R> {
     }
 
     /// Counts the entries below an id, at least up to a limit, from whichever end is nearer.
-    fn count_below(&mut self, id: StreamId, (length, limit): (u64, u64)) -> Result<u64, TypeError> {
+    fn count_below(&mut self, id: StreamId, length: u64, limit: u64) -> Result<u64, TypeError> {
         let mut budget = REMOVED_COUNT_MAX;
         loop {
             let (below, _) = self.pass(Toward::Up, budget, |other| other < id)?;
