@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use placement::{
-    Incarnation, Member, MemberId, MemberState, Placement, PlacementVersion, Plan, Replication,
-    ShardCount, View, Weight,
+    Incarnation, Member, MemberId, MemberState, Placement, Plan, ShardCount, View, Weight,
 };
 
 use crate::Size;
@@ -136,9 +135,7 @@ impl Case {
 
     fn place(&self, view: &View) -> Placement {
         let shards = ShardCount::new(self.shards).expect("a power of two");
-        let replication = Replication::Same(COPIES);
-        Placement::compute(view, &replication, shards, PlacementVersion::V1)
-            .expect("the first version is known")
+        Placement::compute(view, COPIES, shards).expect("the first version is known")
     }
 
     /// A join, a leave and a replacement: what each moved, and the least.
@@ -158,9 +155,7 @@ impl Case {
         let mut replaced = left.clone();
         replaced.admit(Member { id: newcomer.id, ..gone.clone() }).expect("its id is new");
         let load = |placement: &Placement, id| u64::from(placement.loads()[&id]);
-        let moved = |then: &Placement| {
-            Plan::between(now, then).expect("the shards are the same").fetch_count()
-        };
+        let moved = |then: &Placement| Plan::between(now, then).fetch_count();
         let [joined, left, replaced] = [joined, left, replaced].map(|view| self.place(&view));
         // With no more members than copies no node is left to take the lost one's shards.
         let is_full = in_each <= usize::from(COPIES);

@@ -2,18 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use thiserror::Error;
-
-use crate::{MemberId, Placement, ShardCount, ShardId};
-
-/// Why two placements cannot be compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum PlanError {
-    /// Their shard counts differ.
-    #[error("{} shards cannot become {}", .0.get(), .1.get())]
-    ShardCountsDiffer(ShardCount, ShardCount),
-}
+use crate::{MemberId, Placement, ShardId};
 
 /// What changes for one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,13 +38,12 @@ pub struct Plan {
 impl Plan {
     /// Compares two placements.
     ///
-    /// # Errors
+    /// # Panics
     ///
     /// They have different numbers of shards.
-    pub fn between(old: &Placement, new: &Placement) -> Result<Self, PlanError> {
-        if old.shards() != new.shards() {
-            return Err(PlanError::ShardCountsDiffer(old.shards(), new.shards()));
-        }
+    #[must_use]
+    pub fn between(old: &Placement, new: &Placement) -> Self {
+        assert_eq!(old.shards(), new.shards(), "the number of shards never changes");
         let mut plan = Self::default();
         for (id, before) in old.loads() {
             plan.tallies.entry(id).or_default().before = before;
@@ -72,7 +60,7 @@ impl Plan {
                 plan.add(Move { shard, gains, losses });
             }
         }
-        Ok(plan)
+        plan
     }
 
     fn add(&mut self, one: Move) {
@@ -101,11 +89,5 @@ impl Plan {
     #[must_use]
     pub fn fetch_count(&self) -> u64 {
         self.tallies.values().map(|tally| u64::from(tally.gains)).sum()
-    }
-
-    /// Whether nothing moves.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.moves.is_empty()
     }
 }

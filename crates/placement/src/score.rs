@@ -12,8 +12,6 @@
 //! at `u` near 1, and within 0.00001 everywhere; hashes that order two nodes of one weight order
 //! their costs the same.
 
-use std::fmt;
-
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{MemberId, ShardId, Weight};
@@ -33,12 +31,6 @@ impl PlacementVersion {
 impl Default for PlacementVersion {
     fn default() -> Self {
         Self::V1
-    }
-}
-
-impl fmt::Display for PlacementVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v{}", self.0)
     }
 }
 

@@ -13,7 +13,7 @@ use std::fmt;
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::{Incarnation, Member, MemberId, MemberState, PlacementVersion};
+use crate::{Member, MemberId, MemberState, PlacementVersion};
 
 /// The hash of everything in a view but its epoch; the same on every machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,16 +67,6 @@ pub enum ViewError {
         now: MemberState,
         /// What was asked for.
         wanted: MemberState,
-    },
-    /// A new incarnation of a node needs a higher incarnation than all before.
-    #[error("{id} is at incarnation {}: {} is not newer", now.0, wanted.0)]
-    OldIncarnation {
-        /// The member.
-        id: MemberId,
-        /// Its incarnation.
-        now: Incarnation,
-        /// What was asked for.
-        wanted: Incarnation,
     },
 }
 
@@ -152,32 +142,6 @@ impl View {
             return Err(ViewError::Backwards { id, now: member.state, wanted: state });
         }
         Ok(self.merge_member(Member { state, ..member.clone() }))
-    }
-
-    /// Gives a member a new incarnation. It keeps its state: a member that was leaving when it
-    /// restarted is leaving still.
-    ///
-    /// # Errors
-    ///
-    /// There is no such member, it was removed, or the incarnation is not newer.
-    pub fn reincarnate(&mut self, id: MemberId, wanted: Incarnation) -> Result<(), ViewError> {
-        let member = self.get(id).filter(|member| !member.state.is_out());
-        let member = member.ok_or(ViewError::NotAMember(id))?;
-        if wanted <= member.incarnation {
-            return Err(ViewError::OldIncarnation { id, now: member.incarnation, wanted });
-        }
-        let _ = self.merge_member(Member { incarnation: wanted, ..member.clone() });
-        Ok(())
-    }
-
-    /// Moves on to a newer function of placement; an older one changes nothing.
-    pub fn advance_placement(&mut self, version: PlacementVersion) -> Change {
-        if version <= self.placement_version {
-            return Change::Nothing;
-        }
-        self.placement_version = version;
-        self.epoch = self.epoch.after(Change::Changed);
-        Change::Changed
     }
 
     /// Returns what is known of a member, removed or not.

@@ -292,7 +292,7 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
     };
     for moved in plan.moves().iter().filter(|moved| !moved.gains.is_empty()) {
         let shard = moved.shard.0;
-        let old = transition.old_table();
+        let old = &transition.old;
         let up_count = |owners: &[MemberId]| {
             let is_up = |id: &&MemberId| {
                 let node = NodeId(id.0);
@@ -302,7 +302,7 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
         };
         // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
         let all: Vec<MemberId> = old.owners(moved.shard).collect();
-        let homes = moved.gains.iter().filter_map(|id| transition.new_table().datacenter_of(*id));
+        let homes = moved.gains.iter().filter_map(|id| transition.new.datacenter_of(*id));
         let local = homes.map(|home| old.owners_in(moved.shard, home));
         let mut groups = local.chain([all.as_slice()]).filter(|group| !group.is_empty());
         if groups.any(|group| up_count(group) * 2 <= group.len()) {
@@ -321,7 +321,7 @@ fn elements_per_shard(cx: &Context) -> u64 {
 }
 
 fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
-    let (old, new) = (transition.old_table(), transition.new_table());
+    let (old, new) = (&transition.old, &transition.new);
     let fewest = |table: &Placement, datacenter: &str| {
         let counts = table.shards().shards().map(|shard| table.owners_in(shard, datacenter).len());
         counts.min().unwrap_or(0)

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use causality::NodeId;
 use cells::types::History;
-use placement::{Change, MemberId, Placement, Replication, ShardCount, ShardId, Transition, View};
+use placement::{Change, MemberId, Placement, ShardCount, ShardId, Transition, View};
 
 use super::levels::{Owner, OwnerStatus, Owners};
 use crate::config::Config;
@@ -25,7 +25,7 @@ const BEFORE_COUNT_MAX: usize = 16;
 pub(crate) struct Topology {
     me: NodeId,
     shards: ShardCount,
-    replication: Replication,
+    copies: u8,
     present: Transition,
     /// Earlier views that other nodes may still use.
     before: Vec<Earlier>,
@@ -64,16 +64,16 @@ struct Row {
 impl Topology {
     /// Computes the owners by a view.
     pub(crate) fn new(config: &Config, view: &View) -> Result<Self, String> {
-        let Config { me, shard_count, replication, coordination, .. } = *config;
+        let Config { me, shard_count, replication: copies, coordination, .. } = *config;
         let shards = ShardCount::new(u32::from(shard_count)).map_err(|error| error.to_string())?;
-        let replication = Replication::Same(replication);
-        let present = compute(view, &replication, shards)?;
-        let base = Arc::clone(present.old_table());
+        let present =
+            Transition::compute(view, copies, shards).map_err(|error| error.to_string())?;
+        let base = Arc::clone(&present.old);
         let mut topology = Self {
             base,
             me,
             shards,
-            replication,
+            copies,
             present,
             before: Vec::new(),
             long_absent: BTreeSet::new(),
@@ -91,7 +91,7 @@ impl Topology {
 
     /// Adopts another view. The previous one counts until its owners have adopted a later one.
     pub(crate) fn adopt_view(&mut self, view: &View) -> Result<(), String> {
-        let next = compute(view, &self.replication, self.shards)?;
+        let next = self.transition(view)?;
         let last = std::mem::replace(&mut self.present, next);
         self.keep_before(last, view);
         Ok(())
@@ -99,7 +99,7 @@ impl Topology {
 
     /// Also counts the owners in an earlier view, which some nodes may still use.
     pub(crate) fn add_earlier_view(&mut self, earlier: &View, view: &View) -> Result<(), String> {
-        let earlier = compute(earlier, &self.replication, self.shards)?;
+        let earlier = self.transition(earlier)?;
         self.keep_before(earlier, view);
         Ok(())
     }
@@ -151,9 +151,7 @@ impl Topology {
 
     /// Returns the change that a view would bring about from what is owned today.
     pub(crate) fn change_to(&self, view: &View) -> Result<Transition, String> {
-        let next = compute(view, &self.replication, self.shards)?;
-        let (old, new) = (self.present.old_table().clone(), next.new_table().clone());
-        Transition::between(old, new).map_err(|error| error.to_string())
+        Ok(Transition { old: Arc::clone(&self.present.old), new: self.transition(view)?.new })
     }
 
     /// Whether other nodes can ever have written to this node's data.
@@ -215,9 +213,8 @@ impl Topology {
 
     /// The candidates for a shard's fallback nodes in a node's datacenter, best first.
     pub(crate) fn successors(&self, shard: u16, node: NodeId) -> Vec<NodeId> {
-        let table = self.present.old_table();
         let Some(datacenter) = self.datacenters.get(&node) else { return Vec::new() };
-        let successors = table.successors(ShardId(shard), datacenter);
+        let successors = self.present.old.successors(ShardId(shard), datacenter).into_iter();
         successors.map(|member| NodeId(member.0)).collect()
     }
 
@@ -258,22 +255,26 @@ impl Topology {
 
     /// The owners once the current membership change is complete.
     pub(crate) fn final_owners(&self, shard: u16) -> Vec<NodeId> {
-        nodes(self.present.new_table(), shard)
+        nodes(&self.present.new, shard)
     }
 
     /// Sets the base view: the last under which every owner was bootstrapped.
     pub(crate) fn set_base(&mut self, base: &View) -> Result<(), String> {
-        self.base = Arc::clone(compute(base, &self.replication, self.shards)?.old_table());
+        self.base = self.transition(base)?.old;
         Ok(())
     }
 
     /// The owners before the current change, and those in the base view.
     pub(crate) fn earlier_owners(&self, shard: u16) -> Vec<NodeId> {
-        let mut owners = nodes(self.present.old_table(), shard);
+        let mut owners = nodes(&self.present.old, shard);
         owners.extend(nodes(&self.base, shard));
         owners.sort_unstable();
         owners.dedup();
         owners
+    }
+
+    fn transition(&self, view: &View) -> Result<Transition, String> {
+        Transition::compute(view, self.copies, self.shards).map_err(|error| error.to_string())
     }
 
     fn row(&self, shard: u16) -> &Row {
@@ -343,7 +344,7 @@ impl Topology {
         are_of_use: &mut [bool],
     ) -> Row {
         let tables = |one: &Transition| {
-            [one.old_table(), one.new_table()].map(|table| {
+            [&one.old, &one.new].map(|table| {
                 let mut owners: Vec<Owner> = nodes(table, shard).into_iter().map(owner).collect();
                 owners.sort_by_key(|owner| owner.node);
                 owners
@@ -370,7 +371,7 @@ impl Topology {
         }
         everyone.sort_unstable();
         everyone.dedup();
-        let readers = nodes(self.present.old_table(), shard).into_iter().map(owner).collect();
+        let readers = nodes(&self.present.old, shard).into_iter().map(owner).collect();
         let all: Owners = everyone.iter().copied().map(owner).collect();
         let others = all.iter().filter(|owner| owner.node != self.me).copied().collect();
         Row { readers, sets, everyone, all, others, candidates: Vec::new() }
@@ -393,13 +394,4 @@ fn nodes_in(owners: &[Owner]) -> impl Iterator<Item = NodeId> {
 /// The owners of a shard by a table.
 fn nodes(table: &Placement, shard: u16) -> Vec<NodeId> {
     table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect()
-}
-
-fn compute(
-    view: &View,
-    replication: &Replication,
-    shards: ShardCount,
-) -> Result<Transition, String> {
-    let version = view.placement_version();
-    Transition::compute(view, replication, shards, version).map_err(|error| error.to_string())
 }

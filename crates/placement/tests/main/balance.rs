@@ -1,6 +1,6 @@
 //! No member owns much more than its share.
 
-use placement::{Member, Placement, PlacementVersion, Replication, ShardCount, View, Weight};
+use placement::{Member, Placement, ShardCount, View, Weight};
 
 use crate::cluster::{self, place};
 
@@ -40,11 +40,10 @@ fn from_3_to_100_members_the_fullest_is_within_12_percent_of_the_mean() {
 /// Larger clusters need more shards: at a mean of three per member, some member owns four or more.
 #[test]
 fn hundreds_of_members_are_as_even_with_more_shards() {
-    let version = PlacementVersion::V1;
     for (count, shards) in [(300, 4_096), (1_000, 16_384)] {
         let view = cluster::even(&mut fastrand::Rng::with_seed(count as u64), count, 10);
         let shards = ShardCount::new(shards).unwrap();
-        let many = Placement::compute(&view, &Replication::Same(3), shards, version).unwrap();
+        let many = Placement::compute(&view, 3, shards).unwrap();
         check(&view, &many, &format!("{count} members"));
         let few = place(&view);
         let mean = (3 * 1_024) as f64 / count as f64;

@@ -1,9 +1,6 @@
 //! Generators for uniform and random clusters.
 
-use placement::{
-    Incarnation, Member, MemberId, MemberState, Placement, PlacementVersion, Replication,
-    ShardCount, View, Weight,
-};
+use placement::{Incarnation, Member, MemberId, MemberState, Placement, ShardCount, View, Weight};
 
 /// A test's seeds: its default number, or more with `STARLING_SEEDS`.
 pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
@@ -56,6 +53,5 @@ pub(crate) fn any(rng: &mut fastrand::Rng) -> View {
 
 /// Three copies in each datacenter, of the usual number of shards.
 pub(crate) fn place(view: &View) -> Placement {
-    let version = PlacementVersion::V1;
-    Placement::compute(view, &Replication::Same(3), ShardCount::default(), version).unwrap()
+    Placement::compute(view, 3, ShardCount::default()).unwrap()
 }

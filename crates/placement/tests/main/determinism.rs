@@ -1,9 +1,9 @@
 //! Equal views give equal tables: in every order of arrival, build and platform.
 
 use placement::{
-    Incarnation, Member, MemberState, Placement, PlacementVersion, Replication, ShardCount,
-    TableHash, View, ViewHash, Weight,
+    Incarnation, Member, MemberState, Placement, ShardCount, ShardId, View, ViewHash, Weight,
 };
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::cluster::{self, place};
 
@@ -17,22 +17,7 @@ fn the_order_of_arrival_does_not_matter() {
         let other = View::restore(members, view.placement_version(), Default::default());
         assert_eq!(view.hash(), other.hash(), "seed {seed}");
         assert_eq!(place(&view), place(&other), "seed {seed}");
-        assert_eq!(place(&view).hash(), place(&other).hash(), "seed {seed}");
     }
-}
-
-#[test]
-fn different_tables_have_different_hashes() {
-    let view = cluster::even(&mut fastrand::Rng::with_seed(1), 6, 3);
-    let table = |copies, shards| {
-        let shards = ShardCount::new(shards).unwrap();
-        let version = PlacementVersion::V1;
-        Placement::compute(&view, &Replication::Same(copies), shards, version).unwrap().hash()
-    };
-    let mut hashes = vec![table(3, 64), table(2, 64), table(3, 32), place(&View::default()).hash()];
-    hashes.sort_unstable();
-    hashes.dedup();
-    assert_eq!(hashes.len(), 4);
 }
 
 /// A fixed cluster with mixed states, racks and weights.
@@ -58,26 +43,37 @@ fn fixed_view() -> View {
     view
 }
 
+/// Hashes the owners in some datacenters, each by a table of its own.
+fn hash(tables: &[(&str, Placement)]) -> u64 {
+    let shards = tables[0].1.shards();
+    let mut hasher = Xxh3::new();
+    hasher.update(b"placement 1\x01\x00");
+    hasher.update(&shards.get().to_le_bytes());
+    for (name, table) in tables {
+        hasher.update(&(name.len() as u64).to_le_bytes());
+        hasher.update(name.as_bytes());
+        hasher.update(&(table.owners_in(ShardId(0), name).len() as u64).to_le_bytes());
+        let owners = shards.shards().flat_map(|shard| table.owners_in(shard, name));
+        owners.for_each(|owner| hasher.update(&owner.0.to_le_bytes()));
+    }
+    hasher.digest()
+}
+
 /// These numbers never change: a build that fails here would disagree with running clusters about
-/// ownership. A better function is a new [`PlacementVersion`], beside this one.
+/// ownership. A better function is a new `PlacementVersion`, beside this one.
 #[test]
 fn version_1_matches_its_golden_table() {
     let view = fixed_view();
     assert_eq!(view.hash(), ViewHash(0x8413_153d_0db0_abb0));
-    let version = PlacementVersion::V1;
-    let replication = Replication::PerDatacenter(
-        [("north".to_owned(), 3), ("south".to_owned(), 2)].into_iter().collect(),
-    );
-    let compute = |shards| {
-        let shards = ShardCount::new(shards).unwrap();
-        Placement::compute(&view, &replication, shards, version).unwrap()
+    let tables = |shards| {
+        let table = |copies| Placement::compute(&view, copies, ShardCount::new(shards).unwrap());
+        [("north", table(3).unwrap()), ("south", table(2).unwrap())]
     };
-    assert_eq!(compute(1_024).hash(), TableHash(0xc4d5_cb69_9f15_8d36));
-    assert_eq!(compute(16_384).hash(), TableHash(0xe2fa_0634_9498_4bf7));
+    assert_eq!(hash(&tables(1_024)), 0xc4d5_cb69_9f15_8d36);
+    assert_eq!(hash(&tables(16_384)), 0xe2fa_0634_9498_4bf7);
     let owners = |shard| {
-        let table = compute(1_024);
-        let owners = table.owners(placement::ShardId(shard)).map(|id| id.0);
-        owners.collect::<Vec<_>>()
+        let of = |(name, table): (&str, Placement)| table.owners_in(ShardId(shard), name).to_vec();
+        tables(1_024).map(of).concat().iter().map(|id| id.0).collect::<Vec<_>>()
     };
     assert_eq!(owners(0), [676_001, 1, 16_001, 361_001, 1_225_001]);
     assert_eq!(owners(1_023), [144_001, 1, 1_444_001, 441_001, 1_521_001]);
@@ -91,5 +87,5 @@ fn version_1_matches_its_golden_table_with_tight_racks() {
         let rack = format!("r{}", id % 4);
         view.admit(Member { rack, ..cluster::member(id) }).unwrap();
     }
-    assert_eq!(place(&view).hash(), TableHash(0x178e_2653_01aa_acc4));
+    assert_eq!(hash(&[("dc0", place(&view))]), 0x178e_2653_01aa_acc4);
 }

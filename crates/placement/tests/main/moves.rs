@@ -1,9 +1,6 @@
 //! A membership change moves close to the minimum number of shards.
 
-use placement::{
-    Member, MemberId, MemberState, Placement, PlacementVersion, Plan, Replication, ShardCount,
-    View, Weight,
-};
+use placement::{Member, MemberId, MemberState, Placement, Plan, ShardCount, View, Weight};
 
 use crate::cluster;
 
@@ -30,8 +27,7 @@ impl Ratios {
 }
 
 fn place(view: &View, shards: u32) -> Placement {
-    let (shards, version) = (ShardCount::new(shards).unwrap(), PlacementVersion::V1);
-    Placement::compute(view, &Replication::Same(3), shards, version).unwrap()
+    Placement::compute(view, 3, ShardCount::new(shards).unwrap()).unwrap()
 }
 
 fn any_id(rng: &mut fastrand::Rng, view: &View) -> MemberId {
@@ -50,13 +46,13 @@ fn join_and_leave(count: usize, rack_count: usize, shards: u32, seed: u64) -> [(
     let id = newcomer.id;
     more.admit(newcomer).unwrap();
     let with_newcomer = place(&more, shards);
-    let join = Plan::between(&now, &with_newcomer).unwrap();
+    let join = Plan::between(&now, &with_newcomer);
     assert_eq!(join.tallies()[&id].gains, with_newcomer.loads()[&id]);
 
     let gone = any_id(&mut rng, &view);
     let mut less = view.clone();
     let _ = less.advance(gone, MemberState::Removed).unwrap();
-    let leave = Plan::between(&now, &place(&less, shards)).unwrap();
+    let leave = Plan::between(&now, &place(&less, shards));
     let join_least = with_newcomer.loads()[&id];
     [(join.fetch_count(), join_least), (leave.fetch_count(), now.loads()[&gone])]
 }
@@ -113,7 +109,7 @@ fn a_change_of_weight_moves_about_the_difference() {
         let mut changed = view.clone();
         let _ = changed.merge_member(heavier);
         let (now, then) = (place(&view, 1_024), place(&changed, 1_024));
-        let plan = Plan::between(&now, &then).unwrap();
+        let plan = Plan::between(&now, &then);
         all.add(plan.fetch_count(), then.loads()[&id] - now.loads()[&id]);
     }
     all.report("twice the weight, 5 to 40 members, 1,024 shards");
@@ -129,7 +125,7 @@ fn unrelated_changes_move_no_shard_in_a_datacenter() {
         let id = rng.u32(..);
         let mut changed = view.clone();
         let _ = changed.merge_member(Member { weight: Weight(0), ..cluster::member(id) });
-        assert_eq!(place(&view, 256).hash(), place(&changed, 256).hash(), "seed {seed}");
+        assert_eq!(place(&view, 256), place(&changed, 256), "seed {seed}");
 
         let _ = changed.merge_member(Member {
             datacenter: "dc1".to_owned(),

@@ -3,19 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{
-    Incarnation, Member, MemberId, MemberState, Placement, PlacementError, PlacementVersion,
-    Replication, ShardCount, ShardId, View, Weight,
+    Epoch, Incarnation, Member, MemberId, MemberState, Placement, PlacementError, PlacementVersion,
+    ShardCount, ShardId, View, Weight,
 };
 
 use crate::cluster::{self, place};
-
-fn any_replication(rng: &mut fastrand::Rng) -> Replication {
-    if rng.bool() {
-        return Replication::Same(rng.u8(0..6));
-    }
-    let named = (0..rng.u8(0..4)).map(|index| (format!("dc{index}"), rng.u8(0..6)));
-    Replication::PerDatacenter(named.collect())
-}
 
 /// The number of members in each rack.
 fn racks<'a>(members: &[&'a Member]) -> BTreeMap<&'a str, usize> {
@@ -34,24 +26,23 @@ fn per_rack_min(members: &[&Member], copies: usize) -> usize {
 }
 
 /// Checks every row of a table against the members that may be in it.
-fn check(seed: u64, view: &View, replication: &Replication, placement: &Placement) {
+fn check(seed: u64, view: &View, wanted: u8, placement: &Placement) {
     let mut eligible: BTreeMap<&str, Vec<&Member>> = BTreeMap::new();
     for member in view.members().filter(|member| member.state.owns_now() && member.weight.0 > 0) {
         eligible.entry(&member.datacenter).or_default().push(member);
     }
-    eligible.retain(|name, _| replication.copies_in(name) > 0);
+    eligible.retain(|_, _| wanted > 0);
     assert!(placement.datacenters().eq(eligible.keys().copied()), "seed {seed}");
     for shard in placement.shards().shards() {
-        for (name, owners) in placement.owners_by_datacenter(shard) {
-            let here = &eligible[name];
-            let copies = here.len().min(usize::from(replication.copies_in(name)));
+        for (name, here) in &eligible {
+            let owners = placement.owners_in(shard, name);
+            let copies = here.len().min(usize::from(wanted));
             let members: Vec<&Member> = owners.iter().map(|id| view.get(*id).unwrap()).collect();
             assert!(members.iter().all(|member| here.contains(member)), "seed {seed}");
             let distinct: BTreeSet<MemberId> = owners.iter().copied().collect();
             assert_eq!((owners.len(), distinct.len()), (copies, copies), "seed {seed} {shard}");
             let most = racks(&members).into_values().max().unwrap_or(0);
             assert_eq!(most, per_rack_min(here, copies), "seed {seed} {shard}: racks");
-            assert_eq!(owners, placement.owners_in(shard, name));
         }
     }
 }
@@ -61,11 +52,10 @@ fn owners_are_distinct_members_in_distinct_racks_wherever_there_are_enough() {
     for seed in cluster::seeds(300) {
         let mut rng = fastrand::Rng::with_seed(seed);
         let view = cluster::any(&mut rng);
-        let replication = any_replication(&mut rng);
+        let copies = rng.u8(0..6);
         let shards = ShardCount::new(1 << rng.u32(0..9)).unwrap();
-        let version = view.placement_version();
-        let placement = Placement::compute(&view, &replication, shards, version).unwrap();
-        check(seed, &view, &replication, &placement);
+        let placement = Placement::compute(&view, copies, shards).unwrap();
+        check(seed, &view, copies, &placement);
     }
 }
 
@@ -76,18 +66,12 @@ fn all_placement_queries_are_consistent() {
         let placement = place(&view);
         let loads = placement.loads();
         for member in view.members() {
-            let shards: Vec<ShardId> = placement.shards_of(member.id).collect();
-            assert_eq!(shards.len(), loads.get(&member.id).map_or(0, |&load| load as usize));
-            assert!(shards.is_sorted());
-            for shard in placement.shards().shards() {
-                let is_owner = shards.binary_search(&shard).is_ok();
-                assert_eq!(placement.is_owner(shard, member.id), is_owner, "seed {seed}");
-            }
+            let owned = placement.shards().shards().filter(|at| placement.is_owner(*at, member.id));
+            assert_eq!(owned.count(), loads.get(&member.id).map_or(0, |&load| load as usize));
             let home = placement.datacenter_of(member.id);
             assert_eq!(home.is_some(), loads.contains_key(&member.id));
             assert!(home.is_none_or(|home| home == member.datacenter));
         }
-        assert!(placement.members().collect::<BTreeSet<_>>().iter().eq(loads.keys()));
     }
 }
 
@@ -96,9 +80,7 @@ fn all_placement_queries_are_consistent() {
 fn owners_and_successors_are_in_the_order_of_preference() {
     let shards = ShardCount::default();
     let view = cluster::even(&mut fastrand::Rng::with_seed(3), 30, 4);
-    let place = |copies| {
-        Placement::compute(&view, &Replication::Same(copies), shards, PlacementVersion::V1).unwrap()
-    };
+    let place = |copies| Placement::compute(&view, copies, shards).unwrap();
     let (placement, full) = (place(3), place(30));
     let mut first_choices = 0;
     for shard in shards.shards() {
@@ -107,7 +89,7 @@ fn owners_and_successors_are_in_the_order_of_preference() {
         let (own, others): (Vec<MemberId>, Vec<MemberId>) =
             order.iter().copied().partition(|id| owners.contains(id));
         assert_eq!((order.len(), owners), (30, own.as_slice()), "{shard}");
-        assert!(placement.successors(shard, "dc0").eq(others), "{shard}");
+        assert_eq!(placement.successors(shard, "dc0"), others, "{shard}");
         first_choices += u32::from(owners[0] == order[0]);
     }
     assert!(first_choices > 900, "only {first_choices} shards have their first choice");
@@ -119,10 +101,9 @@ fn queries_for_unknown_shards_members_and_datacenters_are_empty() {
     let beyond = ShardId(placement.shards().get());
     assert_eq!(placement.owners(beyond).count(), 0);
     assert_eq!(placement.owners(ShardId(u16::MAX)).count(), 0);
-    assert_eq!(placement.successors(beyond, "dc0").count(), 0);
-    assert_eq!(placement.successors(ShardId(0), "elsewhere").count(), 0);
+    assert_eq!(placement.successors(beyond, "dc0").len(), 0);
+    assert_eq!(placement.successors(ShardId(0), "elsewhere").len(), 0);
     assert!(placement.owners_in(ShardId(0), "elsewhere").is_empty());
-    assert_eq!(placement.shards_of(MemberId(0)).count(), 0);
     assert_eq!(placement.datacenter_of(MemberId(0)), None);
 
     let empty = place(&View::default());
@@ -149,7 +130,7 @@ fn incarnations_do_not_matter() {
     let view = cluster::even(&mut fastrand::Rng::with_seed(1), 9, 3);
     let mut restarted = view.clone();
     for member in view.members() {
-        restarted.reincarnate(member.id, Incarnation(7)).unwrap();
+        let _ = restarted.merge_member(Member { incarnation: Incarnation(7), ..member.clone() });
     }
     assert_ne!(view.hash(), restarted.hash());
     assert_eq!(place(&view), place(&restarted));
@@ -159,7 +140,7 @@ fn incarnations_do_not_matter() {
 fn unknown_placement_versions_are_refused() {
     let version = PlacementVersion(2);
     let refused =
-        Placement::compute(&View::default(), &Replication::Same(3), ShardCount::default(), version);
+        Placement::compute(&View::restore([], version, Epoch(0)), 3, ShardCount::default());
     let error = refused.unwrap_err();
     assert_eq!(error, PlacementError::UnknownVersion(version));
     assert_eq!(error.to_string(), "this build cannot compute placements of version 2");

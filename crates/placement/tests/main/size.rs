@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use placement::{Member, Placement, PlacementVersion, Replication, ShardCount, ShardId, View};
+use placement::{Member, Placement, ShardCount, ShardId, View};
 
 use crate::cluster;
 
@@ -29,8 +29,7 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 
 fn compute(view: &View, shards: u32) -> (Placement, Duration) {
     let shards = ShardCount::new(shards).unwrap();
-    let version = PlacementVersion::V1;
-    timed(|| Placement::compute(view, &Replication::Same(3), shards, version).unwrap())
+    timed(|| Placement::compute(view, 3, shards).unwrap())
 }
 
 /// The bounds are far above what is measured, as tests share machines and are hardly optimised.
@@ -50,7 +49,7 @@ fn large_tables_are_compact_and_fast_to_compute() {
     let (table, took) = compute(&view, 1_024);
     println!("3 copies, 1000 members in one datacenter, 1024 shards: {took:?}");
     let (found, took) = timed(|| {
-        let fallback_nodes = |shard| table.successors(ShardId(shard), "dc0").take(3).count();
+        let fallback_nodes = |shard| table.successors(ShardId(shard), "dc0").iter().take(3).count();
         (0..1_024).map(fallback_nodes).sum::<usize>()
     });
     println!("three successors of 1000 members: {:?}", took / 1_024);

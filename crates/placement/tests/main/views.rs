@@ -60,7 +60,7 @@ fn hashes_are_equal_exactly_when_contents_are() {
             Epoch(99),
         );
         assert_eq!(again.hash(), a.hash(), "seed {seed}");
-        let _ = again.advance_placement(PlacementVersion(9));
+        let _ = again.merge(&View::restore([], PlacementVersion(9), Epoch(0)));
         assert_ne!(again.hash(), a.hash(), "seed {seed}");
     }
 }
@@ -87,12 +87,11 @@ fn every_change_is_reported_and_raises_the_epoch() {
             let before = view.clone();
             let other = any_view(&mut rng);
             let change = match rng.u8(0..3) {
-                0 => view.merge(&other),
-                1 => other
+                0 | 1 => view.merge(&other),
+                _ => other
                     .members()
                     .next()
                     .map_or(Change::Nothing, |first| view.merge_member(first.clone())),
-                _ => view.advance_placement(other.placement_version()),
             };
             let is_changed = content(&view) != content(&before);
             assert_eq!(change == Change::Changed, is_changed, "seed {seed}");
@@ -140,27 +139,19 @@ fn removed_members_stay_removed_and_their_ids_taken() {
     assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(MemberId(5))));
     let reborn = Member { incarnation: Incarnation(u32::MAX), ..member(5) };
     assert_eq!(view.merge_member(reborn), Change::Nothing);
-    assert_eq!(
-        view.reincarnate(MemberId(5), Incarnation(9)),
-        Err(ViewError::NotAMember(MemberId(5)))
-    );
+
     assert_eq!(view.get(MemberId(5)).unwrap().state, MemberState::Removed);
 }
 
 #[test]
-fn states_advance_and_incarnations_grow() {
+fn states_only_advance() {
     let id = MemberId(5);
     let mut view = View::default();
     assert_eq!(view.advance(id, MemberState::Active), Err(ViewError::NotAMember(id)));
-    assert_eq!(view.reincarnate(id, Incarnation(2)), Err(ViewError::NotAMember(id)));
     view.admit(member(5)).unwrap();
     assert_eq!(view.advance(id, MemberState::Leaving), Ok(Change::Changed));
     let backwards = view.advance(id, MemberState::Active).unwrap_err();
     assert_eq!(backwards.to_string(), "n5 is leaving and cannot become active");
-    view.reincarnate(id, Incarnation(2)).unwrap();
-    assert_eq!(view.get(id).unwrap().state, MemberState::Leaving, "a restart keeps the state");
-    let old = view.reincarnate(id, Incarnation(2)).unwrap_err();
-    assert_eq!(old.to_string(), "n5 is at incarnation 2: 2 is not newer");
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Clock, NodeId};
-use placement::{MemberState, Placement, Replication, ShardCount, ShardId, View, ViewHash};
+use placement::{MemberState, Placement, ShardCount, ShardId, View, ViewHash};
 
 use super::{Checker, Shown};
 use crate::describe;
@@ -131,11 +131,9 @@ impl Transfers {
 
 /// The owners of a shard by a view; computed independently of the nodes.
 fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, String> {
-    let copies = Replication::Same(world.setup.replication);
     let count =
         ShardCount::new(u32::from(world.setup.shards)).map_err(|error| error.to_string())?;
-    let version = view.placement_version();
-    let table = Placement::compute(view, &copies, count, version);
+    let table = Placement::compute(view, world.setup.replication, count);
     let table = table.map_err(|error| error.to_string())?;
     Ok(table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect())
 }
