@@ -21,28 +21,16 @@ pub struct Config {
     pub round_interval: Millis,
     /// How many random peers a round contacts.
     pub fanout: usize,
-    /// How many unknown peers a round also contacts, so that a joiner soon knows which are alive.
-    pub greet_count_max: usize,
 
     /// Time between two probes, each of one peer; also how long a probe may take in all.
     pub probe_interval: Millis,
     /// After how long without an answer other peers are asked to probe too.
     pub probe_timeout: Millis,
-    /// How many other peers are asked.
-    pub relay_count: usize,
-    /// How many probes a node executes for others at one time.
-    pub relay_open_max: usize,
-    /// How far bad local health may stretch the two times above: up to this many times more.
-    pub health_max: u32,
 
     /// The shortest suspicion: base + per doubling * log2(nodes).
     pub suspicion_base: Millis,
     /// See [`Config::suspicion_base`].
     pub suspicion_per_doubling: Millis,
-    /// An unconfirmed suspicion lasts this many times the shortest.
-    pub suspicion_stretch: u32,
-    /// How many further accusers shorten a suspicion to its shortest.
-    pub confirmation_count: usize,
 
     /// The bound of every message sent.
     pub message_bytes_max: usize,
@@ -71,16 +59,10 @@ impl Config {
             cluster,
             round_interval: Millis(1_000),
             fanout: 3,
-            greet_count_max: 16,
             probe_interval: Millis(1_000),
             probe_timeout: Millis(500),
-            relay_count: 3,
-            relay_open_max: 256,
-            health_max: 8,
             suspicion_base: Millis(4_200),
             suspicion_per_doubling: Millis(100),
-            suspicion_stretch: 2,
-            confirmation_count: 3,
             message_bytes_max: 16 << 10,
             // Under heavy loss there is a rumour about every node, and the one that refutes a
             // failure must not be delayed. They take a quarter of a message, when there are any.
@@ -107,9 +89,6 @@ impl Config {
         }
         if self.fanout == 0 || self.node_count_max == 0 || self.key_count_max == 0 {
             return Err(ConfigError::CountZero);
-        }
-        if self.suspicion_stretch == 0 || self.confirmation_count >= message::ACCUSER_COUNT_MAX {
-            return Err(ConfigError::Suspicion);
         }
         if self.message_bytes_max > MESSAGE_BYTES_HARD_MAX {
             return Err(ConfigError::MessageTooLarge);
@@ -152,9 +131,6 @@ pub enum ConfigError {
     /// The fanout, the peer limit or the key limit is zero.
     #[error("fanout, node count and key count must not be zero")]
     CountZero,
-    /// The stretch is a factor, and an accuser list must hold all confirming nodes.
-    #[error("suspicion needs a stretch of at least 1 and fewer confirmations than accusers kept")]
-    Suspicion,
     /// Receivers drop such messages unread.
     #[error("messages above {MESSAGE_BYTES_HARD_MAX} bytes are never read")]
     MessageTooLarge,
@@ -183,8 +159,6 @@ mod tests {
         check(|c| c.round_interval = Millis(0), Err(ConfigError::IntervalZero));
         check(|c| c.probe_timeout = Millis(1_000), Err(ConfigError::ProbeTimeout));
         check(|c| c.fanout = 0, Err(ConfigError::CountZero));
-        check(|c| c.suspicion_stretch = 0, Err(ConfigError::Suspicion));
-        check(|c| c.confirmation_count = 8, Err(ConfigError::Suspicion));
         check(
             |c| c.message_bytes_max = MESSAGE_BYTES_HARD_MAX + 1,
             Err(ConfigError::MessageTooLarge),

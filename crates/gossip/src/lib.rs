@@ -5,8 +5,8 @@
 //! al., 2002, with Lifeguard: Dadgar et al., 2018) probes, suspects, and lets the accused refute.
 //!
 //! [`Gossip`] is a machine without a clock, a socket or a thread: [`Gossip::handle`] takes an
-//! event and pushes what must be done into an [`Outbox`]; [`Gossip::next_deadline`] says when it
-//! wants to be woken. The same seed and the same events give the same outputs.
+//! event and pushes each [`Output`] onto a list; [`Gossip::next_deadline`] says when it wants to be
+//! woken. The same seed and the same events give the same outputs.
 //!
 //! Invariants: only a node writes its own map; one generation per node, the newest, is kept; a
 //! removed node is never added again; a node without heartbeats is not alive; liveness never
@@ -15,25 +15,23 @@
 //! Left to others: addresses, bytes on the wire, what the values mean, and membership itself.
 
 mod config;
+mod event;
 mod ids;
-mod introspect;
 mod liveness;
 mod machine;
 mod message;
-mod outbox;
 mod store;
 mod timers;
 
 pub use config::{Config, ConfigError, MESSAGE_BYTES_HARD_MAX};
+pub use event::{Event, Output};
 pub use ids::{
     ClusterHash, Generation, Heartbeat, Identity, Incarnation, Millis, NodeId, ProbeId, StateHash,
     Version,
 };
-pub use introspect::{Counters, NodeReport, Snapshot};
 pub use liveness::Liveness;
 pub use machine::Gossip;
 pub use message::{
     ACCUSER_COUNT_MAX, Body, Claim, Delta, Digest, Entry, Key, Message, Page, Rumor, Start, Value,
 };
-pub use outbox::{Event, Outbox, Output, Refusal};
 pub use store::WriteError;

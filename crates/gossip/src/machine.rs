@@ -1,7 +1,7 @@
 //! The machine: state, deadlines and the one entry for events.
 //!
 //! Each concern has its file: `receive` dispatches messages, `reconcile` runs rounds and exchanges,
-//! `detect` detects failures. None of them touches anything but this state and the outbox.
+//! `detect` detects failures. None of them touches anything but this state and the outputs.
 
 mod detect;
 mod receive;
@@ -13,13 +13,12 @@ use std::collections::BTreeSet;
 use reconcile::pick;
 
 use crate::config::{Config, ConfigError};
+use crate::event::{Event, Output};
 use crate::ids::{
     Generation, Heartbeat, Identity, Incarnation, Millis, NodeId, StateHash, Version,
 };
-use crate::introspect::{Counters, NodeReport, Snapshot};
 use crate::liveness::{Health, Liveness, Peers, Probe, Relays, Rumors};
-use crate::message::{Body, Key, Message, Value};
-use crate::outbox::{Event, Outbox, Output};
+use crate::message::{Body, Digest, Key, Message, Value};
 use crate::store::{Contents, Store, WriteError};
 use crate::timers::{Timer, Timers};
 
@@ -44,7 +43,6 @@ pub struct Gossip {
     urgent_after: Millis,
     /// The highest conflicting generation seen under this node's id; reported once.
     taken: Option<Generation>,
-    counters: Counters,
 }
 
 impl Gossip {
@@ -65,12 +63,11 @@ impl Gossip {
             peers: Peers::default(),
             removed: BTreeSet::new(),
             rumors: Rumors::default(),
-            health: Health::new(config.health_max),
+            health: Health::default(),
             probe: None,
-            relays: Relays::new(config.relay_open_max),
+            relays: Relays::default(),
             urgent_after: now,
             taken: None,
-            counters: Counters::default(),
             config,
         };
         // Jitter, so that nodes that start together do not stay in lockstep.
@@ -84,14 +81,14 @@ impl Gossip {
     /// Handles an event, fires the due timers, and pushes the outputs to `out`.
     ///
     /// Time that goes backwards is taken as standing still.
-    pub fn handle(&mut self, now: Millis, event: Event, out: &mut Outbox) {
+    pub fn handle(&mut self, now: Millis, event: Event, out: &mut Vec<Output>) {
         self.now = self.now.max(now);
         self.absorb_stall();
         match event {
             Event::Woken => {}
             Event::Received(message) => self.receive(message, out),
-            Event::PeerAdded(node) => self.add_peer(node, out),
-            Event::PeerRemoved(node) => self.remove_peer(node, out),
+            Event::PeerAdded(node) => self.add_peer(node),
+            Event::PeerRemoved(node) => self.remove_peer(node),
         }
         // Bounded by the count, since a saturated deadline would be due again at once.
         for _ in 0..self.timers.count() {
@@ -155,39 +152,24 @@ impl Gossip {
         self.store.hash()
     }
 
-    /// All this node knows; costs a copy of the table of peers.
+    /// Every known peer, by id, with how much of its map is held here.
+    pub fn peers(&self) -> impl Iterator<Item = (NodeId, Option<Digest>)> {
+        self.peers.nodes().map(|node| (node, self.store.published(node)))
+    }
+
+    /// The local health score: zero is healthy, more stretches this node's probes.
     #[must_use]
-    pub fn snapshot(&self) -> Snapshot {
-        Snapshot {
-            identity: self.me,
-            incarnation: self.incarnation,
-            heartbeat: self.heartbeat,
-            health: self.health.score(),
-            state_hash: self.store.hash(),
-            rumor_count: self.rumors.len(),
-            nodes: self.peers.iter().map(|(node, _)| self.report(node)).collect(),
-            counters: self.counters,
-        }
+    pub const fn health(&self) -> u32 {
+        self.health.score()
     }
 
-    fn report(&self, node: NodeId) -> NodeReport {
-        let peer = self.peers.get(node).expect("callers report peers of the table");
-        let contents = self.store.contents(node);
-        NodeReport {
-            node,
-            generation: peer.generation,
-            liveness: peer.status.liveness(),
-            since: peer.since,
-            heard_at: peer.heard_at,
-            incarnation: peer.incarnation,
-            heartbeat: peer.heartbeat,
-            version: contents.map_or(Version(0), |contents| contents.version),
-            floor: contents.map_or(Version(0), |contents| contents.floor),
-            key_count: contents.map_or(0, |contents| contents.live().count()),
-        }
+    /// How many rumours wait to be passed on.
+    #[must_use]
+    pub fn rumor_count(&self) -> usize {
+        self.rumors.len()
     }
 
-    fn fire(&mut self, timer: Timer, out: &mut Outbox) {
+    fn fire(&mut self, timer: Timer, out: &mut Vec<Output>) {
         match timer {
             Timer::Round => self.run_round(out),
             Timer::Probe => self.run_probe(out),
@@ -220,11 +202,10 @@ impl Gossip {
             peer.delay_suspicion(late);
         }
         self.health.worsen();
-        self.counters.stalls += 1;
     }
 
     /// Sends a message with piggybacked rumours, including any claim against the receiver.
-    fn send(&mut self, to: NodeId, body: Body, out: &mut Outbox) {
+    fn send(&mut self, to: NodeId, body: Body, out: &mut Vec<Output>) {
         let mut rumors: Vec<_> = self.claim_against(to).into_iter().collect();
         let node_count = self.node_count();
         rumors.extend(self.rumors.pick(to, self.config.rumor_count_max, node_count));
@@ -238,14 +219,12 @@ impl Gossip {
         };
         let bytes = message.size_estimate();
         assert!(bytes <= self.config.message_bytes_max, "every body is packed to its bound");
-        self.counters.messages_sent += 1;
-        self.counters.bytes_sent += bytes as u64;
         out.push(Output::Send { to, message });
     }
 
     /// Sends urgent rumours to a few peers immediately. At most once per probe timeout, so that a
     /// mass failure or a faulty peer cannot cause a message storm.
-    fn broadcast_urgent(&mut self, out: &mut Outbox) {
+    fn broadcast_urgent(&mut self, out: &mut Vec<Output>) {
         if self.now < self.urgent_after {
             return;
         }
@@ -261,7 +240,7 @@ impl Gossip {
     }
 
     /// Reports a conflicting use of this node's id, once per generation.
-    fn report_id_conflict(&mut self, seen: Identity, out: &mut Outbox) {
+    fn report_id_conflict(&mut self, seen: Identity, out: &mut Vec<Output>) {
         if self.taken < Some(seen.generation) {
             self.taken = Some(seen.generation);
             out.push(Output::IdentityTaken { seen });

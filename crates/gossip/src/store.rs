@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::config::Config;
 use crate::ids::{Identity, Millis, NodeId, StateHash, Version};
-use crate::message::{Delta, Key};
+use crate::message::{Delta, Digest, Key};
 pub use own::WriteError;
 pub(crate) use record::Contents;
 use record::{Bounds, Record};
@@ -97,6 +97,13 @@ impl Store {
     /// Returns a node's published map.
     pub(crate) fn contents(&self, node: NodeId) -> Option<&Contents> {
         self.records.get(&node).map(|record| &record.published)
+    }
+
+    /// Returns the position of a node's published map.
+    pub(crate) fn published(&self, node: NodeId) -> Option<Digest> {
+        let Record { generation, published, .. } = self.records.get(&node)?;
+        let identity = Identity { node, generation: *generation };
+        Some(Digest { identity, version: published.version, floor: published.floor })
     }
 
     /// Changes a record and keeps the hash and the order of changes in step with it.

@@ -8,7 +8,7 @@ mod traffic;
 
 use gossip::{
     Body, ClusterHash, Config, Event, Generation, Gossip, Heartbeat, Identity, Incarnation,
-    Liveness, Message, Millis, NodeId, Outbox, Output,
+    Liveness, Message, Millis, NodeId, Output,
 };
 
 pub(crate) use opinions::Opinions;
@@ -65,7 +65,7 @@ pub(crate) struct Cluster {
     pub(crate) traffic: Traffic,
     /// The watched writer, and when each other node learned of its change.
     watched: Option<(NodeId, Vec<u64>)>,
-    outbox: Outbox,
+    outbox: Vec<Output>,
 }
 
 impl Cluster {
@@ -80,7 +80,7 @@ impl Cluster {
             opinions: Opinions::new(count),
             traffic: Traffic::default(),
             watched: None,
-            outbox: Outbox::new(),
+            outbox: Vec::new(),
         };
         for at in 0..count {
             let seed = cluster.rng.u64(..);
@@ -126,7 +126,7 @@ impl Cluster {
                 let event = Event::Received(message);
                 sim_node.handle(Millis(START_MS), event, &mut self.outbox);
             }
-            self.outbox.drain().for_each(drop);
+            self.outbox.clear();
             assert_eq!(
                 sim_node.liveness(node(other)),
                 Liveness::Alive,
@@ -215,7 +215,7 @@ impl Cluster {
     fn give(&mut self, at: usize, event: Event) {
         let mut outbox = std::mem::take(&mut self.outbox);
         self.nodes[at].gossip.handle(Millis(self.now), event, &mut outbox);
-        for output in outbox.drain() {
+        for output in outbox.drain(..) {
             self.take(at, output);
         }
         self.outbox = outbox;
@@ -234,7 +234,6 @@ impl Cluster {
                     learned.push(self.now);
                 }
             }
-            Output::Met(_) | Output::Refused { .. } => {}
             Output::IdentityTaken { seen } => panic!("unexpected identity conflict: {seen:?}"),
         }
     }

@@ -5,9 +5,7 @@ use cells::{Family, OwnedOp};
 use codec::{put_slice, put_varint};
 use decoders::put_part;
 use fastrand::Rng;
-use gossip::{
-    ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, NodeId, Outbox, Output,
-};
+use gossip::{ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, NodeId, Output};
 use placement::{
     Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewHash, Weight,
 };
@@ -127,7 +125,7 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
         let config = gossip::Config::new(ClusterHash(9));
         let mut machine = Gossip::new(Millis(0), config, me, u64::from(node)).unwrap();
         machine.set("view", &[node.to_le_bytes()[0]; 9]).unwrap();
-        machine.handle(Millis(0), Event::PeerAdded(NodeId(peer)), &mut Outbox::new());
+        machine.handle(Millis(0), Event::PeerAdded(NodeId(peer)), &mut Vec::new());
         machine
     };
     let mut machines = [machine(1, 2), machine(2, 1)];
@@ -135,12 +133,12 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
     for turn in 0..40 {
         let now = Millis(turn * 700);
         for at in 0..2 {
-            let mut out = Outbox::new();
+            let mut out = Vec::new();
             machines[at].handle(now, Event::Woken, &mut out);
             let mut to = 1 - at;
             while let Some(message) = first_message(&mut out) {
                 said.push(message.clone());
-                out = Outbox::new();
+                out = Vec::new();
                 machines[to].handle(now, Event::Received(message), &mut out);
                 to = 1 - to;
             }
@@ -196,8 +194,8 @@ fn roster(rng: &mut Rng) -> Roster {
 }
 
 /// The first message of a turn; the rest are dropped.
-fn first_message(out: &mut Outbox) -> Option<Message> {
-    out.drain().find_map(|output| match output {
+fn first_message(out: &mut Vec<Output>) -> Option<Message> {
+    out.drain(..).find_map(|output| match output {
         Output::Send { message, .. } => Some(message),
         _ => None,
     })

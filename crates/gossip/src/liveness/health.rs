@@ -5,17 +5,15 @@
 
 use crate::ids::Millis;
 
-#[derive(Debug)]
+/// Bad health stretches probes up to this many times more.
+const SCORE_MAX: u32 = 8;
+
+#[derive(Debug, Default)]
 pub(crate) struct Health {
     score: u32,
-    score_max: u32,
 }
 
 impl Health {
-    pub(crate) const fn new(score_max: u32) -> Self {
-        Self { score: 0, score_max }
-    }
-
     /// A probe was answered in time.
     pub(crate) const fn improve(&mut self) {
         self.score = self.score.saturating_sub(1);
@@ -24,7 +22,7 @@ impl Health {
     /// A probe failed that even the relays did not answer for, a claim had to be refuted, or this
     /// node slept past its deadlines.
     pub(crate) fn worsen(&mut self) {
-        self.score = (self.score + 1).min(self.score_max);
+        self.score = (self.score + 1).min(SCORE_MAX);
     }
 
     pub(crate) fn stretch(&self, span: Millis) -> Millis {
@@ -44,12 +42,12 @@ mod tests {
 
     #[test]
     fn the_score_stays_within_its_bounds() {
-        let mut health = Health::new(2);
+        let mut health = Health::default();
         health.improve();
         assert_eq!(health.stretch(Millis(10)), Millis(10));
-        for _ in 0..5 {
+        for _ in 0..12 {
             health.worsen();
         }
-        assert_eq!((health.score(), health.stretch(Millis(10))), (2, Millis(30)));
+        assert_eq!((health.score(), health.stretch(Millis(10))), (8, Millis(90)));
     }
 }

@@ -51,10 +51,6 @@ pub(crate) struct Peer {
     pub(crate) heartbeat: Option<Heartbeat>,
     /// The latest announcement that was passed on.
     pub(crate) announced: Option<(Incarnation, Heartbeat)>,
-    /// When a message came from the node itself.
-    pub(crate) heard_at: Option<Millis>,
-    /// When the status last changed.
-    pub(crate) since: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -80,7 +76,7 @@ impl Status {
 }
 
 impl Peer {
-    const fn new(origin: Origin, generation: Option<Generation>, now: Millis) -> Self {
+    const fn new(origin: Origin, generation: Option<Generation>) -> Self {
         Self {
             origin,
             generation,
@@ -88,8 +84,6 @@ impl Peer {
             incarnation: Incarnation(0),
             heartbeat: None,
             announced: None,
-            heard_at: None,
-            since: now,
         }
     }
 
@@ -115,14 +109,8 @@ impl Peer {
 }
 
 impl Peers {
-    pub(crate) fn insert(
-        &mut self,
-        node: NodeId,
-        origin: Origin,
-        generation: Option<Generation>,
-        now: Millis,
-    ) {
-        let older = self.table.insert(node, Peer::new(origin, generation, now));
+    pub(crate) fn insert(&mut self, node: NodeId, origin: Origin, generation: Option<Generation>) {
+        let older = self.table.insert(node, Peer::new(origin, generation));
         assert!(older.is_none(), "a peer is inserted once");
         list_insert(&mut self.unknown, node);
     }
@@ -134,10 +122,10 @@ impl Peers {
     }
 
     /// Resets a peer's state for a newer generation.
-    pub(crate) fn restart(&mut self, node: NodeId, generation: Generation, now: Millis) {
+    pub(crate) fn restart(&mut self, node: NodeId, generation: Generation) {
         let older = self.remove(node).expect("callers restart peers of the table");
         assert!(older.generation < Some(generation), "generations only rise");
-        self.insert(node, older.origin, Some(generation), now);
+        self.insert(node, older.origin, Some(generation));
     }
 
     /// Sets a status. Returns whether the liveness changed.
@@ -145,7 +133,6 @@ impl Peers {
         &mut self,
         node: NodeId,
         status: Status,
-        now: Millis,
         rng: &mut fastrand::Rng,
     ) -> bool {
         let peer = self.table.get_mut(&node).expect("callers change peers of the table");
@@ -154,7 +141,6 @@ impl Peers {
         if before == after {
             return false;
         }
-        peer.since = now;
         list_remove(self.list(before), node);
         list_insert(self.list(after), node);
         let is_new_target = !is_reachable(before) && is_reachable(after);
@@ -195,8 +181,8 @@ impl Peers {
         self.table.get(&node)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (NodeId, &Peer)> {
-        self.table.iter().map(|(node, peer)| (*node, peer))
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.table.keys().copied()
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{Identity, NodeId, ProbeId};
 
+/// How many probes a node executes for others at one time.
+const RELAYS_MAX: usize = 256;
+
 /// The probe this node waits for.
 #[derive(Debug)]
 pub(crate) struct Probe {
@@ -14,17 +17,6 @@ pub(crate) struct Probe {
     pub(crate) target: Identity,
     /// Relays that were asked to probe and have not reported the target unreachable.
     pub(crate) relays_silent: BTreeSet<NodeId>,
-}
-
-impl Probe {
-    pub(crate) const fn new(id: ProbeId, target: Identity) -> Self {
-        Self { id, target, relays_silent: BTreeSet::new() }
-    }
-
-    /// Whether the failure may be this node's own: a relay did not answer either.
-    pub(crate) fn is_doubtful(&self) -> bool {
-        !self.relays_silent.is_empty()
-    }
 }
 
 /// A probe on behalf of another node.
@@ -35,20 +27,15 @@ pub(crate) struct Relayed {
     pub(crate) target: NodeId,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Relays {
     open: BTreeMap<ProbeId, Relayed>,
-    open_max: usize,
 }
 
 impl Relays {
-    pub(crate) const fn new(open_max: usize) -> Self {
-        Self { open: BTreeMap::new(), open_max }
-    }
-
     /// Opens a relay unless the table is full.
     pub(crate) fn open(&mut self, id: ProbeId, relayed: Relayed) -> bool {
-        if self.open.len() >= self.open_max || self.open.contains_key(&id) {
+        if self.open.len() >= RELAYS_MAX || self.open.contains_key(&id) {
             return false;
         }
         self.open.insert(id, relayed);
@@ -68,15 +55,14 @@ impl Relays {
 
 #[cfg(test)]
 mod tests {
-    use super::{Relayed, Relays};
+    use super::{RELAYS_MAX, Relayed, Relays};
     use crate::ids::{NodeId, ProbeId};
 
     #[test]
     fn relays_are_bounded_and_answered_by_their_target_only() {
         let relayed = Relayed { origin: NodeId(1), origin_probe: ProbeId(7), target: NodeId(2) };
-        let mut relays = Relays::new(1);
-        assert!(relays.open(ProbeId(1), relayed));
-        assert!(!relays.open(ProbeId(2), relayed));
+        let mut relays = Relays::default();
+        assert_eq!((0..999).filter(|id| relays.open(ProbeId(*id), relayed)).count(), RELAYS_MAX);
         assert_eq!(relays.close_answered(ProbeId(1), NodeId(3)), None);
         assert_eq!(relays.close_answered(ProbeId(1), NodeId(2)), Some(relayed));
         assert_eq!(relays.close(ProbeId(1)), None);

@@ -9,6 +9,13 @@ use crate::config::Config;
 use crate::ids::{Millis, NodeId};
 use crate::message::ACCUSER_COUNT_MAX;
 
+/// An unconfirmed suspicion lasts this many times the shortest.
+const STRETCH: u64 = 2;
+
+/// How many further accusers shorten a suspicion to its shortest.
+const CONFIRMATION_COUNT: usize = 3;
+const _: () = assert!(CONFIRMATION_COUNT < ACCUSER_COUNT_MAX, "a rumour names all accusers");
+
 /// An open suspicion.
 #[derive(Clone, Debug)]
 pub(crate) struct Suspicion {
@@ -65,9 +72,8 @@ impl SuspicionTimes {
         let scaled = config.suspicion_per_doubling.times(doublings).0 >> FRACTION_BITS;
         let shortest = config.suspicion_base.plus(Millis(scaled));
         // In a cluster of three only one other can confirm; of two, none.
-        let confirmations = config.confirmation_count.min(node_count.saturating_sub(2));
-        let longest = shortest.times(u64::from(config.suspicion_stretch));
-        assert!(confirmations < ACCUSER_COUNT_MAX, "the settings were checked");
+        let confirmations = CONFIRMATION_COUNT.min(node_count.saturating_sub(2));
+        let longest = shortest.times(STRETCH);
         Self { shortest, longest, confirmations }
     }
 

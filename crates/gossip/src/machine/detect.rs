@@ -4,33 +4,38 @@
 //! any sign of life it is suspected, told so, and has time to refute. Rumours and timers on all
 //! nodes then agree that it is down, and only a later incarnation of its own brings it back.
 
+use std::collections::BTreeSet;
+
 use super::Gossip;
 use super::reconcile::pick;
+use crate::event::Output;
 use crate::ids::{Heartbeat, Identity, Incarnation, Millis, NodeId, ProbeId};
 use crate::liveness::{Probe, Relayed, Status, Suspicion, SuspicionTimes};
 use crate::message::{Body, Claim, Rumor};
-use crate::outbox::{Outbox, Output};
 use crate::timers::Timer;
+
+/// How many other peers are asked to probe a peer that has not answered.
+const RELAY_COUNT: usize = 3;
 
 impl Gossip {
     /// Ends the probe in flight, if it is still unanswered, and starts the next.
-    pub(super) fn run_probe(&mut self, out: &mut Outbox) {
+    pub(super) fn run_probe(&mut self, out: &mut Vec<Output>) {
         self.conclude_probe(out);
         let period = self.health.stretch(self.config.probe_interval);
         self.timers.set(Timer::Probe, self.now.plus(period));
         let Some(target) = self.peers.next_target(&mut self.rng) else { return };
         let id = self.new_probe_id();
-        self.probe = Some(Probe::new(id, target));
+        self.probe = Some(Probe { id, target, relays_silent: BTreeSet::new() });
         let timeout = self.health.stretch(self.config.probe_timeout);
         self.timers.set(Timer::ProbeRelays, self.now.plus(timeout));
         self.send(target.node, Body::Ping { probe: id }, out);
     }
 
-    fn conclude_probe(&mut self, out: &mut Outbox) {
+    fn conclude_probe(&mut self, out: &mut Vec<Output>) {
         self.timers.clear(Timer::ProbeRelays);
         let Some(probe) = self.probe.take() else { return };
-        self.counters.probes_failed += 1;
-        if probe.is_doubtful() {
+        // If a relay did not answer either, the failure may be this node's own.
+        if !probe.relays_silent.is_empty() {
             self.health.worsen();
         }
         let Some(peer) = self.peers.get(probe.target.node) else { return };
@@ -40,12 +45,12 @@ impl Gossip {
         }
     }
 
-    pub(super) fn ask_relays(&mut self, out: &mut Outbox) {
+    pub(super) fn ask_relays(&mut self, out: &mut Vec<Output>) {
         let Some(Probe { id, target, .. }) = self.probe else { return };
         // One more than needed, in case the target is drawn.
-        let mut relays = pick(&mut self.rng, self.peers.reachable(), self.config.relay_count + 1);
+        let mut relays = pick(&mut self.rng, self.peers.reachable(), RELAY_COUNT + 1);
         relays.retain(|node| *node != target.node);
-        relays.truncate(self.config.relay_count);
+        relays.truncate(RELAY_COUNT);
         for node in &relays {
             self.send(*node, Body::Relay { probe: id, target: target.node }, out);
         }
@@ -54,7 +59,7 @@ impl Gossip {
         }
     }
 
-    pub(super) fn on_pong(&mut self, sender: Identity, id: ProbeId, out: &mut Outbox) {
+    pub(super) fn on_pong(&mut self, sender: Identity, id: ProbeId, out: &mut Vec<Output>) {
         if self.probe.as_ref().is_some_and(|probe| (probe.id, probe.target) == (id, sender)) {
             self.succeed();
         }
@@ -74,8 +79,9 @@ impl Gossip {
         &mut self,
         id: ProbeId,
         target: Identity,
-        (incarnation, heartbeat): (Incarnation, Heartbeat),
-        out: &mut Outbox,
+        incarnation: Incarnation,
+        heartbeat: Heartbeat,
+        out: &mut Vec<Output>,
     ) {
         if self.probe.as_ref().is_some_and(|probe| (probe.id, probe.target) == (id, target)) {
             self.succeed();
@@ -101,7 +107,7 @@ impl Gossip {
         origin: Identity,
         origin_probe: ProbeId,
         target: NodeId,
-        out: &mut Outbox,
+        out: &mut Vec<Output>,
     ) {
         if self.peers.get(target).is_none() {
             return;
@@ -116,7 +122,7 @@ impl Gossip {
         }
     }
 
-    pub(super) fn give_up_relay(&mut self, id: ProbeId, out: &mut Outbox) {
+    pub(super) fn give_up_relay(&mut self, id: ProbeId, out: &mut Vec<Output>) {
         if let Some(relayed) = self.relays.close(id) {
             let body = Body::Unreached { probe: relayed.origin_probe };
             self.answer_origin(relayed, body, out);
@@ -124,7 +130,7 @@ impl Gossip {
     }
 
     /// Answers the node that asked for a relay, unless it was removed in the meantime.
-    fn answer_origin(&mut self, relayed: Relayed, body: Body, out: &mut Outbox) {
+    fn answer_origin(&mut self, relayed: Relayed, body: Body, out: &mut Vec<Output>) {
         if self.peers.get(relayed.origin).is_some() {
             self.send(relayed.origin, body, out);
         }
@@ -136,7 +142,7 @@ impl Gossip {
         subject: Identity,
         incarnation: Incarnation,
         accusers: &[NodeId],
-        out: &mut Outbox,
+        out: &mut Vec<Output>,
     ) {
         let times = SuspicionTimes::new(&self.config, self.node_count());
         let Some(peer) = self.peers.get_mut(subject.node) else { return };
@@ -173,7 +179,7 @@ impl Gossip {
     }
 
     /// The suspect did not refute in time.
-    pub(super) fn declare_down(&mut self, node: NodeId, out: &mut Outbox) {
+    pub(super) fn declare_down(&mut self, node: NodeId, out: &mut Vec<Output>) {
         let Some(peer) = self.peers.get(node) else { return };
         let (Status::Suspect(_), Some(generation)) = (&peer.status, peer.generation) else {
             return;
@@ -185,7 +191,7 @@ impl Gossip {
     }
 
     /// Shows by a later incarnation that a claim about this node is wrong.
-    pub(super) fn refute(&mut self, claimed: Incarnation, out: &mut Outbox) {
+    pub(super) fn refute(&mut self, claimed: Incarnation, out: &mut Vec<Output>) {
         if claimed < self.incarnation {
             return;
         }
@@ -193,17 +199,21 @@ impl Gossip {
             return self.report_id_conflict(self.me, out);
         };
         self.incarnation = Incarnation(later);
-        self.counters.refutations += 1;
         self.health.worsen();
         self.announce();
         self.broadcast_urgent(out);
     }
 
     /// Changes a peer's status and reports it if that matters outside.
-    pub(super) fn change_status(&mut self, identity: Identity, status: Status, out: &mut Outbox) {
+    pub(super) fn change_status(
+        &mut self,
+        identity: Identity,
+        status: Status,
+        out: &mut Vec<Output>,
+    ) {
         let liveness = status.liveness();
         self.timers.clear(Timer::Suspicion(identity.node));
-        if self.peers.set_status(identity.node, status, self.now, &mut self.rng) {
+        if self.peers.set_status(identity.node, status, &mut self.rng) {
             out.push(Output::LivenessChanged { identity, liveness });
         }
     }

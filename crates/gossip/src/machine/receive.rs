@@ -1,23 +1,19 @@
 //! Handles incoming messages: their sender, claims and requests.
 //!
-//! Messages are untrusted: each is applied, ignored or counted as dropped.
+//! Messages are untrusted: each is applied or dropped.
 
 use super::Gossip;
-use super::roster::Discovery;
 use crate::config::MESSAGE_BYTES_HARD_MAX;
+use crate::event::Output;
 use crate::ids::{Heartbeat, Identity, Incarnation};
 use crate::liveness::{Liveness, Status};
 use crate::message::{ACCUSER_COUNT_MAX, Body, Claim, Message, Rumor};
-use crate::outbox::Outbox;
 
 impl Gossip {
-    pub(super) fn receive(&mut self, message: Message, out: &mut Outbox) {
+    pub(super) fn receive(&mut self, message: Message, out: &mut Vec<Output>) {
         let sender = message.sender;
         if !self.admit(&message, out) {
             return;
-        }
-        if let Some(peer) = self.peers.get_mut(sender.node) {
-            peer.heard_at = Some(self.now);
         }
         self.on_heartbeat(sender, message.incarnation, message.heartbeat, out);
         let incarnation_before = self.incarnation;
@@ -39,36 +35,22 @@ impl Gossip {
         }
     }
 
-    /// Returns whether to process a message, and counts drops by reason.
-    fn admit(&mut self, message: &Message, out: &mut Outbox) -> bool {
-        let bytes = message.size_estimate();
-        self.counters.messages_received += 1;
-        self.counters.bytes_received += bytes as u64;
-        if message.cluster != self.config.cluster {
-            self.counters.dropped_foreign += 1;
-            return false;
-        }
-        if bytes > MESSAGE_BYTES_HARD_MAX {
-            self.counters.dropped_oversized += 1;
+    /// Returns whether to process a message.
+    fn admit(&mut self, message: &Message, out: &mut Vec<Output>) -> bool {
+        let is_oversized = message.size_estimate() > MESSAGE_BYTES_HARD_MAX;
+        if message.cluster != self.config.cluster || is_oversized {
             return false;
         }
         if message.sender.node == self.me.node {
-            self.counters.dropped_stale += 1;
             if message.sender.generation >= self.me.generation {
                 self.report_id_conflict(message.sender, out);
             }
             return false;
         }
-        match self.discover(message.sender, out) {
-            Discovery::Current => return true,
-            Discovery::Stale => self.counters.dropped_stale += 1,
-            Discovery::Removed => self.counters.dropped_removed += 1,
-            Discovery::Full => self.counters.dropped_full += 1,
-        }
-        false
+        self.discover(message.sender, out)
     }
 
-    fn answer(&mut self, sender: Identity, body: Body, out: &mut Outbox) -> Option<Body> {
+    fn answer(&mut self, sender: Identity, body: Body, out: &mut Vec<Output>) -> Option<Body> {
         match body {
             Body::Syn { hash, page: None } => self.answer_hash(hash),
             Body::Syn { hash: _, page: Some(page) } => self.answer_page(page, out),
@@ -90,7 +72,7 @@ impl Gossip {
                 None
             }
             Body::Relayed { probe, target, incarnation, heartbeat } => {
-                self.on_relayed(probe, target, (incarnation, heartbeat), out);
+                self.on_relayed(probe, target, incarnation, heartbeat, out);
                 None
             }
             Body::Unreached { probe } => {
@@ -107,7 +89,7 @@ impl Gossip {
         identity: Identity,
         incarnation: Incarnation,
         heartbeat: Heartbeat,
-        out: &mut Outbox,
+        out: &mut Vec<Output>,
     ) {
         let Some(peer) = self.peers.get_mut(identity.node) else { return };
         let before = peer.status.liveness();
@@ -123,11 +105,11 @@ impl Gossip {
         }
     }
 
-    fn on_rumor(&mut self, rumor: Rumor, out: &mut Outbox) {
+    fn on_rumor(&mut self, rumor: Rumor, out: &mut Vec<Output>) {
         if rumor.subject.node == self.me.node {
             return self.on_claim_about_self(&rumor, out);
         }
-        if self.discover(rumor.subject, out) != Discovery::Current {
+        if !self.discover(rumor.subject, out) {
             return;
         }
         match rumor.claim {
@@ -140,7 +122,7 @@ impl Gossip {
         }
     }
 
-    fn on_alive(&mut self, rumor: Rumor, heartbeat: Heartbeat, out: &mut Outbox) {
+    fn on_alive(&mut self, rumor: Rumor, heartbeat: Heartbeat, out: &mut Vec<Output>) {
         let Rumor { subject, incarnation, .. } = rumor;
         self.on_heartbeat(subject, incarnation, heartbeat, out);
         let Some(peer) = self.peers.get_mut(subject.node) else { return };
@@ -155,7 +137,7 @@ impl Gossip {
         }
     }
 
-    fn on_down(&mut self, rumor: Rumor, out: &mut Outbox) {
+    fn on_down(&mut self, rumor: Rumor, out: &mut Vec<Output>) {
         let Some(peer) = self.peers.get_mut(rumor.subject.node) else { return };
         let is_news = match peer.status {
             Status::Down => rumor.incarnation > peer.incarnation,
@@ -171,7 +153,7 @@ impl Gossip {
         }
     }
 
-    fn on_claim_about_self(&mut self, rumor: &Rumor, out: &mut Outbox) {
+    fn on_claim_about_self(&mut self, rumor: &Rumor, out: &mut Vec<Output>) {
         if rumor.subject.generation > self.me.generation {
             return self.report_id_conflict(rumor.subject, out);
         }

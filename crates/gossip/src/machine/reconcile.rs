@@ -1,10 +1,9 @@
 //! Rounds and exchanges: hashes first, lists only where they differ, deltas only where needed.
 
 use super::Gossip;
-use super::roster::Discovery;
+use crate::event::Output;
 use crate::ids::{NodeId, StateHash};
 use crate::message::{Body, Claim, Delta, Digest, Page, Rumor};
-use crate::outbox::{Outbox, Output};
 use crate::store::Applied;
 use crate::timers::Timer;
 
@@ -13,11 +12,13 @@ use crate::timers::Timer;
 /// own.
 const ANNOUNCING_ROUNDS: [u64; 3] = [1, 4, 7];
 
+/// How many unknown peers a round also contacts, so that a joiner soon knows which are alive.
+const GREET_COUNT_MAX: usize = 16;
+
 impl Gossip {
-    pub(super) fn run_round(&mut self, out: &mut Outbox) {
+    pub(super) fn run_round(&mut self, out: &mut Vec<Output>) {
         self.timers.set(Timer::Round, self.now.plus(self.config.round_interval));
         self.heartbeat.0 += 1;
-        self.counters.rounds += 1;
         if ANNOUNCING_ROUNDS.contains(&self.heartbeat.0) {
             self.announce();
         }
@@ -25,7 +26,7 @@ impl Gossip {
         for node in self.pick_partners() {
             self.send(node, Body::Syn { hash, page: None }, out);
         }
-        let greeted = pick(&mut self.rng, self.peers.unknown(), self.config.greet_count_max);
+        let greeted = pick(&mut self.rng, self.peers.unknown(), GREET_COUNT_MAX);
         for node in greeted {
             let probe = self.new_probe_id();
             self.send(node, Body::Ping { probe }, out);
@@ -53,15 +54,13 @@ impl Gossip {
     pub(super) fn answer_hash(&mut self, theirs: StateHash) -> Option<Body> {
         let hash = self.store.hash();
         if hash == theirs {
-            self.counters.exchanges_equal += 1;
             return None;
         }
-        self.counters.exchanges_different += 1;
         let page = self.store.page(&mut self.rng, self.config.body_bytes_max());
         Some(Body::Syn { hash, page: Some(page) })
     }
 
-    pub(super) fn answer_page(&mut self, mut page: Page, out: &mut Outbox) -> Option<Body> {
+    pub(super) fn answer_page(&mut self, mut page: Page, out: &mut Vec<Output>) -> Option<Body> {
         let ahead = page.digests.iter().find(|digest| self.is_ahead_of_me(digest));
         if let Some(digest) = ahead {
             self.report_id_conflict(digest.identity, out);
@@ -79,7 +78,7 @@ impl Gossip {
         (!deltas.is_empty()).then_some(Body::Ack { deltas })
     }
 
-    pub(super) fn apply(&mut self, deltas: Vec<Delta>, out: &mut Outbox) {
+    pub(super) fn apply(&mut self, deltas: Vec<Delta>, out: &mut Vec<Output>) {
         for delta in deltas {
             let identity = delta.identity;
             if identity.node == self.me.node {
@@ -90,27 +89,11 @@ impl Gossip {
                 }
                 continue;
             }
-            if self.discover(identity, out) != Discovery::Current {
-                self.counters.deltas_ignored += 1;
+            if !self.discover(identity, out) {
                 continue;
             }
-            let keys = match self.store.apply(&delta) {
-                Applied::Extended(keys) => keys,
-                Applied::Reset(keys) => {
-                    self.counters.resets += 1;
-                    keys
-                }
-                Applied::Ignored => {
-                    self.counters.deltas_ignored += 1;
-                    continue;
-                }
-                Applied::Refused => {
-                    self.counters.deltas_refused += 1;
-                    continue;
-                }
-            };
-            for key in keys {
-                out.push(Output::ValueChanged { identity, key });
+            if let Applied::Extended(keys) | Applied::Reset(keys) = self.store.apply(&delta) {
+                out.extend(keys.into_iter().map(|key| Output::ValueChanged { identity, key }));
             }
         }
     }

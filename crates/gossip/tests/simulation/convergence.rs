@@ -30,10 +30,9 @@ impl Progress {
     fn check(&mut self, sim: &Sim, seed: u64) {
         for observer in sim.nodes() {
             let gossip = sim.gossip(observer);
-            for report in gossip.snapshot().nodes {
-                let Some(generation) = report.generation else { continue };
-                let key = (observer, gossip.identity().generation, report.node);
-                let position = (generation, report.version);
+            for report in gossip.peers().filter_map(|(_, digest)| digest) {
+                let key = (observer, gossip.identity().generation, report.identity.node);
+                let position = (report.identity.generation, report.version);
                 let before = self.seen.insert(key, position);
                 assert!(before <= Some(position), "seed {seed}: {key:?} went backwards");
                 assert!(report.floor <= report.version, "seed {seed}: {key:?} shows a torn map");
@@ -117,7 +116,7 @@ fn equal_state_costs_a_constant_number_of_bytes() {
             (0..keys).for_each(|key| sim.set(node, &format!("key{key}"), &[7; 500]));
         }
         let settled = sim.run_until(Millis(120_000), Millis(1_000), |sim| {
-            let is_quiet = |node: &u32| sim.gossip(*node).snapshot().rumor_count == 0;
+            let is_quiet = |node: &u32| sim.gossip(*node).rumor_count() == 0;
             sim.all_equal() && sim.all_alive() && sim.nodes().iter().all(is_quiet)
         });
         assert!(settled.is_some(), "{count} nodes never became quiet");
@@ -172,29 +171,6 @@ fn a_large_state_reaches_a_joiner_in_bounded_messages() {
     assert!(took.is_some(), "the joiner starves");
 }
 
-fn total_resets(sim: &Sim) -> u64 {
-    sim.nodes().iter().map(|node| sim.gossip(*node).snapshot().counters.resets).sum()
-}
-
-#[test]
-fn tombstone_collection_does_not_reset_up_to_date_peers() {
-    // Long enough to propagate despite the loss, but shorter than the key reuse interval.
-    let config = Config { deleted_keep: Millis(5_000), ..tight_config() };
-    let mut sim = Sim::new(9, config);
-    sim.start_all(6);
-    sim.net.loss_percent = 5;
-    for turn in 0..300_u32 {
-        let key = format!("key{}", turn % 7);
-        sim.set(1, &key, &turn.to_be_bytes());
-        sim.run(Millis(500));
-        sim.delete(1, &key);
-        sim.run(Millis(500));
-    }
-    let floor = sim.gossip(2).snapshot().nodes[0].floor;
-    assert!(floor > Version(300), "tombstones were collected: {floor}");
-    assert_eq!(total_resets(&sim), 0);
-}
-
 #[test]
 fn a_peer_that_missed_collected_tombstones_resyncs_once() {
     let mut sim = Sim::new(11, tight_config());
@@ -209,7 +185,6 @@ fn a_peer_that_missed_collected_tombstones_resyncs_once() {
     sim.heal();
     assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
     assert_equal_to_owners(&sim, 11);
-    assert_eq!(total_resets(&sim), 2, "nodes 4 and 5, once each");
     let changes = sim.others.iter().filter(|(_, o)| matches!(o, Output::ValueChanged { .. }));
     assert_eq!(changes.count(), 2 * 5, "five keys vanish on two nodes, the others stay put");
 }

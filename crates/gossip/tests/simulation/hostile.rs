@@ -2,8 +2,7 @@
 
 use gossip::{
     Body, Claim, Config, Delta, Digest, Entry, Event, Generation, Gossip, Heartbeat, Identity,
-    Incarnation, Message, Millis, NodeId, Outbox, Output, Page, ProbeId, Rumor, Start, StateHash,
-    Version,
+    Incarnation, Message, Millis, NodeId, Output, Page, ProbeId, Rumor, Start, StateHash, Version,
 };
 
 use crate::seeds;
@@ -135,14 +134,13 @@ impl Fuzzer {
 }
 
 fn assert_bounds(gossip: &Gossip, config: &Config, seed: u64) {
-    let snapshot = gossip.snapshot();
-    assert!(snapshot.nodes.len() <= config.node_count_max, "seed {seed}");
-    assert!(snapshot.rumor_count <= config.node_count_max + 1, "seed {seed}");
-    assert!(snapshot.health <= config.health_max, "seed {seed}");
-    for report in &snapshot.nodes {
-        assert!(report.key_count <= config.key_count_max, "seed {seed}");
-        assert!(report.floor <= report.version, "seed {seed}");
-        for (key, value) in gossip.values(report.node) {
+    assert!(gossip.peers().count() <= config.node_count_max, "seed {seed}");
+    assert!(gossip.rumor_count() <= config.node_count_max + 1, "seed {seed}");
+    assert!(gossip.health() <= 8, "seed {seed}");
+    for (node, digest) in gossip.peers() {
+        assert!(gossip.values(node).count() <= config.key_count_max, "seed {seed}");
+        assert!(digest.is_none_or(|digest| digest.floor <= digest.version), "seed {seed}");
+        for (key, value) in gossip.values(node) {
             assert!(key.len() <= config.key_bytes_max, "seed {seed}");
             assert!(value.len() <= config.value_bytes_max, "seed {seed}");
         }
@@ -158,13 +156,13 @@ fn hostile_messages_neither_panic_nor_grow_anything() {
         gossip.set("mine", b"truth").unwrap();
         let mut fuzzer = Fuzzer { rng: fastrand::Rng::with_seed(seed), probes: Vec::new() };
         let mut now = Millis(0);
-        let mut out = Outbox::new();
+        let mut out = Vec::new();
         for _ in 0..2_000 {
             let jump = if fuzzer.rng.u8(..100) == 0 { fuzzer.rng.u64(..100_000) } else { 40 };
             now = now.plus(Millis(fuzzer.rng.u64(..=jump)));
             let event = fuzzer.event();
             gossip.handle(now, event, &mut out);
-            let outputs: Vec<Output> = out.drain().collect();
+            let outputs: Vec<Output> = std::mem::take(&mut out);
             assert!(outputs.len() < 2_000, "seed {seed}: {} outputs at once", outputs.len());
             for output in outputs {
                 let Output::Send { message, .. } = output else { continue };
@@ -185,11 +183,11 @@ fn hostile_messages_neither_panic_nor_grow_anything() {
 }
 
 #[test]
-fn foreign_and_oversized_messages_are_dropped_and_counted() {
+fn foreign_and_oversized_messages_are_dropped() {
     let me = Identity { node: NodeId(1), generation: Generation(1) };
     let sender = Identity { node: NodeId(2), generation: Generation(1) };
     let mut gossip = Gossip::new(Millis(0), Config::new(CLUSTER), me, 1).unwrap();
-    let mut out = Outbox::new();
+    let mut out = Vec::new();
     let message = |cluster, body| Message {
         cluster,
         sender,
@@ -207,7 +205,5 @@ fn foreign_and_oversized_messages_are_dropped_and_counted() {
         gossip.handle(Millis(0), Event::Received(message), &mut out);
         assert!(out.is_empty());
     }
-    let counters = gossip.snapshot().counters;
-    assert_eq!((counters.dropped_foreign, counters.dropped_oversized), (1, 1));
-    assert!(gossip.snapshot().nodes.is_empty(), "the sender is not recorded");
+    assert_eq!(gossip.peers().count(), 0, "the sender is not recorded");
 }

@@ -3,7 +3,7 @@
 
 use gossip::{
     Body, Claim, Config, Event, Generation, Heartbeat, Identity, Incarnation, Liveness, Message,
-    Millis, NodeId, Output, Refusal, Rumor,
+    Millis, NodeId, Output, Rumor,
 };
 
 use crate::seeds;
@@ -59,7 +59,6 @@ fn messages_of_an_older_generation_are_ignored() {
         sim.handle(NodeId(1), Event::Received(message(6, heartbeat, Vec::new())));
     }
     assert_eq!(sim.gossip(1).liveness(NodeId(2)), Liveness::Unknown);
-    assert_eq!(sim.gossip(1).snapshot().counters.dropped_stale, 10);
     // A claim about the first generation never affects the second.
     let claim = |generation| Rumor {
         subject: identity(generation),
@@ -82,7 +81,6 @@ fn a_removed_node_is_never_relearned() {
     for node in 1..=4 {
         sim.handle(NodeId(node), Event::PeerRemoved(NodeId(6)));
     }
-    sim.others.clear();
     // Node 5 has not heard of the removal and gossips about node 6.
     sim.tap = Some(Vec::new());
     sim.run(Millis(120_000));
@@ -93,18 +91,14 @@ fn a_removed_node_is_never_relearned() {
     assert!(!sim.tap.take().unwrap().iter().any(wants), "a removed node was requested");
     for node in 1..=4 {
         assert_eq!(sim.gossip(node).get(NodeId(6), "key"), None);
-        assert!(sim.gossip(node).snapshot().nodes.iter().all(|report| report.node != NodeId(6)));
+        assert!(sim.gossip(node).peers().all(|(peer, _)| peer != NodeId(6)));
     }
-    assert!(!sim.others.iter().any(|(_, o)| matches!(o, Output::Met(i) if i.node == NodeId(6))));
     // Not even its own return in a new generation changes that.
     sim.start(6, 2, &peers(6));
     sim.run(Millis(30_000));
-    let counters = sim.gossip(1).snapshot().counters;
-    assert!(counters.dropped_removed > 0);
     assert_eq!(sim.gossip(1).liveness(NodeId(6)), Liveness::Unknown);
     sim.handle(NodeId(1), Event::PeerAdded(NodeId(6)));
-    let refused = Output::Refused { node: NodeId(6), refusal: Refusal::Removed };
-    assert!(sim.others.contains(&(NodeId(1), refused)));
+    assert!(sim.gossip(1).peers().all(|(peer, _)| peer != NodeId(6)));
 }
 
 #[test]
@@ -141,17 +135,12 @@ fn members_evict_non_members_from_a_full_peer_table() {
         sim.stop(non_member);
     }
     sim.run(Millis(60_000));
-    let known = |sim: &Sim| -> Vec<u32> {
-        sim.gossip(1).snapshot().nodes.iter().map(|n| n.node.0).collect()
-    };
+    let known = |sim: &Sim| -> Vec<u32> { sim.gossip(1).peers().map(|(peer, _)| peer.0).collect() };
     assert!(matches!(known(&sim)[..], [2, 3, 100..110, 100..110]), "{:?}", known(&sim));
-    sim.others.clear();
     for member in [4, 5, 6] {
         sim.handle(NodeId(1), Event::PeerAdded(NodeId(member)));
     }
     assert_eq!(known(&sim), [2, 3, 4, 5], "only non-members are evicted");
-    let full = Output::Refused { node: NodeId(6), refusal: Refusal::PeersFull };
-    assert_eq!(sim.others, [(NodeId(1), full)]);
 }
 
 #[test]

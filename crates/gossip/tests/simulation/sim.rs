@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use gossip::{
     ClusterHash, Config, Event, Generation, Gossip, Identity, Liveness, Message, Millis, NodeId,
-    Outbox, Output,
+    Output,
 };
 
 pub(crate) const CLUSTER: ClusterHash = ClusterHash(7);
@@ -198,11 +198,11 @@ impl Sim {
     }
 
     pub(crate) fn handle(&mut self, node: NodeId, event: Event) {
-        let mut out = Outbox::new();
+        let mut out = Vec::new();
         let Some(machine) = self.machines.get_mut(&node) else { return };
         machine.gossip.handle(self.now, event, &mut out);
         self.reschedule(node);
-        for output in out.drain() {
+        for output in out {
             self.take(node, output);
         }
     }

@@ -4,7 +4,7 @@
 //! the node's; liveness is an estimate that decides routing, never membership.
 
 use causality::{Instant, NodeId};
-use gossip::{Identity, Outbox as GossipOutbox, Output};
+use gossip::{Identity, Output};
 use placement::ViewHash;
 use wire::{ControlMessage, Message, RosterHash};
 
@@ -62,19 +62,16 @@ fn publish_value(cx: &mut Context, key: &str, value: &[u8]) {
 }
 
 pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
-    let mut outputs = GossipOutbox::new();
+    let mut outputs = Vec::new();
     cx.membership.gossip.handle(gossip::Millis(cx.now.0), event, &mut outputs);
-    for output in outputs.drain() {
+    for output in outputs {
         match output {
             Output::Send { to, message } => {
                 let control = ControlMessage::Rumours(message).encode();
                 cx.send(NodeId(to.0), Message::Gossip(control));
             }
             Output::IdentityTaken { seen } => restart_above(cx, seen),
-            Output::Met(_)
-            | Output::LivenessChanged { .. }
-            | Output::ValueChanged { .. }
-            | Output::Refused { .. } => {}
+            Output::LivenessChanged { .. } | Output::ValueChanged { .. } => {}
         }
     }
 }

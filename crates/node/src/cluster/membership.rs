@@ -1,7 +1,7 @@
 //! The members as this node knows them, and its gossip state.
 
 use causality::{Instant, Millis, NodeId};
-use gossip::{Generation, Gossip, Identity, Outbox as GossipOutbox};
+use gossip::{Generation, Gossip, Identity};
 use placement::{MemberId, View, ViewHash};
 use wire::{Roster, RosterHash};
 
@@ -141,7 +141,7 @@ pub(super) fn start(
     let now = gossip::Millis(now.0);
     let started = Gossip::new(now, config.clone(), me, seed);
     let mut gossip = started.map_err(|error| format!("gossip: {error}"))?;
-    let mut outputs = GossipOutbox::new();
+    let mut outputs = Vec::new();
     for peer in peers {
         gossip.handle(now, gossip::Event::PeerAdded(gossip::NodeId(peer.0)), &mut outputs);
     }

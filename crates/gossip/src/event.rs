@@ -27,9 +27,6 @@ pub enum Output {
         /// The message.
         message: Message,
     },
-    /// A node was seen for the first time, or in a new generation; an older generation's values are
-    /// gone.
-    Met(Identity),
     /// A node's liveness has changed.
     LivenessChanged {
         /// Which node.
@@ -50,53 +47,4 @@ pub enum Output {
         /// The identity seen.
         seen: Identity,
     },
-    /// An event had no effect.
-    Refused {
-        /// The peer of the event.
-        node: NodeId,
-        /// Why.
-        refusal: Refusal,
-    },
-}
-
-/// Why an event had no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// As many peers are known as the settings allow.
-    PeersFull,
-    /// As many removed peers are remembered as the settings allow; the peer stays known.
-    RemovedFull,
-    /// The peer was removed before, and ids are never reused.
-    Removed,
-    /// A node is not its own peer.
-    Myself,
-}
-
-/// Collects outputs; bounded by the settings for every event handled.
-#[derive(Debug, Default)]
-pub struct Outbox {
-    outputs: Vec<Output>,
-}
-
-impl Outbox {
-    /// An empty one.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
-    /// Takes all outputs, oldest first, and keeps the memory.
-    pub fn drain(&mut self) -> impl Iterator<Item = Output> + '_ {
-        self.outputs.drain(..)
-    }
-
-    /// Whether there is nothing to do.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.outputs.is_empty()
-    }
-
-    pub(crate) fn push(&mut self, output: Output) {
-        self.outputs.push(output);
-    }
 }
