@@ -1,6 +1,8 @@
 //! The inputs and outputs of the gossip state machine.
 
-use crate::ids::{Identity, NodeId};
+use causality::NodeId;
+
+use crate::ids::Identity;
 use crate::liveness::Liveness;
 use crate::message::{Key, Message};
 

@@ -1,64 +1,53 @@
 //! Newtypes for the ids and units of gossip.
 
-use std::fmt;
+use causality::NodeId;
 
 macro_rules! number {
-    ($(#[$doc:meta])* $name:ident($inner:ty)) => {
+    ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(pub $inner);
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
-            }
-        }
+        pub struct $name(pub u64);
     };
 }
 
 number! {
-    /// Identifies a node; assigned at join, never reused.
-    NodeId(u32)
-}
-
-number! {
     /// One start of a node: every start takes a higher one and begins with an empty map.
-    Generation(u64)
+    Generation
 }
 
 number! {
     /// The number of a write in one node's own map; each write takes the next one.
-    Version(u64)
+    Version
 }
 
 number! {
     /// How often a node has refuted a claim within one generation (SWIM, section 4.2).
-    Incarnation(u64)
+    Incarnation
 }
 
 number! {
     /// How many rounds a node has run in one generation; it rises only while the node lives.
-    Heartbeat(u64)
+    Heartbeat
 }
 
 number! {
     /// A moment or a span, in milliseconds; moments count from any fixed origin the driver likes.
-    Millis(u64)
+    Millis
 }
 
 number! {
     /// Identifies the cluster, so that a wrong address cannot merge two clusters.
-    ClusterHash(u64)
+    ClusterHash
 }
 
 number! {
     /// Summarises every record a node holds: equal hashes mean there is nothing to exchange.
-    StateHash(u64)
+    StateHash
 }
 
 number! {
     /// Matches an answer to a probe; random, so that no answer outlives a restart.
-    ProbeId(u64)
+    ProbeId
 }
 
 impl Version {
@@ -95,10 +84,4 @@ pub struct Identity {
     pub node: NodeId,
     /// Which start of the node.
     pub generation: Generation,
-}
-
-impl fmt::Display for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.node, self.generation)
-    }
 }

@@ -26,8 +26,7 @@ mod timers;
 pub use config::{Config, ConfigError, MESSAGE_BYTES_HARD_MAX};
 pub use event::{Event, Output};
 pub use ids::{
-    ClusterHash, Generation, Heartbeat, Identity, Incarnation, Millis, NodeId, ProbeId, StateHash,
-    Version,
+    ClusterHash, Generation, Heartbeat, Identity, Incarnation, Millis, ProbeId, StateHash, Version,
 };
 pub use liveness::Liveness;
 pub use machine::Gossip;

@@ -10,13 +10,13 @@ mod roster;
 
 use std::collections::BTreeSet;
 
+use causality::NodeId;
+
 use reconcile::pick;
 
 use crate::config::{Config, ConfigError};
 use crate::event::{Event, Output};
-use crate::ids::{
-    Generation, Heartbeat, Identity, Incarnation, Millis, NodeId, StateHash, Version,
-};
+use crate::ids::{Generation, Heartbeat, Identity, Incarnation, Millis, StateHash, Version};
 use crate::liveness::{Health, Liveness, Peers, Probe, Relays, Rumors};
 use crate::message::{Body, Digest, Key, Message, Value};
 use crate::store::{Contents, Store, WriteError};

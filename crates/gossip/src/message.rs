@@ -15,8 +15,10 @@
 
 use std::sync::Arc;
 
+use causality::NodeId;
+
 use crate::ids::{
-    ClusterHash, Generation, Heartbeat, Identity, Incarnation, NodeId, ProbeId, StateHash, Version,
+    ClusterHash, Generation, Heartbeat, Identity, Incarnation, ProbeId, StateHash, Version,
 };
 
 /// Accusers named by one suspicion at most.

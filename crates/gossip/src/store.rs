@@ -11,8 +11,10 @@ mod record;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use causality::NodeId;
+
 use crate::config::Config;
-use crate::ids::{Identity, Millis, NodeId, StateHash, Version};
+use crate::ids::{Identity, Millis, StateHash, Version};
 use crate::message::{Delta, Digest, Key};
 pub use own::WriteError;
 pub(crate) use record::Contents;

@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{Millis, NodeId, ProbeId};
+use causality::NodeId;
+
+use crate::ids::{Millis, ProbeId};
 
 /// What a deadline is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,8 +75,10 @@ impl Timers {
 
 #[cfg(test)]
 mod tests {
+    use causality::NodeId;
+
     use super::{Timer, Timers};
-    use crate::ids::{Millis, NodeId};
+    use crate::ids::Millis;
 
     #[test]
     fn deadlines_come_in_order_and_can_be_moved() {

@@ -6,9 +6,10 @@
 mod opinions;
 mod traffic;
 
+use causality::NodeId;
 use gossip::{
     Body, ClusterHash, Config, Event, Generation, Gossip, Heartbeat, Identity, Incarnation,
-    Liveness, Message, Millis, NodeId, Output,
+    Liveness, Message, Millis, Output,
 };
 
 pub(crate) use opinions::Opinions;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use placement::{
-    Incarnation, Member, MemberId, MemberState, Placement, Plan, ShardCount, View, Weight,
-};
+use causality::{Incarnation, NodeId};
+use placement::{Member, MemberState, Placement, Plan, ShardCount, View, Weight};
 
 use crate::Size;
 use crate::section::{Section, number, whole};
@@ -124,7 +123,7 @@ impl Case {
         });
         let rack = ends.take_while(|end| *end <= percent).count();
         Member {
-            id: MemberId(id),
+            id: NodeId(id),
             incarnation: Incarnation(1),
             state: MemberState::Active,
             datacenter: format!("dc{datacenter}"),

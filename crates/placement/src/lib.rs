@@ -23,7 +23,7 @@ mod slot;
 mod transition;
 mod view;
 
-pub use member::{Incarnation, Member, MemberId, MemberState, Weight};
+pub use member::{Member, MemberState, Weight};
 pub use placement::{Placement, PlacementError};
 pub use plan::{Move, Plan, Tally};
 pub use score::PlacementVersion;

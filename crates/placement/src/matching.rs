@@ -21,9 +21,11 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, binary_heap::PeekMut};
 
+use causality::NodeId;
+
 use crate::score::Cost;
 use crate::share::Limits;
-use crate::{MemberId, ShardCount, ShardId, Weight};
+use crate::{ShardCount, ShardId, Weight};
 
 mod exchanging;
 #[cfg(test)]
@@ -33,7 +35,7 @@ mod tests;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Candidate {
     /// Which member.
-    pub(crate) id: MemberId,
+    pub(crate) id: NodeId,
     /// Its weight, not zero.
     pub(crate) weight: Weight,
     /// The index of its rack.
@@ -50,11 +52,7 @@ impl Candidate {
 pub(crate) type Ranked = (Cost, usize);
 
 /// Returns the owners of all shards: [`Limits::copies`] for each, in the shard's own ranking.
-pub(crate) fn owners(
-    candidates: &[Candidate],
-    limits: &Limits,
-    shards: ShardCount,
-) -> Vec<MemberId> {
+pub(crate) fn owners(candidates: &[Candidate], limits: &Limits, shards: ShardCount) -> Vec<NodeId> {
     let mut matching = Matching::new(candidates, limits, shards);
     let mut open: Vec<ShardId> = shards.shards().collect();
     let mut raise = 0;
@@ -160,7 +158,7 @@ impl<'a> Matching<'a> {
         in_rack.count() < self.limits.per_rack && owners.clone().all(|owner| owner != index)
     }
 
-    fn into_owners(mut self) -> Vec<MemberId> {
+    fn into_owners(mut self) -> Vec<NodeId> {
         let mut owners = Vec::with_capacity(self.taken.len() * self.limits.copies);
         for taken in &mut self.taken {
             debug_assert_eq!(taken.len(), self.limits.copies);

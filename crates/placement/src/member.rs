@@ -5,19 +5,7 @@
 
 use std::fmt;
 
-/// A node as a member of the cluster: the number of its node id. Given at join, never reused.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct MemberId(pub u32);
-
-impl fmt::Display for MemberId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "n{}", self.0)
-    }
-}
-
-/// A node's incarnation number. It only grows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Incarnation(pub u32);
+use causality::{Incarnation, NodeId};
 
 /// How much a member owns, relative to the others of its datacenter.
 ///
@@ -113,7 +101,7 @@ impl MemberState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// Which node.
-    pub id: MemberId,
+    pub id: NodeId,
     /// Which of its incarnations.
     pub incarnation: Incarnation,
     /// Its lifecycle state.
@@ -158,7 +146,7 @@ mod tests {
     #[test]
     fn precedence_is_removal_then_incarnation_then_state() {
         let member = |incarnation, state| Member {
-            id: MemberId(1),
+            id: NodeId(1),
             incarnation: Incarnation(incarnation),
             state,
             datacenter: "a".to_owned(),

@@ -10,11 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causality::NodeId;
 use thiserror::Error;
 
 use crate::matching::{self, Candidate, Ranked};
 use crate::share::Limits;
-use crate::{Member, MemberId, PlacementVersion, ShardCount, ShardId, View};
+use crate::{Member, PlacementVersion, ShardCount, ShardId, View};
 
 /// Why no placement was computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -42,7 +43,7 @@ struct Datacenter {
     /// Members that could own shards, ascending by id.
     candidates: Vec<Candidate>,
     /// The owners of the first shard by preference, those of the second, and so on.
-    owners: Vec<MemberId>,
+    owners: Vec<NodeId>,
 }
 
 impl Placement {
@@ -83,7 +84,7 @@ impl Placement {
 
     /// Returns the datacenter in which a member could own shards.
     #[must_use]
-    pub fn datacenter_of(&self, member: MemberId) -> Option<&str> {
+    pub fn datacenter_of(&self, member: NodeId) -> Option<&str> {
         let is_here = |one: &&Datacenter| {
             one.candidates.binary_search_by_key(&member, |candidate| candidate.id).is_ok()
         };
@@ -92,35 +93,35 @@ impl Placement {
 
     /// Returns the owners of a shard, in the order of preference within each datacenter; none for a
     /// shard that does not exist.
-    pub fn owners(&self, shard: ShardId) -> impl Iterator<Item = MemberId> {
+    pub fn owners(&self, shard: ShardId) -> impl Iterator<Item = NodeId> {
         self.datacenters.iter().flat_map(move |one| one.owners(shard)).copied()
     }
 
     /// Returns the owners of a shard in one datacenter, in the order of preference.
     #[must_use]
-    pub fn owners_in(&self, shard: ShardId, datacenter: &str) -> &[MemberId] {
+    pub fn owners_in(&self, shard: ShardId, datacenter: &str) -> &[NodeId] {
         self.datacenter(datacenter).map_or(&[], |one| one.owners(shard))
     }
 
     /// Whether a member owns a shard.
     #[must_use]
-    pub fn is_owner(&self, shard: ShardId, member: MemberId) -> bool {
+    pub fn is_owner(&self, shard: ShardId, member: NodeId) -> bool {
         self.owners(shard).any(|owner| owner == member)
     }
 
     /// Returns the fallback nodes of a shard in a datacenter: the members there that do not own it,
     /// in the order of preference. Take the first that are healthy.
     #[must_use]
-    pub fn successors(&self, shard: ShardId, datacenter: &str) -> Vec<MemberId> {
+    pub fn successors(&self, shard: ShardId, datacenter: &str) -> Vec<NodeId> {
         let known = self.datacenter(datacenter).filter(|_| self.shards.contains(shard));
         known.map(|one| one.successors(shard)).unwrap_or_default()
     }
 
     /// Returns how many shards each member owns.
     #[must_use]
-    pub fn loads(&self) -> BTreeMap<MemberId, u32> {
+    pub fn loads(&self) -> BTreeMap<NodeId, u32> {
         let candidates = self.datacenters.iter().flat_map(|one| &one.candidates);
-        let mut loads: BTreeMap<MemberId, u32> = candidates.map(|one| (one.id, 0)).collect();
+        let mut loads: BTreeMap<NodeId, u32> = candidates.map(|one| (one.id, 0)).collect();
         for owner in self.datacenters.iter().flat_map(|one| &one.owners) {
             *loads.entry(*owner).or_default() += 1;
         }
@@ -133,7 +134,7 @@ impl Placement {
         let apart = self.datacenters.iter().map(|one| {
             one.name.capacity()
                 + one.candidates.capacity() * size_of::<Candidate>()
-                + one.owners.capacity() * size_of::<MemberId>()
+                + one.owners.capacity() * size_of::<NodeId>()
         });
         size_of::<Self>()
             + self.datacenters.capacity() * size_of::<Datacenter>()
@@ -164,12 +165,12 @@ impl Datacenter {
         Self { name: name.to_owned(), copies: limits.copies, candidates, owners }
     }
 
-    fn owners(&self, shard: ShardId) -> &[MemberId] {
+    fn owners(&self, shard: ShardId) -> &[NodeId] {
         let start = usize::from(shard.0) * self.copies;
         self.owners.get(start..start + self.copies).unwrap_or(&[])
     }
 
-    fn successors(&self, shard: ShardId) -> Vec<MemberId> {
+    fn successors(&self, shard: ShardId) -> Vec<NodeId> {
         let mut ranking: Vec<Ranked> = matching::ranked(&self.candidates, shard).collect();
         ranking.sort_unstable();
         let members = ranking.into_iter().map(|(_, index)| self.candidates[index].id);

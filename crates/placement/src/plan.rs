@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{MemberId, Placement, ShardId};
+use causality::NodeId;
+
+use crate::{Placement, ShardId};
 
 /// What changes for one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,9 +12,9 @@ pub struct Move {
     /// The shard.
     pub shard: ShardId,
     /// Members that gain the shard.
-    pub gains: Vec<MemberId>,
+    pub gains: Vec<NodeId>,
     /// Members that lose the shard.
-    pub losses: Vec<MemberId>,
+    pub losses: Vec<NodeId>,
 }
 
 /// What changes for one member, counted in shards.
@@ -32,7 +34,7 @@ pub struct Tally {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     moves: Vec<Move>,
-    tallies: BTreeMap<MemberId, Tally>,
+    tallies: BTreeMap<NodeId, Tally>,
 }
 
 impl Plan {
@@ -52,7 +54,7 @@ impl Plan {
             plan.tallies.entry(id).or_default().after = after;
         }
         for shard in old.shards().shards() {
-            let missing_in = |other: &Placement, one: &Placement| -> Vec<MemberId> {
+            let missing_in = |other: &Placement, one: &Placement| -> Vec<NodeId> {
                 one.owners(shard).filter(|id| !other.is_owner(shard, *id)).collect()
             };
             let (gains, losses) = (missing_in(old, new), missing_in(new, old));
@@ -81,7 +83,7 @@ impl Plan {
 
     /// Returns what changes for each member of either placement.
     #[must_use]
-    pub const fn tallies(&self) -> &BTreeMap<MemberId, Tally> {
+    pub const fn tallies(&self) -> &BTreeMap<NodeId, Tally> {
         &self.tallies
     }
 

@@ -12,9 +12,10 @@
 //! at `u` near 1, and within 0.00001 everywhere; hashes that order two nodes of one weight order
 //! their costs the same.
 
+use causality::NodeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{MemberId, ShardId, Weight};
+use crate::{ShardId, Weight};
 
 /// Which function computes placements.
 ///
@@ -43,7 +44,7 @@ const SEED: u64 = 0x706c_6163_656d_0001;
 
 impl Cost {
     /// Computes what `shard` costs on `member`; the weight is not zero.
-    pub(crate) fn of(shard: ShardId, member: MemberId, weight: Weight) -> Self {
+    pub(crate) fn of(shard: ShardId, member: NodeId, weight: Weight) -> Self {
         debug_assert!(weight.0 > 0, "members without weight own nothing");
         let [s0, s1] = shard.0.to_le_bytes();
         let [m0, m1, m2, m3] = member.0.to_le_bytes();
@@ -164,7 +165,7 @@ mod tests {
         let weights = [Weight(50), Weight(100), Weight(350)];
         let mut wins = [0_u32; 3];
         for shard in (0..16_384).map(ShardId) {
-            let cost = |member: u32| Cost::of(shard, MemberId(member), weights[member as usize]);
+            let cost = |member: u32| Cost::of(shard, NodeId(member), weights[member as usize]);
             let winner = (0..3).min_by_key(|&member| cost(member)).unwrap();
             wins[winner as usize] += 1;
         }

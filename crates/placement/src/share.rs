@@ -120,15 +120,16 @@ fn capacity(share: Share, shards: ShardCount) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use causality::NodeId;
+
     use super::*;
-    use crate::MemberId;
 
     /// Racks given by the weights of their members; shares in thousandths of a shard.
     fn check(racks: &[&[u32]], copies: u8, expected_per_rack: usize, expected: &[u64]) {
         let mut candidates = Vec::new();
         for (rack, weights) in racks.iter().enumerate() {
             for weight in *weights {
-                let id = MemberId(u32::try_from(candidates.len()).unwrap());
+                let id = NodeId(u32::try_from(candidates.len()).unwrap());
                 candidates.push(Candidate { id, weight: Weight(*weight), rack });
             }
         }

@@ -10,10 +10,11 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 use std::fmt;
 
+use causality::NodeId;
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::{Member, MemberId, MemberState, PlacementVersion};
+use crate::{Member, MemberState, PlacementVersion};
 
 /// The hash of everything in a view but its epoch; the same on every machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -53,16 +54,16 @@ pub enum Change {
 #[non_exhaustive]
 pub enum ViewError {
     /// The id belongs to a member, or belonged to one that was removed.
-    #[error("{0} is or was a member: ids are not used again, so choose another `node_id`")]
-    IdTaken(MemberId),
+    #[error("n{} is or was a member: ids are not used again, so choose another `node_id`", .0.0)]
+    IdTaken(NodeId),
     /// There is no such member, or no longer.
-    #[error("{0} is not a member")]
-    NotAMember(MemberId),
+    #[error("n{} is not a member", .0.0)]
+    NotAMember(NodeId),
     /// States only advance within an incarnation.
-    #[error("{id} is {now} and cannot become {wanted}")]
+    #[error("n{} is {now} and cannot become {wanted}", .id.0)]
     Backwards {
         /// The member.
-        id: MemberId,
+        id: NodeId,
         /// Its state.
         now: MemberState,
         /// What was asked for.
@@ -73,7 +74,7 @@ pub enum ViewError {
 /// The members, and which function places shards on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    members: BTreeMap<MemberId, Member>,
+    members: BTreeMap<NodeId, Member>,
     placement_version: PlacementVersion,
     epoch: Epoch,
 }
@@ -136,7 +137,7 @@ impl View {
     /// # Errors
     ///
     /// There is no such member, or it is further on.
-    pub fn advance(&mut self, id: MemberId, state: MemberState) -> Result<Change, ViewError> {
+    pub fn advance(&mut self, id: NodeId, state: MemberState) -> Result<Change, ViewError> {
         let member = self.members.get(&id).ok_or(ViewError::NotAMember(id))?;
         if state < member.state {
             return Err(ViewError::Backwards { id, now: member.state, wanted: state });
@@ -146,7 +147,7 @@ impl View {
 
     /// Returns what is known of a member, removed or not.
     #[must_use]
-    pub fn get(&self, id: MemberId) -> Option<&Member> {
+    pub fn get(&self, id: NodeId) -> Option<&Member> {
         self.members.get(&id)
     }
 

@@ -26,10 +26,10 @@ const TABLE: &[(&str, May)] = &[
     ("causality", Use(&[])),
     ("cells", Use(&["causality"])),
     ("merkle", Use(&[])),
-    ("placement", Use(&[])),
+    ("placement", Use(&["causality"])),
     // Message types and state machines.
     ("api", Use(&["causality", "cells"])),
-    ("gossip", Use(&[])),
+    ("gossip", Use(&["causality"])),
     ("wire", Use(&["causality", "cells", "merkle", "placement", "gossip"])),
     ("storage", Use(&[])),
     // The database.

@@ -1,8 +1,6 @@
 //! Newtypes for the ids and hashes in messages.
 
-/// A run of slots: the unit of placement, replication and repair.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ShardId(pub u16);
+pub use placement::ShardId;
 
 /// Matches a reply to its request; the requester chooses it, and 0 expects no reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,14 +1,12 @@
 //! Valid inputs for each body.
 
-use causality::{Context, ContextKey, ContextScope, Dot};
+use causality::{Context, ContextKey, ContextScope, Dot, Incarnation, NodeId};
 use cells::{Family, OwnedOp};
 use codec::{put_slice, put_varint};
 use decoders::put_part;
 use fastrand::Rng;
-use gossip::{ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, NodeId, Output};
-use placement::{
-    Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewHash, Weight,
-};
+use gossip::{ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, Output};
+use placement::{Epoch, Member, MemberState, PlacementVersion, View, ViewHash, Weight};
 use storage::{EntryId, ScanControl, Store};
 use wire::{
     Contact, ControlMessage, Kind, MintedIn, ProtocolVersion, ReplicaStatus, Roster, ShardId,
@@ -180,7 +178,7 @@ fn views(rng: &mut Rng) -> Vec<u8> {
 
 fn roster(rng: &mut Rng) -> Roster {
     let member = |id: u32| Member {
-        id: MemberId(id),
+        id: NodeId(id),
         incarnation: Incarnation(id / 2),
         state: MemberState::from_code(1 + u8::try_from(id % 4).unwrap()).unwrap(),
         datacenter: "dc".into(),

@@ -18,9 +18,11 @@
 
 use std::collections::BTreeMap;
 
+use causality::NodeId;
+
 use super::Liveness;
 use super::suspicion::Suspicion;
-use crate::ids::{Generation, Heartbeat, Identity, Incarnation, Millis, NodeId};
+use crate::ids::{Generation, Heartbeat, Identity, Incarnation, Millis};
 
 /// How a peer came to be known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

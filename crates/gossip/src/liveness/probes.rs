@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{Identity, NodeId, ProbeId};
+use causality::NodeId;
+
+use crate::ids::{Identity, ProbeId};
 
 /// How many probes a node executes for others at one time.
 const RELAYS_MAX: usize = 256;
@@ -55,8 +57,10 @@ impl Relays {
 
 #[cfg(test)]
 mod tests {
+    use causality::NodeId;
+
     use super::{RELAYS_MAX, Relayed, Relays};
-    use crate::ids::{NodeId, ProbeId};
+    use crate::ids::ProbeId;
 
     #[test]
     fn relays_are_bounded_and_answered_by_their_target_only() {

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::NodeId;
+use causality::NodeId;
+
 use crate::message::{Claim, Rumor};
 
 /// How often a rumour is transmitted per doubling of the cluster; more makes losses rarer.
@@ -90,8 +91,10 @@ const fn transmit_max(node_count: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use causality::NodeId;
+
     use super::{Rumors, transmit_max};
-    use crate::ids::{Generation, Heartbeat, Identity, Incarnation, NodeId};
+    use crate::ids::{Generation, Heartbeat, Identity, Incarnation};
     use crate::message::{Claim, Rumor};
 
     fn rumor(node: u32) -> Rumor {

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use causality::NodeId;
+
 use crate::config::Config;
-use crate::ids::{Millis, NodeId};
+use crate::ids::Millis;
 use crate::message::ACCUSER_COUNT_MAX;
 
 /// An unconfirmed suspicion lasts this many times the shortest.
@@ -105,9 +107,11 @@ const fn log2_fixed(value: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use causality::NodeId;
+
     use super::{Suspicion, SuspicionTimes, log2_fixed};
     use crate::config::Config;
-    use crate::ids::{ClusterHash, Millis, NodeId};
+    use crate::ids::{ClusterHash, Millis};
 
     #[test]
     fn logarithms_are_exact_at_powers_and_monotone_between() {

@@ -6,10 +6,12 @@
 
 use std::collections::BTreeSet;
 
+use causality::NodeId;
+
 use super::Gossip;
 use super::reconcile::pick;
 use crate::event::Output;
-use crate::ids::{Heartbeat, Identity, Incarnation, Millis, NodeId, ProbeId};
+use crate::ids::{Heartbeat, Identity, Incarnation, Millis, ProbeId};
 use crate::liveness::{Probe, Relayed, Status, Suspicion, SuspicionTimes};
 use crate::message::{Body, Claim, Rumor};
 use crate::timers::Timer;

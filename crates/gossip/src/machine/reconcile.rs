@@ -1,8 +1,10 @@
 //! Rounds and exchanges: hashes first, lists only where they differ, deltas only where needed.
 
+use causality::NodeId;
+
 use super::Gossip;
 use crate::event::Output;
-use crate::ids::{NodeId, StateHash};
+use crate::ids::StateHash;
 use crate::message::{Body, Claim, Delta, Digest, Page, Rumor};
 use crate::store::Applied;
 use crate::timers::Timer;
@@ -122,8 +124,9 @@ pub(super) fn pick(rng: &mut fastrand::Rng, nodes: &[NodeId], count: usize) -> V
 
 #[cfg(test)]
 mod tests {
+    use causality::NodeId;
+
     use super::pick;
-    use crate::ids::NodeId;
 
     #[test]
     fn picks_are_distinct_and_uniform() {

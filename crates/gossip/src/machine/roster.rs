@@ -3,9 +3,11 @@
 //! Gossip never changes membership. A discovered node is monitored, and may be evicted to make
 //! room for a member.
 
+use causality::NodeId;
+
 use super::Gossip;
 use crate::event::Output;
-use crate::ids::{Identity, NodeId};
+use crate::ids::Identity;
 use crate::liveness::{Liveness, Origin};
 use crate::timers::Timer;
 

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use causality::NodeId;
+
 use super::Store;
 use super::record::Record;
-use crate::ids::NodeId;
 use crate::message::{DELTA_FIXED_BYTES, DIGEST_BYTES, Delta, Digest, Page, Start};
 
 /// A record that a peer lacks in part, with the place where it must continue.

@@ -19,8 +19,10 @@
 
 use std::collections::BTreeSet;
 
+use causality::NodeId;
+
 use super::Applied;
-use crate::ids::{Generation, Identity, NodeId, Version};
+use crate::ids::{Generation, Identity, Version};
 use crate::message::{DELTA_FIXED_BYTES, Delta, Digest, Entry, Key, Start, Value};
 
 /// The size limits of a record.

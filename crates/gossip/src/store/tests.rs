@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use causality::NodeId;
+
 use super::{Applied, Store, WriteError};
 use crate::config::Config;
-use crate::ids::{ClusterHash, Generation, Identity, Millis, NodeId, Version};
+use crate::ids::{ClusterHash, Generation, Identity, Millis, Version};
 use crate::message::{DIGEST_BYTES, Delta, Entry, Key, Page, Start, Value};
 
 const OWNER: Identity = Identity { node: NodeId(1), generation: Generation(1) };
@@ -132,7 +134,7 @@ impl Sim {
         let (version, floor) = position(&self.stores[target]);
         assert!(floor <= version, "a torn copy is shown");
         if version > Version(0) {
-            assert_eq!(live(&self.stores[target]), self.history[&version], "at {version}");
+            assert_eq!(live(&self.stores[target]), self.history[&version], "at {version:?}");
         }
     }
 
@@ -288,7 +290,7 @@ fn a_page_lists_every_node_in_its_range() {
         assert!(page.digests.len() * DIGEST_BYTES <= 500);
         let listed = |node| page.digests.iter().any(|digest| digest.identity.node == node);
         for node in store.records.keys() {
-            assert!(!page.covers(*node) || listed(*node), "{node} is covered but not listed");
+            assert!(!page.covers(*node) || listed(*node), "{node:?} is covered but not listed");
         }
         let freshest = store.recency.values().next_back().expect("records exist");
         assert!(listed(*freshest), "the freshest is always listed");

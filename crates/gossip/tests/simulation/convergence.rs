@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gossip::{Body, Config, Generation, Millis, NodeId, Output, Version};
+use causality::NodeId;
+use gossip::{Body, Config, Generation, Millis, Output, Version};
 
 use crate::sim::{CLUSTER, Net, Sim};
 use crate::{is_large_run, seeds};

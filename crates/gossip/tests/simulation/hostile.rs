@@ -1,8 +1,9 @@
 //! Hostile messages cause no panic and no unbounded growth.
 
+use causality::NodeId;
 use gossip::{
     Body, Claim, Config, Delta, Digest, Entry, Event, Generation, Gossip, Heartbeat, Identity,
-    Incarnation, Message, Millis, NodeId, Output, Page, ProbeId, Rumor, Start, StateHash, Version,
+    Incarnation, Message, Millis, Output, Page, ProbeId, Rumor, Start, StateHash, Version,
 };
 
 use crate::seeds;

@@ -1,6 +1,7 @@
 //! Failure detection: all nodes notice dead peers, live ones stay up, and mistakes are corrected.
 
-use gossip::{Liveness, Millis, NodeId};
+use causality::NodeId;
+use gossip::{Liveness, Millis};
 
 use crate::sim::{Net, Observation, Sim};
 use crate::{is_large_run, seeds};
@@ -32,7 +33,7 @@ fn all_nodes_detect_a_failure_within_15_seconds() {
             let wrong = sim.observations.iter().filter(is_down).find(|o| o.subject.node.0 != count);
             assert_eq!(wrong, None, "seed {seed}: a live node was declared down");
         }
-        println!("{count} nodes: all detect a failure within {slowest} ms");
+        println!("{count} nodes: all detect a failure within {slowest:?}");
     }
 }
 

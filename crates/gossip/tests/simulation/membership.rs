@@ -1,9 +1,10 @@
 //! Known peers: restarts, permanent removals and eviction of non-members. Gossip never changes
 //! membership.
 
+use causality::NodeId;
 use gossip::{
     Body, Claim, Config, Event, Generation, Heartbeat, Identity, Incarnation, Liveness, Message,
-    Millis, NodeId, Output, Rumor,
+    Millis, Output, Rumor,
 };
 
 use crate::seeds;

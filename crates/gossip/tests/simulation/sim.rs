@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use causality::NodeId;
 use gossip::{
-    ClusterHash, Config, Event, Generation, Gossip, Identity, Liveness, Message, Millis, NodeId,
-    Output,
+    ClusterHash, Config, Event, Generation, Gossip, Identity, Liveness, Message, Millis, Output,
 };
 
 pub(crate) const CLUSTER: ClusterHash = ClusterHash(7);
@@ -273,7 +273,7 @@ impl Sim {
 
     fn take(&mut self, from: NodeId, output: Output) {
         if let Some(trace) = &mut self.trace {
-            format!("{} {from} {output:?}", self.now).hash(trace);
+            format!("{:?} {from:?} {output:?}", self.now).hash(trace);
         }
         match output {
             Output::Send { to, message } => self.send(from, to, &message),

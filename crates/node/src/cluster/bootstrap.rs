@@ -13,7 +13,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
-use placement::MemberId;
 use replica::{Replica, Settings};
 
 use super::transfers::{Bootstrap, Progress};
@@ -270,6 +269,6 @@ pub(super) fn note_absences(cx: &mut Context) {
 
 fn is_in_my_datacenter(cx: &Context, node: NodeId) -> bool {
     let view = &cx.membership.roster.view;
-    let datacenter = |node: NodeId| view.get(MemberId(node.0)).map(|one| &one.datacenter);
+    let datacenter = |node: NodeId| view.get(node).map(|one| &one.datacenter);
     datacenter(node) == datacenter(cx.config.me)
 }

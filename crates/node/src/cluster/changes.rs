@@ -8,9 +8,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Incarnation, Instant, NodeId};
-use placement::{
-    Member, MemberId, MemberState, Placement, Tally, Transition, View, ViewError, Weight,
-};
+use placement::{Member, MemberState, Placement, Tally, Transition, View, ViewError, Weight};
 use thiserror::Error;
 use wire::{Contact, Roster};
 
@@ -202,9 +200,9 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
 /// Whether a joining node is a member already. It may have lost its disk, or look for the others at
 /// old addresses; while it is up, another node uses its id.
 fn is_admitted(cx: &Context, admission: &Admission) -> bool {
-    let member = cx.membership.roster.view.get(MemberId(admission.id.0));
+    let member = cx.membership.roster.view.get(admission.id);
     let is_same = |member: &Member| {
-        member.state == MemberState::Joining && member.incarnation.0 == admission.incarnation.0
+        member.state == MemberState::Joining && member.incarnation == admission.incarnation
     };
     member.is_some_and(|member| {
         !member.state.is_out() && (is_same(member) || cx.liveness(admission.id) != Liveness::Up)
@@ -212,10 +210,10 @@ fn is_admitted(cx: &Context, admission: &Admission) -> bool {
 }
 
 fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(), ChangeError> {
-    let id = MemberId(admission.id.0);
+    let id = admission.id;
     let member = Member {
         id,
-        incarnation: placement::Incarnation(admission.incarnation.0),
+        incarnation: admission.incarnation,
         state: MemberState::Joining,
         datacenter: admission.datacenter.clone(),
         rack: admission.rack.clone(),
@@ -244,8 +242,7 @@ fn remove(
     node: NodeId,
     loss: Loss,
 ) -> Result<(), ChangeError> {
-    let id = MemberId(node.0);
-    let state = view.get(id).map(|member| member.state);
+    let state = view.get(node).map(|member| member.state);
     if cx.liveness(node) == Liveness::Up {
         return Err(ChangeError::Alive(node));
     }
@@ -255,7 +252,7 @@ fn remove(
         (Loss::Refused, _) => None,
     };
     if let Some(gone) = gone {
-        let _ = view.advance(id, gone)?;
+        let _ = view.advance(node, gone)?;
         return Ok(());
     }
     check_may_begin(cx, now, Some(node))?;
@@ -282,10 +279,9 @@ fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<()
 
 fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
     let plan = transition.plan();
-    let tallies = plan.tallies().iter().map(|(id, tally)| (NodeId(id.0), *tally));
     let mut forecast = Forecast {
         copies_in: copies_in(transition),
-        tallies: tallies.collect(),
+        tallies: plan.tallies().clone(),
         copies: plan.fetch_count(),
         elements: plan.fetch_count() * elements_per_shard(cx),
         ..Forecast::default()
@@ -293,15 +289,12 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
     for moved in plan.moves().iter().filter(|moved| !moved.gains.is_empty()) {
         let shard = moved.shard.0;
         let old = &transition.old;
-        let up_count = |owners: &[MemberId]| {
-            let is_up = |id: &&MemberId| {
-                let node = NodeId(id.0);
-                node == cx.config.me || cx.liveness(node) != Liveness::Down
-            };
+        let up_count = |owners: &[NodeId]| {
+            let is_up = |id: &&NodeId| **id == cx.config.me || cx.liveness(**id) != Liveness::Down;
             owners.iter().filter(is_up).count()
         };
         // Needs a majority overall and in each new owner's datacenter, to overlap every quorum.
-        let all: Vec<MemberId> = old.owners(moved.shard).collect();
+        let all: Vec<NodeId> = old.owners(moved.shard).collect();
         let homes = moved.gains.iter().filter_map(|id| transition.new.datacenter_of(*id));
         let local = homes.map(|home| old.owners_in(moved.shard, home));
         let mut groups = local.chain([all.as_slice()]).filter(|group| !group.is_empty());
@@ -332,8 +325,7 @@ fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
 
 /// Marks an active member as leaving. A joining one must not leave: it would own, for a while,
 /// shards that it has not fetched.
-fn leave(view: &mut View, node: NodeId) -> Result<(), ChangeError> {
-    let id = MemberId(node.0);
+fn leave(view: &mut View, id: NodeId) -> Result<(), ChangeError> {
     let now = view.get(id).ok_or(ViewError::NotAMember(id))?.state;
     match now {
         MemberState::Active => drop(view.advance(id, MemberState::Leaving)?),

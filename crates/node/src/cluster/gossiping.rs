@@ -4,11 +4,11 @@
 //! the node's; liveness is an estimate that decides routing, never membership.
 
 use causality::{Instant, NodeId};
-use gossip::{Identity, Output};
+use gossip::{Generation, Identity, Output};
 use placement::ViewHash;
 use wire::{ControlMessage, Message, RosterHash};
 
-use super::membership::{LOAD_KEY, identity, peers_of, start};
+use super::membership::{LOAD_KEY, peers_of, start};
 use super::roster::SavedMembership;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -68,7 +68,7 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
         match output {
             Output::Send { to, message } => {
                 let control = ControlMessage::Rumours(message).encode();
-                cx.send(NodeId(to.0), Message::Gossip(control));
+                cx.send(to, Message::Gossip(control));
             }
             Output::IdentityTaken { seen } => restart_above(cx, seen),
             Output::LivenessChanged { .. } | Output::ValueChanged { .. } => {}
@@ -81,7 +81,7 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
 fn restart_above(cx: &mut Context, seen: Identity) {
     let peers = peers_of(&cx.membership.roster, cx.config.me);
     let generation = cx.time().0.max(seen.generation.0.saturating_add(1));
-    let me = identity(cx.config.me, generation);
+    let me = Identity { node: cx.config.me, generation: Generation(generation) };
     let started = start(cx.now, &cx.membership.config, me, peers);
     cx.membership.gossip = started.expect("the settings were checked at the first start");
 }
@@ -97,7 +97,7 @@ fn publish_view(cx: &mut Context) {
 
 /// What a node published last.
 pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
-    let value = cx.membership.gossip.get(gossip::NodeId(node.0), VIEW_KEY)?;
+    let value = cx.membership.gossip.get(node, VIEW_KEY)?;
     let (view, rest) = value.split_first_chunk()?;
     let (roster, rest) = rest.split_first_chunk()?;
     let [view, roster] = [view, roster].map(|bytes| u64::from_le_bytes(*bytes));
@@ -120,7 +120,7 @@ pub(crate) fn peers_keep_no_retired_ops(cx: &Context) -> bool {
     };
     let members = cx.membership.roster.view.members();
     let members = members.filter(|member| !member.state.is_out());
-    let mut others = members.map(|member| NodeId(member.id.0));
+    let mut others = members.map(|member| member.id);
     others.all(|node| node == cx.config.me || keeps_nothing(node))
 }
 
@@ -147,7 +147,7 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
     let grace = cx.rounds_ms(GRACE_ROUNDS);
     let view = &cx.membership.roster.view;
     let counted = view.members().filter(|member| !member.state.is_out());
-    let mut others = counted.map(|member| NodeId(member.id.0));
+    let mut others = counted.map(|member| member.id);
     others.all(|node| has_view(cx, node) || (age >= grace && !cx.seems_alive(node)))
 }
 

@@ -2,7 +2,7 @@
 
 use causality::{Instant, Millis, NodeId};
 use gossip::{Generation, Gossip, Identity};
-use placement::{MemberId, View, ViewHash};
+use placement::{View, ViewHash};
 use wire::{Roster, RosterHash};
 
 use super::roster;
@@ -46,7 +46,7 @@ impl Membership {
             Some(mut kept) => {
                 // Peers' addresses may have changed while this node was down.
                 if let Origin::Admitted(admitted) = &config.gossip.origin {
-                    let others = admitted.contacts.iter().filter(|(id, _)| id.0 != config.me.0);
+                    let others = admitted.contacts.iter().filter(|(id, _)| *id != config.me);
                     others.for_each(|(id, contact)| {
                         let _ = roster::put_contact(&mut kept.0, *id, contact.clone());
                     });
@@ -59,13 +59,17 @@ impl Membership {
                 (roster, base)
             }
         };
-        if roster.view.get(MemberId(config.me.0)).is_none() {
+        if roster.view.get(config.me).is_none() {
             return Err(format!("node {} is not among the members", config.me.0));
         }
         roster::put_configured(&mut roster, started, config);
         let settings = gossip_config(config);
-        let gossip =
-            start(now, &settings, identity(config.me, started.0), peers_of(&roster, config.me))?;
+        let gossip = start(
+            now,
+            &settings,
+            Identity { node: config.me, generation: Generation(started.0) },
+            peers_of(&roster, config.me),
+        )?;
         Ok(Self {
             gossip,
             config: settings,
@@ -94,7 +98,7 @@ impl Membership {
 
     /// Every other node that is or was a member: a removed node may still have data.
     pub(crate) fn others(&self, me: NodeId) -> Vec<NodeId> {
-        let members = self.roster.view.members().map(|member| NodeId(member.id.0));
+        let members = self.roster.view.members().map(|member| member.id);
         members.filter(|id| *id != me).collect()
     }
 
@@ -107,7 +111,7 @@ impl Membership {
 /// The other members, the removed ones apart.
 pub(super) fn peers_of(roster: &Roster, me: NodeId) -> Vec<NodeId> {
     let members = roster.view.members().filter(|one| !one.state.is_out());
-    members.map(|one| NodeId(one.id.0)).filter(|id| *id != me).collect()
+    members.map(|one| one.id).filter(|id| *id != me).collect()
 }
 
 fn gossip_config(config: &Config) -> gossip::Config {
@@ -121,10 +125,6 @@ fn gossip_config(config: &Config) -> gossip::Config {
         fanout: config.gossip.fanout,
         ..gossip::Config::new(gossip::ClusterHash(config.cluster))
     }
-}
-
-pub(super) const fn identity(me: NodeId, generation: u64) -> Identity {
-    Identity { node: gossip::NodeId(me.0), generation: Generation(generation) }
 }
 
 /// Starts gossip with the given peers.
@@ -143,7 +143,7 @@ pub(super) fn start(
     let mut gossip = started.map_err(|error| format!("gossip: {error}"))?;
     let mut outputs = Vec::new();
     for peer in peers {
-        gossip.handle(now, gossip::Event::PeerAdded(gossip::NodeId(peer.0)), &mut outputs);
+        gossip.handle(now, gossip::Event::PeerAdded(peer), &mut outputs);
     }
     Ok(gossip)
 }

@@ -3,11 +3,9 @@
 //! Invariant: merging is commutative, associative and idempotent; a merged view is saved before it
 //! is sent to any peer.
 
-use causality::{Millis, NodeId};
+use causality::{Incarnation, Millis, NodeId};
 use codec::{Reader, put_slice, put_varint};
-use placement::{
-    Change, Member, MemberId, MemberState, PlacementVersion, SLOT_COUNT, View, Weight,
-};
+use placement::{Change, Member, MemberState, PlacementVersion, SLOT_COUNT, View, Weight};
 use storage::{Store, StoreError};
 use wire::{Contact, Roster, RosterHash};
 
@@ -82,8 +80,8 @@ pub(super) fn first(config: &Config) -> Result<Roster, String> {
 /// The roster of a new cluster: all configured members.
 fn founding(config: &Config) -> Roster {
     let members = config.members.iter().map(|member| Member {
-        id: MemberId(member.id.0),
-        incarnation: placement::Incarnation(0),
+        id: member.id,
+        incarnation: Incarnation(0),
         state: MemberState::Active,
         datacenter: member.datacenter.clone(),
         rack: member.rack.clone(),
@@ -105,7 +103,7 @@ pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
 }
 
 /// Keeps a contact if it is later than the known one.
-pub(super) fn put_contact(roster: &mut Roster, id: MemberId, contact: Contact) -> Change {
+pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: Contact) -> Change {
     match roster.contacts.binary_search_by_key(&id, |(id, _)| *id) {
         Ok(at) if roster.contacts[at].1 < contact => roster.contacts[at].1 = contact,
         Ok(_) => return Change::Nothing,
@@ -116,7 +114,7 @@ pub(super) fn put_contact(roster: &mut Roster, id: MemberId, contact: Contact) -
 
 /// Where a member is reached.
 pub(crate) fn contact(roster: &Roster, id: NodeId) -> Option<&Contact> {
-    let at = roster.contacts.binary_search_by_key(&MemberId(id.0), |(id, _)| *id).ok()?;
+    let at = roster.contacts.binary_search_by_key(&id, |(id, _)| *id).ok()?;
     Some(&roster.contacts[at].1)
 }
 
@@ -134,13 +132,13 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
     if !is_known {
         let after = known.map_or(0, |known| known.stamp + 1);
         let contact = Contact { stamp: now.0.max(after), incarnation, redis, peers };
-        let _ = put_contact(roster, MemberId(config.me.0), contact);
+        let _ = put_contact(roster, config.me, contact);
     }
     for (id, redis, peers) in &config.gossip.contacts {
         if contact(roster, *id).is_none() {
             let contact =
                 Contact { stamp: 0, incarnation: 0, redis: redis.clone(), peers: peers.clone() };
-            let _ = put_contact(roster, MemberId(id.0), contact);
+            let _ = put_contact(roster, *id, contact);
         }
     }
 }
@@ -164,8 +162,8 @@ mod tests {
 
     fn member(id: u32, state: MemberState) -> Member {
         Member {
-            id: MemberId(id),
-            incarnation: placement::Incarnation(1),
+            id: NodeId(id),
+            incarnation: Incarnation(1),
             state,
             datacenter: "a".into(),
             rack: "r".into(),
@@ -181,7 +179,7 @@ mod tests {
                 let _ = roster.view.merge_member(member(id, state));
             }
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };
-            let _ = put_contact(&mut roster, MemberId(rng.u32(1..6)), contact);
+            let _ = put_contact(&mut roster, NodeId(rng.u32(1..6)), contact);
         }
         roster
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use causality::NodeId;
 use cells::types::History;
-use placement::{Change, MemberId, Placement, ShardCount, ShardId, Transition, View};
+use placement::{Change, Placement, ShardCount, ShardId, Transition, View};
 
 use super::levels::{Owner, OwnerStatus, Owners};
 use crate::config::Config;
@@ -214,8 +214,7 @@ impl Topology {
     /// The candidates for a shard's fallback nodes in a node's datacenter, best first.
     pub(crate) fn successors(&self, shard: u16, node: NodeId) -> Vec<NodeId> {
         let Some(datacenter) = self.datacenters.get(&node) else { return Vec::new() };
-        let successors = self.present.old.successors(ShardId(shard), datacenter).into_iter();
-        successors.map(|member| NodeId(member.0)).collect()
+        self.present.old.successors(ShardId(shard), datacenter)
     }
 
     /// All owners, before or after.
@@ -291,15 +290,15 @@ impl Topology {
     fn fill(&mut self, view: &View) {
         let plan = self.present.plan();
         let tallies = plan.tallies().iter().filter(|(_, tally)| tally.gains > 0);
-        self.gainers = tallies.map(|(id, _)| NodeId(id.0)).collect();
-        let datacenters = view.members().map(|one| (NodeId(one.id.0), one.datacenter.clone()));
+        self.gainers = tallies.map(|(id, _)| *id).collect();
+        let datacenters = view.members().map(|one| (one.id, one.datacenter.clone()));
         self.datacenters = datacenters.collect();
         // A view also lists former members.
         self.history = if view.members().count() == 1 { History::Own } else { History::Shared };
         let names: BTreeSet<&str> =
             view.members().map(|member| member.datacenter.as_str()).collect();
         let datacenter = |node: NodeId| {
-            let member = view.get(MemberId(node.0))?;
+            let member = view.get(node)?;
             names.iter().position(|name| *name == member.datacenter)
         };
         let mine = datacenter(self.me);
@@ -393,5 +392,5 @@ fn nodes_in(owners: &[Owner]) -> impl Iterator<Item = NodeId> {
 
 /// The owners of a shard by a table.
 fn nodes(table: &Placement, shard: u16) -> Vec<NodeId> {
-    table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect()
+    table.owners(ShardId(shard)).collect()
 }

@@ -10,7 +10,7 @@
 //! removed, when every new owner has bootstrapped. A node that seems down stays a member.
 
 use causality::{Actor, Incarnation, NodeId};
-use placement::{Change, Member, MemberId, MemberState, View, ViewHash};
+use placement::{Change, Member, MemberState, View, ViewHash};
 use wire::{ControlMessage, Message, Roster, RosterHash};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
@@ -59,7 +59,7 @@ pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: R
 
 /// Merges a peer's roster, and sends this node's back if the peer's is older.
 pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
-    let me = MemberId(cx.config.me.0);
+    let me = cx.config.me;
     if !cx.has_member(from) && theirs.view.get(me).is_none() {
         // The rosters are of unrelated clusters.
         return;
@@ -92,9 +92,8 @@ fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
         roster::contact(theirs, cx.config.me).map_or(0, |contact| contact.incarnation);
     let lived = Actor::new(cx.config.me, Incarnation(incarnation));
     let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(lived).is_some());
-    let is_unknown = |member: &Member| {
-        member.state == MemberState::Active && !cx.has_member(NodeId(member.id.0))
-    };
+    let is_unknown =
+        |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
     incarnation > 0
         && incarnation < cx.config.incarnation.0
         && theirs.view.members().any(is_unknown)
@@ -177,18 +176,17 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
 fn apply_view(cx: &mut Context) {
     let view = cx.membership.roster.view.clone();
     cx.topology.adopt_view(&view).expect("a view is only taken over when it can be computed");
-    let me = cx.config.me.0;
-    for member in view.members().filter(|member| member.id.0 != me) {
-        cx.peers.entry(NodeId(member.id.0)).or_default();
-        let id = gossip::NodeId(member.id.0);
+    let me = cx.config.me;
+    for member in view.members().filter(|member| member.id != me) {
+        cx.peers.entry(member.id).or_default();
         let event = match member.state {
-            state if state.is_out() => gossip::Event::PeerRemoved(id),
-            _ => gossip::Event::PeerAdded(id),
+            state if state.is_out() => gossip::Event::PeerRemoved(member.id),
+            _ => gossip::Event::PeerAdded(member.id),
         };
         gossip_event(cx, event);
     }
     let gone = view.members().filter(|member| member.state.is_out());
-    gone.for_each(|member| cx.emit(Effect::MemberRemoved(NodeId(member.id.0))));
+    gone.for_each(|member| cx.emit(Effect::MemberRemoved(member.id)));
     if cx.is_mutated(Mutation::ViewSettledEarly) {
         let _ = cx.topology.forget_earlier(&view);
     }
@@ -238,7 +236,7 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     let is_late = cx.now.minus(cx.membership.since.0).0 >= cx.rounds_ms(SETTLE_ROUNDS);
     let mut heard = ViewAcks::default();
     for member in view.members() {
-        let node = NodeId(member.id.0);
+        let node = member.id;
         if has_view(cx, node) || member.state == MemberState::GivenUp {
             heard.adopted.insert(node);
         } else if is_late || is_long_absent(cx, node) {
@@ -271,13 +269,13 @@ fn remove_by_detector(cx: &mut Context) {
         return;
     }
     let is_gone = |node: &NodeId| {
-        let seems = cx.membership.gossip.liveness(gossip::NodeId(node.0));
+        let seems = cx.membership.gossip.liveness(*node);
         seems == gossip::Liveness::Down
     };
     let gone: Vec<NodeId> = cx.peers.keys().copied().filter(is_gone).collect();
     let mut roster = cx.membership.roster.clone();
     for node in gone {
-        let _ = roster.view.advance(MemberId(node.0), MemberState::Removed);
+        let _ = roster.view.advance(node, MemberState::Removed);
     }
     if roster.view.hash() != cx.membership.view_hash {
         adopt_roster(cx, roster);

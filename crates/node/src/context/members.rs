@@ -1,7 +1,7 @@
 //! Membership queries that all components use.
 
 use causality::{Actor, Incarnation, NodeId};
-use placement::{MemberId, MemberState, ViewHash};
+use placement::{MemberState, ViewHash};
 
 use super::Context;
 use crate::cluster::levels::Owners;
@@ -27,7 +27,7 @@ impl Context {
             // Members do not gossip with a node that was removed. It still hands its data off to
             // them.
             true => gossip::Liveness::Unknown,
-            false => self.membership.gossip.liveness(gossip::NodeId(node.0)),
+            false => self.membership.gossip.liveness(node),
         };
         Liveness::of(self.is_reachable(node), seems)
     }
@@ -35,25 +35,25 @@ impl Context {
     /// Returns the load that a node has gossiped: the bit length of its number of pending calls, so
     /// that the value changes only when that number doubles or halves.
     pub(crate) fn load(&self, node: NodeId) -> Option<u8> {
-        let value = self.membership.gossip.get(gossip::NodeId(node.0), LOAD_KEY)?;
+        let value = self.membership.gossip.get(node, LOAD_KEY)?;
         value.first().copied()
     }
 
     /// Returns whether a node can be reached, perhaps through others only.
     pub(crate) fn seems_alive(&self, node: NodeId) -> bool {
-        let seems = self.membership.gossip.liveness(gossip::NodeId(node.0));
+        let seems = self.membership.gossip.liveness(node);
         self.is_reachable(node)
             || matches!(seems, gossip::Liveness::Alive | gossip::Liveness::Suspect)
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
-        let member = self.membership.roster.view.get(MemberId(node.0));
+        let member = self.membership.roster.view.get(node);
         member.is_some_and(|member| !member.state.is_out())
     }
 
     /// Returns whether a node is a member, or was one.
     pub(crate) fn has_member(&self, node: NodeId) -> bool {
-        self.membership.roster.view.get(MemberId(node.0)).is_some()
+        self.membership.roster.view.get(node).is_some()
     }
 
     /// Returns the hash of this node's current view.
@@ -63,7 +63,7 @@ impl Context {
 
     /// This node's own membership state.
     pub(crate) fn own_state(&self) -> MemberState {
-        let own = self.membership.roster.view.get(MemberId(self.config.me.0));
+        let own = self.membership.roster.view.get(self.config.me);
         own.map_or(MemberState::Removed, |own| own.state)
     }
 
@@ -92,7 +92,7 @@ impl Context {
     }
 
     fn is_removed(&self, node: NodeId) -> bool {
-        let member = self.membership.roster.view.get(MemberId(node.0));
+        let member = self.membership.roster.view.get(node);
         member.is_some_and(|member| member.state.is_out())
     }
 

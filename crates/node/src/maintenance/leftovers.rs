@@ -18,7 +18,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Dot, Instant, Millis, NodeId, SKEW_BOUND_MS};
+use causality::{Actor, Dot, Instant, Millis, SKEW_BOUND_MS};
 use cells::types::counter::{Fate, sweep};
 use cells::types::key::{ReapLimits, reap};
 use cells::{Draft, KeyAddress};
@@ -309,7 +309,7 @@ fn reap_limits(cx: &Context, shard: u16) -> ReapLimits {
 /// The time before which no write to a shard can still arrive, from an owner or a fallback node.
 pub(super) fn settled_until(cx: &Context, shard: u16) -> Millis {
     let members = cx.membership.roster.view.members().filter(|member| !member.state.is_out());
-    let others = members.map(|member| NodeId(member.id.0)).filter(|id| *id != cx.config.me);
+    let others = members.map(|member| member.id).filter(|id| *id != cx.config.me);
     let handed_over = others
         .map(|id| cx.peers.get(&id).map_or(Millis(0), |peer| peer.handed_over))
         .chain([cx.handed_over_until(cx.time())]);

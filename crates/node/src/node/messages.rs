@@ -128,7 +128,7 @@ impl Node<dyn Store> {
         let Ok(control) = ControlMessage::decode(bytes) else { return };
         match control {
             ControlMessage::Rumours(message) => {
-                if message.sender.node.0 == from.0 {
+                if message.sender.node == from {
                     gossip_event(cx, gossip::Event::Received(message));
                 }
             }

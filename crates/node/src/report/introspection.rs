@@ -1,7 +1,6 @@
 //! A node's status and measurements as plain data, which all surfaces read.
 
 use causality::{Instant, NodeId};
-use placement::MemberId;
 use replica::Conflict;
 use storage::Store;
 
@@ -44,7 +43,7 @@ impl Node<dyn Store> {
     pub fn introspect(&self, now: Instant) -> Introspection {
         let members = &self.cx.membership.roster.view;
         let datacenter_of =
-            |node: NodeId| members.get(MemberId(node.0)).map(|member| member.datacenter.clone());
+            |node: NodeId| members.get(node).map(|member| member.datacenter.clone());
         let conflicts = self.cx.replicas.values().map(replica::Replica::conflicts);
         let (conflicts, losers_removed) =
             conflicts.fold((0, 0), |sum, one| (sum.0 + one.met, sum.1 + one.losers_removed));

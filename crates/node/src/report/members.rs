@@ -38,7 +38,7 @@ impl Node<dyn Store> {
     pub fn members(&self) -> Vec<MemberStatus> {
         let roster = &self.cx.membership.roster;
         let member = |one: &Member| {
-            let id = NodeId(one.id.0);
+            let id = one.id;
             let contact = roster::contact(roster, id).cloned().unwrap_or_default();
             MemberStatus {
                 id,

@@ -1,5 +1,7 @@
 //! The matching against the definition: one sort of all pairs, taken one by one.
 
+use causality::NodeId;
+
 use super::*;
 
 /// A naive matching that recomputes every count.
@@ -77,7 +79,7 @@ fn owners_by_one_sort(
     candidates: &[Candidate],
     limits: &Limits,
     shards: ShardCount,
-) -> (Vec<MemberId>, LeftOver) {
+) -> (Vec<NodeId>, LeftOver) {
     let mut pairs: Vec<(Cost, ShardId, usize)> = Vec::new();
     for shard in shards.shards() {
         pairs.extend(ranked(candidates, shard).map(|(cost, index)| (cost, shard, index)));
@@ -117,7 +119,7 @@ fn owners_by_proposals(
     candidates: &[Candidate],
     limits: &Limits,
     shards: ShardCount,
-) -> Option<Vec<MemberId>> {
+) -> Option<Vec<NodeId>> {
     let rankings: Vec<Vec<Ranked>> = shards
         .shards()
         .map(|shard| lowest(ranked(candidates, shard).collect(), usize::MAX))
@@ -153,7 +155,7 @@ fn random_candidates(rng: &mut fastrand::Rng, rack_count: usize) -> Vec<Candidat
     let one = |(index, id)| {
         let weight = if is_even { 100 } else { (rng.u32(..) >> rng.u32(0..32)).max(1) };
         let rack = if is_even { index % rack_count } else { rng.usize(0..rack_count) };
-        Candidate { id: MemberId(id), weight: Weight(weight), rack }
+        Candidate { id: NodeId(id), weight: Weight(weight), rack }
     };
     ids.into_iter().enumerate().map(one).collect()
 }
@@ -163,7 +165,7 @@ fn even_racks(rng: &mut fastrand::Rng, count: usize, rack_count: usize) -> Vec<C
     let mut ids: Vec<u32> = (0..count).map(|_| rng.u32(..)).collect();
     ids.sort_unstable();
     let one =
-        |(index, id)| Candidate { id: MemberId(id), weight: Weight(9), rack: index % rack_count };
+        |(index, id)| Candidate { id: NodeId(id), weight: Weight(9), rack: index % rack_count };
     ids.into_iter().enumerate().map(one).collect()
 }
 
@@ -286,7 +288,7 @@ fn deferred_acceptance_gives_the_same_matching() {
 fn lowest_equals_a_sorted_prefix() {
     for count in [0, 1, 7, 99, 100, 101] {
         let candidates = Vec::from_iter((0..100).map(|id| Candidate {
-            id: MemberId(id),
+            id: NodeId(id),
             weight: Weight(1),
             rack: 0,
         }));

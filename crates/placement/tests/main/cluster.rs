@@ -1,6 +1,7 @@
 //! Generators for uniform and random clusters.
 
-use placement::{Incarnation, Member, MemberId, MemberState, Placement, ShardCount, View, Weight};
+use causality::{Incarnation, NodeId};
+use placement::{Member, MemberState, Placement, ShardCount, View, Weight};
 
 /// A test's seeds: its default number, or more with `STARLING_SEEDS`.
 pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
@@ -12,7 +13,7 @@ pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
 /// An active member of weight 100 in datacenter `dc0` and rack `r0`.
 pub(crate) fn member(id: u32) -> Member {
     Member {
-        id: MemberId(id),
+        id: NodeId(id),
         incarnation: Incarnation(1),
         state: MemberState::Active,
         datacenter: "dc0".to_owned(),

@@ -1,8 +1,7 @@
 //! Equal views give equal tables: in every order of arrival, build and platform.
 
-use placement::{
-    Incarnation, Member, MemberState, Placement, ShardCount, ShardId, View, ViewHash, Weight,
-};
+use causality::{Incarnation, NodeId};
+use placement::{Member, MemberState, Placement, ShardCount, ShardId, View, ViewHash, Weight};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::cluster::{self, place};
@@ -31,7 +30,7 @@ fn fixed_view() -> View {
             _ => MemberState::Active,
         };
         let member = Member {
-            id: placement::MemberId(id * id * 1_000 + 1),
+            id: NodeId(id * id * 1_000 + 1),
             incarnation: Incarnation(id % 3),
             state,
             datacenter: ["north", "south"][(id % 2) as usize].to_owned(),

@@ -1,6 +1,7 @@
 //! A membership change moves close to the minimum number of shards.
 
-use placement::{Member, MemberId, MemberState, Placement, Plan, ShardCount, View, Weight};
+use causality::{Incarnation, NodeId};
+use placement::{Member, MemberState, Placement, Plan, ShardCount, View, Weight};
 
 use crate::cluster;
 
@@ -30,7 +31,7 @@ fn place(view: &View, shards: u32) -> Placement {
     Placement::compute(view, 3, ShardCount::new(shards).unwrap()).unwrap()
 }
 
-fn any_id(rng: &mut fastrand::Rng, view: &View) -> MemberId {
+fn any_id(rng: &mut fastrand::Rng, view: &View) -> NodeId {
     view.members().nth(rng.usize(0..view.members().len())).unwrap().id
 }
 
@@ -129,7 +130,7 @@ fn unrelated_changes_move_no_shard_in_a_datacenter() {
 
         let _ = changed.merge_member(Member {
             datacenter: "dc1".to_owned(),
-            incarnation: placement::Incarnation(2),
+            incarnation: Incarnation(2),
             ..cluster::member(id)
         });
         let (now, then) = (place(&view, 256), place(&changed, 256));

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use causality::{Incarnation, NodeId};
 use placement::{
-    Epoch, Incarnation, Member, MemberId, MemberState, Placement, PlacementError, PlacementVersion,
-    ShardCount, ShardId, View, Weight,
+    Epoch, Member, MemberState, Placement, PlacementError, PlacementVersion, ShardCount, ShardId,
+    View, Weight,
 };
 
 use crate::cluster::{self, place};
@@ -39,7 +40,7 @@ fn check(seed: u64, view: &View, wanted: u8, placement: &Placement) {
             let copies = here.len().min(usize::from(wanted));
             let members: Vec<&Member> = owners.iter().map(|id| view.get(*id).unwrap()).collect();
             assert!(members.iter().all(|member| here.contains(member)), "seed {seed}");
-            let distinct: BTreeSet<MemberId> = owners.iter().copied().collect();
+            let distinct: BTreeSet<NodeId> = owners.iter().copied().collect();
             assert_eq!((owners.len(), distinct.len()), (copies, copies), "seed {seed} {shard}");
             let most = racks(&members).into_values().max().unwrap_or(0);
             assert_eq!(most, per_rack_min(here, copies), "seed {seed} {shard}: racks");
@@ -86,7 +87,7 @@ fn owners_and_successors_are_in_the_order_of_preference() {
     for shard in shards.shards() {
         let order = full.owners_in(shard, "dc0");
         let owners = placement.owners_in(shard, "dc0");
-        let (own, others): (Vec<MemberId>, Vec<MemberId>) =
+        let (own, others): (Vec<NodeId>, Vec<NodeId>) =
             order.iter().copied().partition(|id| owners.contains(id));
         assert_eq!((order.len(), owners), (30, own.as_slice()), "{shard}");
         assert_eq!(placement.successors(shard, "dc0"), others, "{shard}");
@@ -104,7 +105,7 @@ fn queries_for_unknown_shards_members_and_datacenters_are_empty() {
     assert_eq!(placement.successors(beyond, "dc0").len(), 0);
     assert_eq!(placement.successors(ShardId(0), "elsewhere").len(), 0);
     assert!(placement.owners_in(ShardId(0), "elsewhere").is_empty());
-    assert_eq!(placement.datacenter_of(MemberId(0)), None);
+    assert_eq!(placement.datacenter_of(NodeId(0)), None);
 
     let empty = place(&View::default());
     assert_eq!(empty.owners(ShardId(0)).count(), 0);
@@ -120,8 +121,8 @@ fn only_active_and_leaving_members_with_weight_own() {
     for (id, state, weight) in states {
         view.admit(Member { state, weight: Weight(weight), ..cluster::member(id) }).unwrap();
     }
-    let owners: BTreeSet<MemberId> = place(&view).owners(ShardId(7)).collect();
-    assert_eq!(owners, BTreeSet::from([MemberId(2), MemberId(3)]));
+    let owners: BTreeSet<NodeId> = place(&view).owners(ShardId(7)).collect();
+    assert_eq!(owners, BTreeSet::from([NodeId(2), NodeId(3)]));
 }
 
 /// A restart moves nothing.

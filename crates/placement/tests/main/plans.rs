@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use placement::{Member, MemberId, MemberState, Placement, Plan, ShardCount, Transition, View};
+use causality::NodeId;
+use placement::{Member, MemberState, Placement, Plan, ShardCount, Transition, View};
 
 use crate::cluster::{self, place};
 
@@ -29,7 +30,7 @@ fn leaving_members_own_before_and_joining_ones_after() {
         assert_eq!(**old, place(&view), "seed {seed}");
         assert_eq!(**new, place(&view.settled()), "seed {seed}");
         for shard in old.shards().shards() {
-            let state = |id: MemberId| view.get(id).unwrap().state;
+            let state = |id: NodeId| view.get(id).unwrap().state;
             assert!(old.owners(shard).all(|id| state(id) != MemberState::Joining));
             assert!(new.owners(shard).all(|id| state(id) != MemberState::Leaving));
         }
@@ -50,7 +51,7 @@ fn plans_lead_from_one_table_to_the_other() {
         let plan = Plan::between(&old, &new);
         let mut moves = plan.moves().iter().peekable();
         for shard in shards.shards() {
-            let mut owners: BTreeSet<MemberId> = old.owners(shard).collect();
+            let mut owners: BTreeSet<NodeId> = old.owners(shard).collect();
             if let Some(one) = moves.next_if(|one| one.shard == shard) {
                 assert!(!one.gains.is_empty() || !one.losses.is_empty());
                 assert!(one.losses.iter().all(|id| owners.remove(id)), "seed {seed} {shard}");
@@ -60,7 +61,11 @@ fn plans_lead_from_one_table_to_the_other() {
         }
         assert!(moves.next().is_none());
         for (id, tally) in plan.tallies() {
-            assert_eq!(tally.before + tally.gains, tally.after + tally.losses, "seed {seed} {id}");
+            assert_eq!(
+                tally.before + tally.gains,
+                tally.after + tally.losses,
+                "seed {seed} {id:?}"
+            );
             assert_eq!(tally.before, old.loads().get(id).copied().unwrap_or(0));
             assert_eq!(tally.after, new.loads().get(id).copied().unwrap_or(0));
         }
@@ -72,7 +77,7 @@ fn plans_lead_from_one_table_to_the_other() {
 #[test]
 fn the_plan_includes_a_joining_member() {
     let mut view = cluster::even(&mut fastrand::Rng::with_seed(1), 3, 1);
-    let newcomer = MemberId(77);
+    let newcomer = NodeId(77);
     let joining = Member { state: MemberState::Joining, ..cluster::member(newcomer.0) };
     view.admit(joining).unwrap();
     let plan = transition(&view).plan();

@@ -1,9 +1,7 @@
 //! View merges are commutative, associative and idempotent.
 
-use placement::{
-    Change, Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewError,
-    Weight,
-};
+use causality::{Incarnation, NodeId};
+use placement::{Change, Epoch, Member, MemberState, PlacementVersion, View, ViewError, Weight};
 
 use crate::cluster::{self, member};
 
@@ -11,7 +9,7 @@ use crate::cluster::{self, member};
 fn any_view(rng: &mut fastrand::Rng) -> View {
     let members: Vec<Member> = (0..rng.u32(0..8))
         .map(|_| Member {
-            id: MemberId(rng.u32(0..6)),
+            id: NodeId(rng.u32(0..6)),
             incarnation: Incarnation(rng.u32(0..3)),
             state: MemberState::from_code(rng.u8(1..=5)).unwrap(),
             datacenter: format!("dc{}", rng.u32(0..2)),
@@ -133,19 +131,19 @@ fn gossip_converges_on_one_view() {
 fn removed_members_stay_removed_and_their_ids_taken() {
     let mut view = View::default();
     view.admit(member(5)).unwrap();
-    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(MemberId(5))));
-    assert_eq!(view.advance(MemberId(5), MemberState::Removed), Ok(Change::Changed));
-    assert_eq!(view.advance(MemberId(5), MemberState::Removed), Ok(Change::Nothing));
-    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(MemberId(5))));
+    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(NodeId(5))));
+    assert_eq!(view.advance(NodeId(5), MemberState::Removed), Ok(Change::Changed));
+    assert_eq!(view.advance(NodeId(5), MemberState::Removed), Ok(Change::Nothing));
+    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(NodeId(5))));
     let reborn = Member { incarnation: Incarnation(u32::MAX), ..member(5) };
     assert_eq!(view.merge_member(reborn), Change::Nothing);
 
-    assert_eq!(view.get(MemberId(5)).unwrap().state, MemberState::Removed);
+    assert_eq!(view.get(NodeId(5)).unwrap().state, MemberState::Removed);
 }
 
 #[test]
 fn states_only_advance() {
-    let id = MemberId(5);
+    let id = NodeId(5);
     let mut view = View::default();
     assert_eq!(view.advance(id, MemberState::Active), Err(ViewError::NotAMember(id)));
     view.admit(member(5)).unwrap();

@@ -135,7 +135,7 @@ fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, Str
         ShardCount::new(u32::from(world.setup.shards)).map_err(|error| error.to_string())?;
     let table = Placement::compute(view, world.setup.replication, count);
     let table = table.map_err(|error| error.to_string())?;
-    Ok(table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect())
+    Ok(table.owners(ShardId(shard)).collect())
 }
 
 fn check_removals(world: &World<'_>, process: &node::Node<SimStore>) -> Result<(), String> {

@@ -1,10 +1,10 @@
 //! Messages of gossip machines: digests, deltas, probes, and piggybacked rumours.
 
+use causality::NodeId;
 use codec::{DecodeError, Reader, put_varint};
 use gossip::{
     ACCUSER_COUNT_MAX, Body, Claim, ClusterHash, Delta, Digest, Entry, Generation, Heartbeat,
-    Identity, Incarnation, Key, Message, NodeId, Page, ProbeId, Rumor, Start, StateHash, Value,
-    Version,
+    Identity, Incarnation, Key, Message, Page, ProbeId, Rumor, Start, StateHash, Value, Version,
 };
 
 use super::fields::{Field, get_text, numbers, put_text, structs, wide_numbers};

@@ -1,11 +1,9 @@
 //! Membership views, and the reports that owners exchange while shards move.
 
-use causality::Clock;
 use causality::format::{put_clock, read_clock};
+use causality::{Clock, Incarnation, NodeId};
 use codec::{DecodeError, Reader, put_varint};
-use placement::{
-    Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewHash, Weight,
-};
+use placement::{Epoch, Member, MemberState, PlacementVersion, View, ViewHash, Weight};
 
 use super::fields::{Field, get_text, numbers, put_text, structs, wide_numbers};
 use crate::ids::ShardId;
@@ -33,7 +31,7 @@ pub struct Roster {
     /// The members.
     pub view: View,
     /// Their advertised addresses, if any, sorted by id.
-    pub contacts: Vec<(MemberId, Contact)>,
+    pub contacts: Vec<(NodeId, Contact)>,
 }
 
 /// A node's state for one shard, reported to a node that bootstraps it or hands it off.
@@ -71,7 +69,7 @@ numbered! {
     }
 }
 
-numbers!(MemberId, Incarnation, Weight, Epoch);
+numbers!(Incarnation, Weight, Epoch);
 wide_numbers!(ViewHash, RosterHash);
 structs! {
     Contact, at least 4 { stamp, incarnation, redis, peers }
@@ -99,7 +97,7 @@ impl Field for Roster {
         }
         let version = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
         let epoch = Field::get(reader)?;
-        let contacts: Vec<(MemberId, Contact)> = Field::get(reader)?;
+        let contacts: Vec<(NodeId, Contact)> = Field::get(reader)?;
         if !contacts.is_sorted_by(|one, next| one.0 < next.0) {
             return Err(DecodeError::Inconsistent("contacts"));
         }
@@ -108,7 +106,7 @@ impl Field for Roster {
     }
 }
 
-impl Field for (MemberId, Contact) {
+impl Field for (NodeId, Contact) {
     const SIZE_MIN: usize = 5;
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -174,14 +172,14 @@ impl Field for String {
 
 #[cfg(test)]
 mod tests {
-    use causality::{Actor, Counters, NodeId};
+    use causality::{Actor, Counters};
 
     use super::*;
     use crate::control::ControlMessage;
 
     fn roster() -> Roster {
         let member = |id: u32, state| Member {
-            id: MemberId(id),
+            id: NodeId(id),
             incarnation: Incarnation(3),
             state,
             datacenter: "a".into(),
@@ -192,7 +190,7 @@ mod tests {
         let contact =
             Contact { stamp: 9, incarnation: 2, redis: "h:1".into(), peers: "h:2".into() };
         let view = View::restore(members, PlacementVersion::V1, Epoch(4));
-        Roster { view, contacts: vec![(MemberId(1), contact)] }
+        Roster { view, contacts: vec![(NodeId(1), contact)] }
     }
 
     fn check(control: &ControlMessage) {
@@ -207,7 +205,7 @@ mod tests {
     fn view_messages_round_trip_and_truncation_is_an_error() {
         let view = ViewHash(u64::MAX);
         let mut clock = Clock::new();
-        let actor = Actor::new(NodeId(1), causality::Incarnation(5));
+        let actor = Actor::new(NodeId(1), Incarnation(5));
         clock.insert_all(actor, &Counters::up_to(900));
         let (shard, status) = (ShardId(1023), ReplicaStatus::Bootstrap);
         let report = ShardReport { shard, status, clock, element_count: 5 };
