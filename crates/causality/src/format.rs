@@ -123,6 +123,7 @@ pub fn read_counters(reader: &mut Reader<'_>) -> Result<Counters, DecodeError> {
 
 coded_struct!(Millis { 0 });
 coded_struct!(NodeId { 0 });
+coded_struct!(crate::Incarnation { 0 });
 
 impl Coded for Dot {
     fn put(&self, out: &mut Vec<u8>) {

@@ -83,6 +83,22 @@ macro_rules! coded_enum {
     };
 }
 
+/// Lays newtypes of a `u64` out as 8 bytes, little-endian: hashes are seldom small.
+#[macro_export]
+macro_rules! coded_fixed {
+    ($($name:ty),+) => {$(
+        impl $crate::Coded for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                out.extend_from_slice(&self.0.to_le_bytes());
+            }
+
+            fn read(reader: &mut $crate::Reader<'_>) -> Result<Self, $crate::DecodeError> {
+                reader.u64().map(Self)
+            }
+        }
+    )+};
+}
+
 macro_rules! varints {
     ($($number:ty),+) => {$(
         impl Coded for $number {
@@ -127,6 +143,16 @@ impl Coded for Vec<u8> {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(reader.slice("bytes", usize::MAX)?.to_vec())
+    }
+}
+
+impl Coded for String {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_slice(out, self.as_bytes());
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Self::from_utf8(Vec::read(reader)?).map_err(|_| DecodeError::Unknown("text"))
     }
 }
 

@@ -12,10 +12,11 @@
 //! removed node is never added again; a node without heartbeats is not alive; liveness never
 //! changes membership; every table, queue and message is bounded.
 //!
-//! Left to others: addresses, bytes on the wire, what the values mean, and membership itself.
+//! Left to others: addresses, framing, what the values mean, and membership itself.
 
 mod config;
 mod event;
+mod format;
 mod ids;
 mod liveness;
 mod machine;

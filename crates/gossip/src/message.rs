@@ -4,14 +4,13 @@
 //!
 //! ```text
 //!   A                                    B
-//!   | -- Syn { hash } -----------------> |   equal: done, O(1) bytes
+//!   | -- Hash { hash } ----------------> |   equal: done, O(1) bytes
 //!   | <- Syn { hash, page } ------------ |   different: B lists what it holds
 //!   | -- SynAck { deltas, wanted } ----> |   A gives what B lacks, asks for what A lacks
 //!   | <- Ack { deltas } ---------------- |
 //! ```
 //!
-//! The estimates assume fixed-width integers; a codec with shorter ones only sends less.
-//! Leaves encoding to others.
+//! The estimates assume fixed-width integers; [`crate::format`] uses varints, and sends less.
 
 use std::sync::Arc;
 
@@ -61,12 +60,17 @@ pub struct Message {
 /// What a message is for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// Opens an exchange, or answers an opening whose hash differed.
+    /// Opens an exchange.
+    Hash {
+        /// The hash of all the sender holds.
+        hash: StateHash,
+    },
+    /// Answers a hash that differed.
     Syn {
         /// The hash of all the sender holds.
         hash: StateHash,
-        /// What the sender holds; only when the hashes are known to differ.
-        page: Option<Page>,
+        /// What the sender holds.
+        page: Page,
     },
     /// Answers a page.
     SynAck {
@@ -229,10 +233,8 @@ impl Body {
     #[must_use]
     pub fn size_estimate(&self) -> usize {
         match self {
-            Self::Syn { page: None, .. } => 8 + 1,
-            Self::Syn { page: Some(page), .. } => {
-                8 + 1 + 4 + 4 + 4 + page.digests.len() * DIGEST_BYTES
-            }
+            Self::Hash { .. } => 8 + 1,
+            Self::Syn { page, .. } => 8 + 1 + 4 + 4 + 4 + page.digests.len() * DIGEST_BYTES,
             Self::SynAck { deltas, wanted } => {
                 4 + 4 + sum(deltas, Delta::size_estimate) + wanted.len() * DIGEST_BYTES
             }

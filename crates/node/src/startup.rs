@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use api::{Call, CallError};
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
-use wire::{ControlMessage, Message, MintedIn, ShardId};
+use wire::{ControlMessage, MintedIn, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
@@ -84,8 +84,8 @@ impl Startup {
 
     pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
-            let control = ControlMessage::HistoryRequest { incarnation: cx.config.incarnation.0 };
-            cx.send(peer, Message::Gossip(control.encode()));
+            let incarnation = cx.config.incarnation;
+            cx.send(peer, ControlMessage::HistoryRequest { incarnation }.into());
         }
     }
 
@@ -154,11 +154,8 @@ pub(crate) fn on_history_request(
     };
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
-    let (incarnation, minted) = (cx.incarnation_of(from).0, known.filter_map(minted).collect());
-    cx.send(
-        from,
-        Message::Gossip(ControlMessage::HistoryResponse { incarnation, minted }.encode()),
-    );
+    let (incarnation, minted) = (cx.incarnation_of(from), known.filter_map(minted).collect());
+    cx.send(from, ControlMessage::HistoryResponse { incarnation, minted }.into());
 }
 
 /// Returns a notice if a peer has dots of this node that the local replica lacks.

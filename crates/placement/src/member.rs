@@ -6,12 +6,15 @@
 use std::fmt;
 
 use causality::{Incarnation, NodeId};
+use codec::{coded_enum, coded_struct};
 
 /// How much a member owns, relative to the others of its datacenter.
 ///
 /// A member of weight zero owns nothing. Scores keep their full resolution up to about 65,536.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Weight(pub u32);
+
+coded_struct!(Weight { 0 });
 
 impl Default for Weight {
     /// 100, which leaves room for lower and higher weights.
@@ -35,6 +38,9 @@ pub enum MemberState {
     GivenUp,
 }
 
+// The numbers are also part of a view's hash.
+coded_enum!(MemberState { 1 => Joining, 2 => Active, 3 => Leaving, 4 => Removed, 5 => GivenUp });
+
 impl fmt::Display for MemberState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -47,31 +53,6 @@ impl fmt::Display for MemberState {
 }
 
 impl MemberState {
-    /// Returns the number of the state in hashes and formats; it never changes.
-    #[must_use]
-    pub const fn code(self) -> u8 {
-        match self {
-            Self::Joining => 1,
-            Self::Active => 2,
-            Self::Leaving => 3,
-            Self::Removed => 4,
-            Self::GivenUp => 5,
-        }
-    }
-
-    /// Returns the state with a code, if there is one.
-    #[must_use]
-    pub const fn from_code(code: u8) -> Option<Self> {
-        match code {
-            1 => Some(Self::Joining),
-            2 => Some(Self::Active),
-            3 => Some(Self::Leaving),
-            4 => Some(Self::Removed),
-            5 => Some(Self::GivenUp),
-            _ => None,
-        }
-    }
-
     /// Whether such a member owns shards today.
     #[must_use]
     pub const fn owns_now(self) -> bool {
@@ -114,6 +95,8 @@ pub struct Member {
     pub weight: Weight,
 }
 
+coded_struct!(Member { id, incarnation, state, datacenter, rack, weight });
+
 impl Member {
     /// Whether this report replaces `other`, a report of the same member.
     ///
@@ -134,14 +117,6 @@ impl Member {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn state_codes_round_trip() {
-        let states = (0..=u8::MAX).filter_map(MemberState::from_code).collect::<Vec<_>>();
-        assert_eq!(states.len(), 5);
-        assert!(states.is_sorted());
-        assert!(states.iter().all(|state| MemberState::from_code(state.code()) == Some(*state)));
-    }
 
     #[test]
     fn precedence_is_removal_then_incarnation_then_state() {

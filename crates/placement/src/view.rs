@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use std::fmt;
 
 use causality::NodeId;
+use codec::{Coded, DecodeError, Reader, coded_fixed};
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -19,6 +20,8 @@ use crate::{Member, MemberState, PlacementVersion};
 /// The hash of everything in a view but its epoch; the same on every machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ViewHash(pub u64);
+
+coded_fixed!(ViewHash);
 
 impl fmt::Display for ViewHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -189,7 +192,7 @@ impl View {
         for member in self.members.values() {
             hasher.update(&member.id.0.to_le_bytes());
             hasher.update(&member.incarnation.0.to_le_bytes());
-            hasher.update(&[member.state.code()]);
+            hasher.update(&member.state.to_bytes());
             hasher.update(&member.weight.0.to_le_bytes());
             for label in [&member.datacenter, &member.rack] {
                 // With the length in front no two lists of members are the same bytes.
@@ -233,6 +236,23 @@ impl View {
     /// Whether only the epochs may differ.
     fn is_same_as(&self, other: &Self) -> bool {
         self.placement_version == other.placement_version && self.members == other.members
+    }
+}
+
+impl Coded for View {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.members().cloned().collect::<Vec<_>>().put(out);
+        self.placement_version.0.put(out);
+        self.epoch.0.put(out);
+    }
+
+    /// Members ascend, so that a view has one form only.
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let members = Vec::<Member>::read(reader)?;
+        if !members.is_sorted_by(|one, next| one.id < next.id) {
+            return Err(DecodeError::Inconsistent("members"));
+        }
+        Ok(Self::restore(members, PlacementVersion(u16::read(reader)?), Epoch(reader.varint()?)))
     }
 }
 

@@ -34,8 +34,7 @@ pub mod shard;
 mod version;
 
 pub use control::{
-    CONTROL_SIZE_MAX, Contact, ControlMessage, MintedIn, ReplicaStatus, Roster, RosterHash,
-    ShardReport,
+    Contact, ControlMessage, MintedIn, ReplicaStatus, Roster, RosterHash, ShardReport,
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};

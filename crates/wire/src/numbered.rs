@@ -1,6 +1,6 @@
 //! Enums whose numbers are part of the format.
 
-/// Defines an enum and lists every variant of it, so that whatever is written can be read.
+/// Defines an enum that is encoded as its number, and lists every variant of it.
 macro_rules! numbered {
     (
         $(#[$meta:meta])*
@@ -14,5 +14,7 @@ macro_rules! numbered {
             /// Every one, by number.
             pub const ALL: [Self; [$($number),+].len()] = [$(Self::$variant),+];
         }
+
+        codec::coded_enum!($name { $($number => $variant),+ });
     };
 }

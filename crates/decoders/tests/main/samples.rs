@@ -2,7 +2,7 @@
 
 use causality::{Context, ContextKey, ContextScope, Dot, Incarnation, NodeId};
 use cells::{Family, OwnedOp};
-use codec::{put_slice, put_varint};
+use codec::{Coded, put_slice, put_varint};
 use decoders::put_part;
 use fastrand::Rng;
 use gossip::{ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, Output};
@@ -153,11 +153,11 @@ fn views(rng: &mut Rng) -> Vec<u8> {
     let control = match rng.u8(..7) {
         0 => ControlMessage::Roster(roster(rng)),
         1 => ControlMessage::ReportsRequest { view, shards: vec![shard; rng.usize(..5)] },
-        5 => ControlMessage::HistoryRequest { incarnation: rng.u32(..) },
+        5 => ControlMessage::HistoryRequest { incarnation: Incarnation(rng.u32(..)) },
         6 => {
             let minted = MintedIn { shard, clock: told(rng).replica.whole_clock() };
             ControlMessage::HistoryResponse {
-                incarnation: rng.u32(..),
+                incarnation: Incarnation(rng.u32(..)),
                 minted: vec![minted; rng.usize(..4)],
             }
         }
@@ -180,13 +180,14 @@ fn roster(rng: &mut Rng) -> Roster {
     let member = |id: u32| Member {
         id: NodeId(id),
         incarnation: Incarnation(id / 2),
-        state: MemberState::from_code(1 + u8::try_from(id % 4).unwrap()).unwrap(),
+        state: MemberState::from_bytes(&[1 + u8::try_from(id % 4).unwrap()]).unwrap(),
         datacenter: "dc".into(),
         rack: format!("r{id}"),
         weight: Weight::default(),
     };
     let members: Vec<Member> = (1..rng.u32(2..6)).map(member).collect();
-    let contact = Contact { stamp: 1, incarnation: 3, redis: "a:1".into(), peers: "a:2".into() };
+    let contact =
+        Contact { stamp: 1, incarnation: Incarnation(3), redis: "a:1".into(), peers: "a:2".into() };
     let contacts = members.iter().map(|member| (member.id, contact.clone())).collect();
     Roster { view: View::restore(members, PlacementVersion::V1, Epoch(2)), contacts }
 }

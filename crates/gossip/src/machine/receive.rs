@@ -52,8 +52,8 @@ impl Gossip {
 
     fn answer(&mut self, sender: Identity, body: Body, out: &mut Vec<Output>) -> Option<Body> {
         match body {
-            Body::Syn { hash, page: None } => self.answer_hash(hash),
-            Body::Syn { hash: _, page: Some(page) } => self.answer_page(page, out),
+            Body::Hash { hash } => self.answer_hash(hash),
+            Body::Syn { hash: _, page } => self.answer_page(page, out),
             Body::SynAck { deltas, wanted } => {
                 self.apply(deltas, out);
                 self.answer_wanted(&wanted)

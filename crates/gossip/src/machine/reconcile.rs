@@ -26,7 +26,7 @@ impl Gossip {
         }
         let hash = self.store.hash();
         for node in self.pick_partners() {
-            self.send(node, Body::Syn { hash, page: None }, out);
+            self.send(node, Body::Hash { hash }, out);
         }
         let greeted = pick(&mut self.rng, self.peers.unknown(), GREET_COUNT_MAX);
         for node in greeted {
@@ -59,7 +59,7 @@ impl Gossip {
             return None;
         }
         let page = self.store.page(&mut self.rng, self.config.body_bytes_max());
-        Some(Body::Syn { hash, page: Some(page) })
+        Some(Body::Syn { hash, page })
     }
 
     pub(super) fn answer_page(&mut self, mut page: Page, out: &mut Vec<Output>) -> Option<Body> {

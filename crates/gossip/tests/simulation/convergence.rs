@@ -124,9 +124,9 @@ fn equal_state_costs_a_constant_number_of_bytes() {
         sim.tap = Some(Vec::new());
         sim.run(Millis(10_000));
         let sent = sim.tap.take().unwrap();
-        let is_syn = |body: &Body| matches!(body, Body::Syn { .. });
+        let is_syn = |body: &Body| matches!(body, Body::Hash { .. } | Body::Syn { .. });
         let syns = sent.iter().filter(|message| is_syn(&message.body)).count();
-        assert_eq!(syns, 10 * 3 * count as usize, "three Syn per node and round");
+        assert_eq!(syns, 10 * 3 * count as usize, "three hashes per node and round");
         assert!(sent.iter().all(|m| !matches!(m.body, Body::SynAck { .. } | Body::Ack { .. })));
         sent.iter().map(gossip::Message::size_estimate).max().unwrap()
     };

@@ -88,11 +88,11 @@ impl Fuzzer {
     fn body(&mut self) -> Body {
         let hash = StateHash(self.number());
         match self.rng.u8(..11) {
-            0 => Body::Syn { hash, page: None },
+            0 => Body::Hash { hash },
             1 => {
                 let digests = self.list(100, Self::digest);
                 let page = Page { digests, first: self.node(), last: self.node() };
-                Body::Syn { hash, page: Some(page) }
+                Body::Syn { hash, page }
             }
             2 => {
                 let deltas = self.list(4, Self::delta);
@@ -201,7 +201,7 @@ fn foreign_and_oversized_messages_are_dropped() {
     let identity = sender;
     let digest = Digest { identity, version: Version(0), floor: Version(0) };
     let page = Page { digests: vec![digest; 40_000], first: NodeId(0), last: NodeId(u32::MAX) };
-    let oversized = message(CLUSTER, Body::Syn { hash: StateHash(0), page: Some(page) });
+    let oversized = message(CLUSTER, Body::Syn { hash: StateHash(0), page });
     for message in [foreign, oversized] {
         gossip.handle(Millis(0), Event::Received(message), &mut out);
         assert!(out.is_empty());

@@ -53,9 +53,9 @@ impl Traffic {
 /// Whether a message carries digests or deltas.
 const fn is_exchange(body: &Body) -> bool {
     match body {
-        Body::Syn { page, .. } => page.is_some(),
-        Body::SynAck { .. } | Body::Ack { .. } => true,
-        Body::Ping { .. }
+        Body::Syn { .. } | Body::SynAck { .. } | Body::Ack { .. } => true,
+        Body::Hash { .. }
+        | Body::Ping { .. }
         | Body::Pong { .. }
         | Body::Relay { .. }
         | Body::Relayed { .. }

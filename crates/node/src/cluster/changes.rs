@@ -228,7 +228,7 @@ fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(),
         roster.view.admit(member)?;
     }
     let (redis, peers) = (admission.redis.clone(), admission.peers.clone());
-    let contact = Contact { stamp: 1, incarnation: admission.incarnation.0, redis, peers };
+    let contact = Contact { stamp: 1, incarnation: admission.incarnation, redis, peers };
     let _ = put_contact(roster, id, contact);
     Ok(())
 }

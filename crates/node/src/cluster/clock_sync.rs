@@ -1,7 +1,7 @@
 //! Reads the clocks of other nodes with one round trip, half of which counts as the delay.
 
 use causality::{Instant, NodeId};
-use wire::{ControlMessage, Message};
+use wire::ControlMessage;
 
 use super::incarnations::{check_horizons, check_write_times};
 use crate::context::Context;
@@ -35,7 +35,7 @@ pub(crate) fn sync_time(cx: &mut Context) {
 }
 
 pub(crate) fn request_time(cx: &mut Context, peer: NodeId) {
-    cx.send(peer, Message::Gossip(ControlMessage::TimeRequest { sent_at: cx.now.0 }.encode()));
+    cx.send(peer, ControlMessage::TimeRequest { sent_at: cx.now.0 }.into());
 }
 
 pub(crate) fn on_time_request(cx: &mut Context, from: NodeId, sent_at: u64) {
@@ -43,7 +43,7 @@ pub(crate) fn on_time_request(cx: &mut Context, from: NodeId, sent_at: u64) {
     let wall = time.saturating_add_signed(cx.clock.wall_ahead_ms());
     let control =
         ControlMessage::TimeResponse { sent_at, time, wall, trust: cx.clock.trust() as u32 };
-    cx.send(from, Message::Gossip(control.encode()));
+    cx.send(from, control.into());
 }
 
 pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, reported: PeerClock) {

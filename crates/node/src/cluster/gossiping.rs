@@ -6,7 +6,7 @@
 use causality::{Instant, NodeId};
 use gossip::{Generation, Identity, Output};
 use placement::ViewHash;
-use wire::{ControlMessage, Message, RosterHash};
+use wire::{ControlMessage, RosterHash};
 
 use super::membership::{LOAD_KEY, peers_of, start};
 use super::roster::SavedMembership;
@@ -66,10 +66,7 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
     cx.membership.gossip.handle(gossip::Millis(cx.now.0), event, &mut outputs);
     for output in outputs {
         match output {
-            Output::Send { to, message } => {
-                let control = ControlMessage::Rumours(message).encode();
-                cx.send(to, Message::Gossip(control));
-            }
+            Output::Send { to, message } => cx.send(to, ControlMessage::Rumours(message).into()),
             Output::IdentityTaken { seen } => restart_above(cx, seen),
             Output::LivenessChanged { .. } | Output::ValueChanged { .. } => {}
         }
@@ -157,17 +154,16 @@ pub(crate) fn keeps_retired_ops(cx: &Context) -> bool {
 }
 
 /// Sends a control message, through another member if there is no direct link.
-pub(crate) fn send_control(cx: &mut Context, to: NodeId, control: &ControlMessage) {
-    let control = control.encode();
+pub(crate) fn send_control(cx: &mut Context, to: NodeId, control: ControlMessage) {
     if cx.is_reachable(to) {
-        cx.send(to, Message::Gossip(control));
+        cx.send(to, control.into());
         return;
     }
     let linked = |peer: &NodeId| cx.is_reachable(*peer) && cx.is_member(*peer);
     let linked: Vec<NodeId> = cx.peers.keys().copied().filter(linked).collect();
     let turn = cx.new_request().0 % linked.len().max(1) as u64;
     if let Some(by) = linked.get(usize::try_from(turn).expect("less than a length")) {
-        let passed = ControlMessage::Relayed { from: cx.config.me.0, to: to.0, control };
-        cx.send(*by, Message::Gossip(passed.encode()));
+        let (from, control) = (cx.config.me, control.encode().into());
+        cx.send(*by, ControlMessage::Relayed { from, to, control }.into());
     }
 }

@@ -46,7 +46,7 @@ impl Membership {
             Some(mut kept) => {
                 // Peers' addresses may have changed while this node was down.
                 if let Origin::Admitted(admitted) = &config.gossip.origin {
-                    let others = admitted.contacts.iter().filter(|(id, _)| *id != config.me);
+                    let others = admitted.contacts.iter().filter(|(id, _)| **id != config.me);
                     others.for_each(|(id, contact)| {
                         let _ = roster::put_contact(&mut kept.0, *id, contact.clone());
                     });

@@ -4,7 +4,7 @@
 //! is sent to any peer.
 
 use causality::{Incarnation, Millis, NodeId};
-use codec::{Reader, put_slice, put_varint};
+use codec::{Coded, DecodeError};
 use placement::{Change, Member, MemberState, PlacementVersion, SLOT_COUNT, View, Weight};
 use storage::{Store, StoreError};
 use wire::{Contact, Roster, RosterHash};
@@ -41,26 +41,18 @@ impl SavedMembership {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        put_slice(&mut out, &self.roster.encode());
-        let base = Roster { view: self.base.clone(), contacts: Vec::new() };
-        put_slice(&mut out, &base.encode());
-        put_varint(&mut out, self.bootstrapping.len() as u64);
-        self.bootstrapping.iter().for_each(|shard| put_varint(&mut out, u64::from(*shard)));
+        let base = Roster { view: self.base.clone(), ..Roster::default() };
+        let mut out = (self.roster.to_bytes(), base.to_bytes()).to_bytes();
+        self.bootstrapping.put(&mut out);
         out
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, codec::DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let roster = Roster::decode(reader.slice("roster", usize::MAX)?)?;
-        let base = Roster::decode(reader.slice("roster", usize::MAX)?)?.view;
-        let count = reader.count("shards", usize::from(SLOT_COUNT))?;
-        let shard = |_| {
-            let shard = reader.count("shard", usize::from(u16::MAX))?;
-            Ok(u16::try_from(shard).expect("it is within the limit"))
-        };
-        let bootstrapping = (0..count).map(shard).collect::<Result<_, codec::DecodeError>>()?;
-        reader.finish()?;
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let ((roster, base), bootstrapping) = <((Vec<u8>, Vec<u8>), Vec<u16>)>::from_bytes(bytes)?;
+        if bootstrapping.len() > usize::from(SLOT_COUNT) {
+            return Err(DecodeError::Limit("shards"));
+        }
+        let (roster, base) = (Roster::from_bytes(&roster)?, Roster::from_bytes(&base)?.view);
         Ok(Self { roster, base, bootstrapping })
     }
 }
@@ -88,7 +80,7 @@ fn founding(config: &Config) -> Roster {
         weight: Weight::default(),
     });
     let view = View::restore(members, PlacementVersion::V1, placement::Epoch(1));
-    Roster { view, contacts: Vec::new() }
+    Roster { view, ..Roster::default() }
 }
 
 /// Merges the newer entries of `other`.
@@ -104,28 +96,26 @@ pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
 
 /// Keeps a contact if it is later than the known one.
 pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: Contact) -> Change {
-    match roster.contacts.binary_search_by_key(&id, |(id, _)| *id) {
-        Ok(at) if roster.contacts[at].1 < contact => roster.contacts[at].1 = contact,
-        Ok(_) => return Change::Nothing,
-        Err(at) => roster.contacts.insert(at, (id, contact)),
+    if roster.contacts.get(&id).is_some_and(|known| *known >= contact) {
+        return Change::Nothing;
     }
+    roster.contacts.insert(id, contact);
     Change::Changed
 }
 
-/// Where a member is reached.
-pub(crate) fn contact(roster: &Roster, id: NodeId) -> Option<&Contact> {
-    let at = roster.contacts.binary_search_by_key(&id, |(id, _)| *id).ok()?;
-    Some(&roster.contacts[at].1)
+/// The incarnation that a member has announced; 0 if it has announced none.
+pub(crate) fn incarnation_of(roster: &Roster, id: NodeId) -> Incarnation {
+    roster.contacts.get(&id).map(|contact| contact.incarnation).unwrap_or_default()
 }
 
 /// Adds the configured addresses. This node's own get a new stamp if they have changed; those of
 /// other nodes only fill gaps.
 pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) {
-    let incarnation = config.incarnation.0;
+    let incarnation = config.incarnation;
     let own = config.gossip.contacts.iter().find(|(id, ..)| *id == config.me);
     let (redis, peers) =
         own.map(|(_, redis, peers)| (redis.clone(), peers.clone())).unwrap_or_default();
-    let known = contact(roster, config.me);
+    let known = roster.contacts.get(&config.me);
     let is_known = known.is_some_and(|one| {
         (one.incarnation, &one.redis, &one.peers) == (incarnation, &redis, &peers)
     });
@@ -135,16 +125,13 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
         let _ = put_contact(roster, config.me, contact);
     }
     for (id, redis, peers) in &config.gossip.contacts {
-        if contact(roster, *id).is_none() {
-            let contact =
-                Contact { stamp: 0, incarnation: 0, redis: redis.clone(), peers: peers.clone() };
-            let _ = put_contact(roster, *id, contact);
-        }
+        let (redis, peers) = (redis.clone(), peers.clone());
+        roster.contacts.entry(*id).or_insert(Contact { redis, peers, ..Contact::default() });
     }
 }
 
 pub(super) fn hash(roster: &Roster) -> RosterHash {
-    RosterHash(xxhash_rust::xxh3::xxh3_64(&without_epoch(roster).encode()))
+    RosterHash(xxhash_rust::xxh3::xxh3_64(&without_epoch(roster).to_bytes()))
 }
 
 /// Equal rosters may have different epochs.
@@ -175,7 +162,7 @@ mod tests {
         let mut roster = Roster::default();
         for id in 1..6 {
             if rng.bool() {
-                let state = MemberState::from_code(rng.u8(1..=5)).unwrap();
+                let state = MemberState::from_bytes(&[rng.u8(1..=5)]).unwrap();
                 let _ = roster.view.merge_member(member(id, state));
             }
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };

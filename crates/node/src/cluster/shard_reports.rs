@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use causality::NodeId;
 use placement::ViewHash;
 use replica::Replica;
-use wire::{ControlMessage, Message, ReplicaStatus, ShardId, ShardReport};
+use wire::{ControlMessage, ReplicaStatus, ShardId, ShardReport};
 
 use super::bootstrap::{
     drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
@@ -37,8 +37,7 @@ pub(crate) fn request_reports(cx: &mut Context, questions: BTreeMap<NodeId, Vec<
     let view = cx.view_hash();
     for (node, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        let control = ControlMessage::ReportsRequest { view, shards };
-        cx.send(node, Message::Gossip(control.encode()));
+        cx.send(node, ControlMessage::ReportsRequest { view, shards }.into());
     }
 }
 
@@ -68,7 +67,7 @@ pub(crate) fn on_reports_request(
         }
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
-    send_control(cx, from, &ControlMessage::ReportsResponse { view, reports });
+    send_control(cx, from, ControlMessage::ReportsResponse { view, reports });
 }
 
 /// Handles a peer's reports on shards that this node bootstraps, hands off or has written to.

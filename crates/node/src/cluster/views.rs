@@ -11,7 +11,7 @@
 
 use causality::{Actor, Incarnation, NodeId};
 use placement::{Change, Member, MemberState, View, ViewHash};
-use wire::{ControlMessage, Message, Roster, RosterHash};
+use wire::{ControlMessage, Roster, RosterHash};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
@@ -37,7 +37,7 @@ const ROSTERS_SENT_MAX: u32 = 8;
 /// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
     let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
-    cx.send(peer, Message::Gossip(ControlMessage::Views { view, roster }.encode()));
+    cx.send(peer, ControlMessage::Views { view, roster }.into());
 }
 
 /// Announces this node's view and roster hashes to every linked peer.
@@ -88,14 +88,13 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
 /// Whether others know this node from an incarnation that it does not remember, as a member of a
 /// cluster that it does not know: its disk was lost, and it has founded a separate cluster.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
-    let incarnation =
-        roster::contact(theirs, cx.config.me).map_or(0, |contact| contact.incarnation);
-    let lived = Actor::new(cx.config.me, Incarnation(incarnation));
+    let incarnation = roster::incarnation_of(theirs, cx.config.me);
+    let lived = Actor::new(cx.config.me, incarnation);
     let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(lived).is_some());
     let is_unknown =
         |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
-    incarnation > 0
-        && incarnation < cx.config.incarnation.0
+    incarnation > Incarnation(0)
+        && incarnation < cx.config.incarnation
         && theirs.view.members().any(is_unknown)
         && !is_remembered()
 }
@@ -120,16 +119,14 @@ fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
         }
         cx.membership.rosters_sent += 1;
     }
-    let control = ControlMessage::Roster(cx.membership.roster.clone());
-    cx.send(peer, Message::Gossip(control.encode()));
+    cx.send(peer, ControlMessage::Roster(cx.membership.roster.clone()).into());
 }
 
 /// Adopts a roster. Peers are notified at once; where there are many, new addresses wait for the
 /// next round.
 pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let me = cx.config.me;
-    let known = roster::contact(&roster, me).map_or(0, |contact| contact.incarnation);
-    detect_newer_incarnation(cx, Incarnation(known));
+    detect_newer_incarnation(cx, roster::incarnation_of(&roster, me));
     roster::put_configured(&mut roster, cx.time(), &cx.config);
     let is_same_view = roster.view.hash() == cx.membership.view_hash;
     let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };

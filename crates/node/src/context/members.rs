@@ -87,8 +87,7 @@ impl Context {
         if node == self.config.me {
             return self.config.incarnation;
         }
-        let contact = roster::contact(&self.membership.roster, node);
-        Incarnation(contact.map_or(0, |contact| contact.incarnation))
+        roster::incarnation_of(&self.membership.roster, node)
     }
 
     fn is_removed(&self, node: NodeId) -> bool {

@@ -1,6 +1,6 @@
 //! Routes each message of a peer, and each change of a link, to the components that it concerns.
 
-use causality::{Incarnation, Instant, NodeId};
+use causality::{Instant, NodeId};
 use replica::SealedDetail;
 use storage::{LogPosition, Store};
 use wire::shard::OpsResponse;
@@ -148,10 +148,10 @@ impl Node<dyn Store> {
                 on_time_response(cx, from, reported);
             }
             ControlMessage::HistoryRequest { incarnation } => {
-                on_history_request(cx, &replication.waiting_ops, from, Incarnation(incarnation));
+                on_history_request(cx, &replication.waiting_ops, from, incarnation);
             }
             ControlMessage::HistoryResponse { incarnation, minted } => {
-                startup.on_history_response(cx, from, Incarnation(incarnation), &minted);
+                startup.on_history_response(cx, from, incarnation, &minted);
             }
             ControlMessage::AppliedRequest { request, clocks } => {
                 on_applied_request(cx, from, request, &clocks);
@@ -161,16 +161,15 @@ impl Node<dyn Store> {
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
             }
             ControlMessage::Relayed { from, to, control } => {
-                self.on_relayed_control(NodeId(from), NodeId(to), control);
+                self.on_relayed_control(from, to, control);
             }
         }
     }
 
     /// Handles a control message that another node has relayed, or relays it to its target.
-    fn on_relayed_control(&mut self, from: NodeId, to: NodeId, control: Box<[u8]>) {
+    fn on_relayed_control(&mut self, from: NodeId, to: NodeId, control: Vec<u8>) {
         if to != self.cx.config.me {
-            let passed = ControlMessage::Relayed { from: from.0, to: to.0, control };
-            self.cx.send(to, Message::Gossip(passed.encode()));
+            self.cx.send(to, ControlMessage::Relayed { from, to, control }.into());
             return;
         }
         // All other control messages are valid only on a direct link.

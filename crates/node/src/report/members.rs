@@ -7,7 +7,6 @@ use wire::Roster;
 
 use crate::cluster::gossiping::has_view;
 use crate::cluster::liveness::Liveness;
-use crate::cluster::roster;
 use crate::node::Node;
 use crate::time::cluster_clock::ClockStatus;
 
@@ -39,7 +38,7 @@ impl Node<dyn Store> {
         let roster = &self.cx.membership.roster;
         let member = |one: &Member| {
             let id = one.id;
-            let contact = roster::contact(roster, id).cloned().unwrap_or_default();
+            let contact = roster.contacts.get(&id).cloned().unwrap_or_default();
             MemberStatus {
                 id,
                 state: one.state,

@@ -1,6 +1,7 @@
 //! View merges are commutative, associative and idempotent.
 
 use causality::{Incarnation, NodeId};
+use codec::Coded;
 use placement::{Change, Epoch, Member, MemberState, PlacementVersion, View, ViewError, Weight};
 
 use crate::cluster::{self, member};
@@ -11,7 +12,7 @@ fn any_view(rng: &mut fastrand::Rng) -> View {
         .map(|_| Member {
             id: NodeId(rng.u32(0..6)),
             incarnation: Incarnation(rng.u32(0..3)),
-            state: MemberState::from_code(rng.u8(1..=5)).unwrap(),
+            state: MemberState::from_bytes(&[rng.u8(1..=5)]).unwrap(),
             datacenter: format!("dc{}", rng.u32(0..2)),
             rack: format!("r{}", rng.u32(0..2)),
             weight: Weight(rng.u32(0..3)),

@@ -11,6 +11,7 @@
 
 use api::hexadecimal;
 use causality::{ContextKey, Incarnation, Instant, NodeId};
+use codec::Coded;
 use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, Progress};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ impl Shared {
         self.inbox.push(node::Event::Woken);
         let mut answer = self.describe_forecast(&forecast);
         if matches!(change, MemberChange::Admit(_)) {
-            answer["roster"] = json!(hexadecimal::encode(&roster.encode()));
+            answer["roster"] = json!(hexadecimal::encode(&roster.to_bytes()));
             answer["shards"] = json!(self.config.shard_count);
             answer["replication"] = json!(self.config.replication);
         }

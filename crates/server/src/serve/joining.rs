@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use api::hexadecimal;
 use causality::Incarnation;
+use codec::Coded;
 use resp::{Replies, Reply, ReplyLimits};
 use serde_json::{Value, json};
 use thiserror::Error;
@@ -128,7 +129,7 @@ pub(crate) fn ask(
         }
     }
     let roster = answer["roster"].as_str().and_then(hexadecimal::parse);
-    let roster = roster.and_then(|bytes| Roster::decode(&bytes).ok());
+    let roster = roster.and_then(|bytes| Roster::from_bytes(&bytes).ok());
     roster.ok_or_else(unexpected)
 }
 

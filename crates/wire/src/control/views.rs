@@ -1,12 +1,10 @@
 //! Membership views, and the reports that owners exchange while shards move.
 
-use causality::format::{put_clock, read_clock};
-use causality::{Clock, Incarnation, NodeId};
-use codec::{DecodeError, Reader, put_varint};
-use placement::{Epoch, Member, MemberState, PlacementVersion, View, ViewHash, Weight};
+use std::collections::BTreeMap;
 
-use super::fields::{Field, get_text, numbers, put_text, structs, wide_numbers};
-use crate::ids::ShardId;
+use causality::{Clock, Incarnation, NodeId};
+use codec::{Coded, DecodeError, Reader, coded_fixed, coded_struct};
+use placement::{ShardId, View};
 
 /// The hash of a whole roster: equal on two nodes that know the same of all members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -18,7 +16,7 @@ pub struct Contact {
     /// When they were advertised, by the member's clock; the latest wins.
     pub stamp: u64,
     /// The incarnation that advertised them.
-    pub incarnation: u32,
+    pub incarnation: Incarnation,
     /// Where clients connect.
     pub redis: String,
     /// Where peers connect.
@@ -30,8 +28,8 @@ pub struct Contact {
 pub struct Roster {
     /// The members.
     pub view: View,
-    /// Their advertised addresses, if any, sorted by id.
-    pub contacts: Vec<(NodeId, Contact)>,
+    /// Their advertised addresses, if any.
+    pub contacts: BTreeMap<NodeId, Contact>,
 }
 
 /// A node's state for one shard, reported to a node that bootstraps it or hands it off.
@@ -64,115 +62,36 @@ numbered! {
         Absent = 0,
         /// Not complete yet.
         Bootstrap = 1,
-        /// Whole.
+        /// Complete.
         Ready = 2,
     }
 }
 
-numbers!(Incarnation, Weight, Epoch);
-wide_numbers!(ViewHash, RosterHash);
-structs! {
-    Contact, at least 4 { stamp, incarnation, redis, peers }
-    Member, at least 6 { id, incarnation, state, datacenter, rack, weight }
-    ShardReport, at least 4 { shard, status, clock, element_count }
-    MintedIn, at least 2 { shard, clock }
-}
+coded_fixed!(RosterHash);
+coded_struct!(Contact { stamp, incarnation, redis, peers });
+coded_struct!(ShardReport { shard, status, clock, element_count });
+coded_struct!(MintedIn { shard, clock });
 
-impl Field for Roster {
-    const SIZE_MIN: usize = 4;
-
+impl Coded for Roster {
     fn put(&self, out: &mut Vec<u8>) {
-        let members: Vec<Member> = self.view.members().cloned().collect();
-        members.put(out);
-        put_varint(out, u64::from(self.view.placement_version().0));
-        self.view.epoch().put(out);
+        self.view.put(out);
         self.contacts.put(out);
     }
 
-    /// Members and contacts ascend, so that a roster has one form only.
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let members: Vec<Member> = Field::get(reader)?;
-        if !members.is_sorted_by(|one, next| one.id < next.id) {
-            return Err(DecodeError::Inconsistent("members"));
-        }
-        let version = u16::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
-        let epoch = Field::get(reader)?;
-        let contacts: Vec<(NodeId, Contact)> = Field::get(reader)?;
+    /// Contacts ascend, so that a roster has one form only.
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (view, contacts) = <(View, Vec<(NodeId, Contact)>)>::read(reader)?;
         if !contacts.is_sorted_by(|one, next| one.0 < next.0) {
             return Err(DecodeError::Inconsistent("contacts"));
         }
-        let view = View::restore(members, PlacementVersion(version), epoch);
-        Ok(Self { view, contacts })
-    }
-}
-
-impl Field for (NodeId, Contact) {
-    const SIZE_MIN: usize = 5;
-
-    fn put(&self, out: &mut Vec<u8>) {
-        self.0.put(out);
-        self.1.put(out);
-    }
-
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok((Field::get(reader)?, Field::get(reader)?))
-    }
-}
-
-impl Field for MemberState {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(self.code());
-    }
-
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Self::from_code(reader.byte()?).ok_or(DecodeError::Unknown("state"))
-    }
-}
-
-impl Field for ReplicaStatus {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(*self as u8);
-    }
-
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let number = usize::from(reader.byte()?);
-        Self::ALL.get(number).copied().ok_or(DecodeError::Unknown("replica status"))
-    }
-}
-
-impl Field for ShardId {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_varint(out, u64::from(self.0));
-    }
-
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        u16::try_from(reader.varint()?).map(Self).map_err(|_| DecodeError::Number)
-    }
-}
-
-impl Field for Clock {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_clock(out, self);
-    }
-
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        read_clock(reader)
-    }
-}
-
-impl Field for String {
-    fn put(&self, out: &mut Vec<u8>) {
-        put_text(out, self);
-    }
-
-    fn get(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        get_text(reader).map(Self::from)
+        Ok(Self { view, contacts: contacts.into_iter().collect() })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use causality::{Actor, Counters};
+    use placement::{Epoch, Member, MemberState, PlacementVersion, ViewHash, Weight};
 
     use super::*;
     use crate::control::ControlMessage;
@@ -187,10 +106,14 @@ mod tests {
             weight: Weight(100),
         };
         let members = [member(1, MemberState::Active), member(7, MemberState::Removed)];
-        let contact =
-            Contact { stamp: 9, incarnation: 2, redis: "h:1".into(), peers: "h:2".into() };
+        let contact = Contact {
+            stamp: 9,
+            incarnation: Incarnation(2),
+            redis: "h:1".into(),
+            peers: "h:2".into(),
+        };
         let view = View::restore(members, PlacementVersion::V1, Epoch(4));
-        Roster { view, contacts: vec![(NodeId(1), contact)] }
+        Roster { view, contacts: [(NodeId(1), contact)].into() }
     }
 
     fn check(control: &ControlMessage) {
@@ -213,7 +136,11 @@ mod tests {
         check(&ControlMessage::Roster(roster()));
         check(&ControlMessage::ReportsRequest { view, shards: vec![ShardId(0), ShardId(1023)] });
         check(&ControlMessage::ReportsResponse { view, reports: vec![report] });
-        check(&ControlMessage::Relayed { from: 1, to: 2, control: Box::from(*b"news") });
+        check(&ControlMessage::Relayed {
+            from: NodeId(1),
+            to: NodeId(2),
+            control: b"news".to_vec(),
+        });
         check(&ControlMessage::AppliedRequest {
             request: 7,
             clocks: vec![MintedIn { shard: ShardId(3), clock: Clock::new() }],

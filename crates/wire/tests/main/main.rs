@@ -6,6 +6,7 @@ mod generate;
 mod golden;
 mod hostile;
 mod links;
+mod rumours;
 mod sizes;
 
 /// Returns how many seeds to try: few by default, more when `STARLING_SEEDS` says so.

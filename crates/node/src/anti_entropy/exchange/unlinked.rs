@@ -32,6 +32,6 @@ pub(super) fn probe_unlinked(cx: &mut Context) {
     let view = cx.view_hash();
     for (peer, mut shards) in questions {
         shards.truncate(SHARDS_PER_REQUEST);
-        send_control(cx, peer, &ControlMessage::ReportsRequest { view, shards });
+        send_control(cx, peer, ControlMessage::ReportsRequest { view, shards });
     }
 }
