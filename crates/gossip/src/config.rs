@@ -41,14 +41,12 @@ pub struct Config {
     pub node_count_max: usize,
     /// How many removed nodes are remembered; 4 bytes each, for ever, because ids are not reused.
     pub removed_count_max: usize,
-    /// How many keys a node may write, deleted ones included until they are collected.
+    /// How many keys a node may write.
     pub key_count_max: usize,
     /// The longest key.
     pub key_bytes_max: usize,
     /// The longest value.
     pub value_bytes_max: usize,
-    /// How long a node keeps its deleted keys; a peer that lags longer gets the full state.
-    pub deleted_keep: Millis,
 }
 
 impl Config {
@@ -72,7 +70,6 @@ impl Config {
             key_count_max: 64,
             key_bytes_max: 64,
             value_bytes_max: 2 << 10,
-            deleted_keep: Millis(600_000),
         }
     }
 

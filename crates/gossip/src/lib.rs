@@ -32,6 +32,6 @@ pub use ids::{
 pub use liveness::Liveness;
 pub use machine::Gossip;
 pub use message::{
-    ACCUSER_COUNT_MAX, Body, Claim, Delta, Digest, Entry, Key, Message, Page, Rumor, Start, Value,
+    ACCUSER_COUNT_MAX, Body, Claim, Delta, Digest, Entry, Key, Message, Page, Rumor, Value,
 };
 pub use store::WriteError;

@@ -105,15 +105,6 @@ impl Gossip {
         self.store.set(key, value)
     }
 
-    /// Deletes a key of this node's own map; `None` when it was not there. The next deadline may
-    /// be an earlier one afterwards.
-    pub fn delete(&mut self, now: Millis, key: &str) -> Option<Version> {
-        self.now = self.now.max(now);
-        let version = self.store.delete(self.now, key)?;
-        self.schedule_collect();
-        Some(version)
-    }
-
     /// When the machine wants to be woken at the latest.
     #[must_use]
     pub fn next_deadline(&self) -> Millis {
@@ -143,7 +134,7 @@ impl Gossip {
 
     /// All keys and values of a node's map, as far as known here; the last written last.
     pub fn values(&self, node: NodeId) -> impl Iterator<Item = (&Key, &Value)> {
-        self.store.contents(node).into_iter().flat_map(Contents::live)
+        self.store.contents(node).into_iter().flat_map(Contents::iter)
     }
 
     /// Equal on two nodes that hold the same.
@@ -176,17 +167,6 @@ impl Gossip {
             Timer::ProbeRelays => self.ask_relays(out),
             Timer::Relay(probe) => self.give_up_relay(probe, out),
             Timer::Suspicion(node) => self.declare_down(node, out),
-            Timer::Collect => {
-                self.store.collect(self.now);
-                self.schedule_collect();
-            }
-        }
-    }
-
-    fn schedule_collect(&mut self) {
-        match self.store.collect_at() {
-            Some(at) => self.timers.set(Timer::Collect, at),
-            None => self.timers.clear(Timer::Collect),
         }
     }
 

@@ -16,9 +16,7 @@ use std::sync::Arc;
 
 use causality::NodeId;
 
-use crate::ids::{
-    ClusterHash, Generation, Heartbeat, Identity, Incarnation, ProbeId, StateHash, Version,
-};
+use crate::ids::{ClusterHash, Heartbeat, Identity, Incarnation, ProbeId, StateHash, Version};
 
 /// Accusers named by one suspicion at most.
 pub const ACCUSER_COUNT_MAX: usize = 8;
@@ -29,7 +27,7 @@ pub(crate) const HEADER_BYTES: usize = 8 + IDENTITY_BYTES + 8 + 8 + 2 + 1;
 pub(crate) const BODY_FIXED_BYTES_MAX: usize = 32;
 pub(crate) const DIGEST_BYTES: usize = IDENTITY_BYTES + 8 + 8;
 pub(crate) const DELTA_FIXED_BYTES: usize = IDENTITY_BYTES + 1 + 4 * 8 + 2;
-/// Two lengths, a version, and whether there is a value.
+/// Two lengths, a version, and a reserved byte.
 pub(crate) const ENTRY_FIXED_BYTES: usize = 2 + 4 + 8 + 1;
 const RUMOR_FIXED_BYTES: usize = IDENTITY_BYTES + 8 + 1 + 8;
 pub(crate) const RUMOR_BYTES_MAX: usize = RUMOR_FIXED_BYTES + 4 * ACCUSER_COUNT_MAX;
@@ -128,8 +126,6 @@ pub struct Digest {
     pub identity: Identity,
     /// Complete up to here.
     pub version: Version,
-    /// Knows all deletions up to here, even those that are forgotten by now.
-    pub floor: Version,
 }
 
 /// Some of a node's digests: a full range of ids, and the freshest of the others.
@@ -160,25 +156,14 @@ impl Page {
 pub struct Delta {
     /// Whose map, in which generation.
     pub identity: Identity,
-    /// Whether this continues what the receiver holds.
-    pub start: Start,
+    /// It continues right after this version, which the receiver must have reached.
+    pub base: Version,
     /// The receiver is complete up to here afterwards.
     pub through: Version,
     /// The version of the sender; above `through` when the delta was cut to fit the message.
     pub latest: Version,
-    /// The owner has forgotten its deletions up to here.
-    pub floor: Version,
     /// All that was written after the base and up to `through`, in order of version.
     pub entries: Vec<Entry>,
-}
-
-/// Where a delta begins.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Start {
-    /// Right after this version, which the receiver must have reached.
-    After(Version),
-    /// A full resync: the receiver may have missed deletions whose tombstones were purged.
-    FullResync,
 }
 
 /// One key of a node's map.
@@ -188,8 +173,8 @@ pub struct Entry {
     pub key: Key,
     /// When, in the owner's count of writes.
     pub version: Version,
-    /// The bytes; `None` when the key was deleted.
-    pub value: Option<Value>,
+    /// The bytes.
+    pub value: Value,
 }
 
 /// A claim about the liveness of one node, passed on for a while.
@@ -259,7 +244,7 @@ impl Entry {
     /// Bytes this entry takes at most.
     #[must_use]
     pub fn size_estimate(&self) -> usize {
-        ENTRY_FIXED_BYTES + self.key.len() + self.value.as_ref().map_or(0, |value| value.len())
+        ENTRY_FIXED_BYTES + self.key.len() + self.value.len()
     }
 }
 
@@ -272,14 +257,6 @@ impl Rumor {
             Claim::Alive { .. } | Claim::Down => 0,
         };
         RUMOR_FIXED_BYTES + accusers
-    }
-}
-
-impl Digest {
-    /// The position of a peer that holds nothing of this generation.
-    pub(crate) const fn nothing(node: NodeId, generation: Generation) -> Self {
-        let identity = Identity { node, generation };
-        Self { identity, version: Version(0), floor: Version(0) }
     }
 }
 

@@ -6,45 +6,56 @@
 //! A removed node has no record, so nothing about it is listed, requested, sent or hashed.
 
 mod exchange;
-mod own;
 mod record;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use causality::NodeId;
+use thiserror::Error;
 
 use crate::config::Config;
-use crate::ids::{Identity, Millis, StateHash, Version};
-use crate::message::{Delta, Digest, Key};
-pub use own::WriteError;
+use crate::ids::{Identity, StateHash, Version};
+use crate::message::{Delta, Digest, Entry, Key};
 pub(crate) use record::Contents;
 use record::{Bounds, Record};
 
-/// What a delta did.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Applied {
-    /// It was malformed or exceeded a limit; nothing changed.
-    Refused,
-    /// It did not fit what is held, or brought nothing new; nothing changed.
-    Ignored,
-    /// The record advanced; these keys changed.
-    Extended(Vec<Key>),
-    /// The record was replaced, because deletions were missed; these keys changed.
-    Reset(Vec<Key>),
+/// Why a write was refused; nothing was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum WriteError {
+    /// The key is above the bound.
+    #[error("the key has {bytes} bytes, {bytes_max} are allowed")]
+    KeyTooLong {
+        /// The key's size.
+        bytes: usize,
+        /// The configured limit.
+        bytes_max: usize,
+    },
+    /// The value is above the bound.
+    #[error("the value has {bytes} bytes, {bytes_max} are allowed")]
+    ValueTooLarge {
+        /// The value's size.
+        bytes: usize,
+        /// The configured limit.
+        bytes_max: usize,
+    },
+    /// There are too many keys.
+    #[error("all {count_max} keys are taken")]
+    KeysFull {
+        /// The configured limit.
+        count_max: usize,
+    },
 }
 
 #[derive(Debug)]
 pub(crate) struct Store {
     me: Identity,
     bounds: Bounds,
-    deleted_keep: Millis,
     records: BTreeMap<NodeId, Record>,
     /// Change numbers to nodes: the last entry changed last.
     recency: BTreeMap<u64, NodeId>,
     change_count: u64,
     hash: u64,
-    /// Own deletions that may still be held, oldest first.
-    deletions: VecDeque<(Version, Millis)>,
 }
 
 impl Store {
@@ -57,12 +68,10 @@ impl Store {
         let mut store = Self {
             me,
             bounds,
-            deleted_keep: config.deleted_keep,
             records: BTreeMap::new(),
             recency: BTreeMap::new(),
             change_count: 0,
             hash: 0,
-            deletions: VecDeque::new(),
         };
         store.renew(me);
         store
@@ -84,12 +93,37 @@ impl Store {
         }
     }
 
-    /// Applies a delta to another node's record.
-    pub(crate) fn apply(&mut self, delta: &Delta) -> Applied {
+    /// Writes a key of the own map; writing what is there already takes no version.
+    pub(crate) fn set(&mut self, key: &str, value: &[u8]) -> Result<Version, WriteError> {
+        let Bounds { key_count_max, key_bytes_max, value_bytes_max } = self.bounds;
+        if key.len() > key_bytes_max {
+            return Err(WriteError::KeyTooLong { bytes: key.len(), bytes_max: key_bytes_max });
+        }
+        if value.len() > value_bytes_max {
+            let bytes_max = value_bytes_max;
+            return Err(WriteError::ValueTooLarge { bytes: value.len(), bytes_max });
+        }
+        let written = self.change(self.me.node, |Record { published: own, .. }| {
+            match own.entries.iter().find(|entry| &*entry.key == key) {
+                Some(entry) if *entry.value == *value => return Ok(entry.version),
+                None if own.entries.len() >= key_count_max => {
+                    return Err(WriteError::KeysFull { count_max: key_count_max });
+                }
+                _ => {}
+            }
+            own.version = own.version.next();
+            own.put(Entry { key: key.into(), version: own.version, value: value.into() });
+            Ok(own.version)
+        });
+        written.expect("the own record is never removed")
+    }
+
+    /// Applies a delta to another node's record, and returns the keys that have changed. `None` if
+    /// the delta is malformed or exceeds a limit; nothing has changed then.
+    pub(crate) fn apply(&mut self, delta: &Delta) -> Option<Vec<Key>> {
         assert_ne!(delta.identity.node, self.me.node, "only this node writes its own map");
         let bounds = self.bounds;
-        let node = delta.identity.node;
-        self.change(node, |record| record.apply(delta, &bounds)).unwrap_or(Applied::Refused)
+        self.change(delta.identity.node, |record| record.apply(delta, &bounds))?
     }
 
     pub(crate) fn hash(&self) -> StateHash {
@@ -105,7 +139,7 @@ impl Store {
     pub(crate) fn published(&self, node: NodeId) -> Option<Digest> {
         let Record { generation, published, .. } = self.records.get(&node)?;
         let identity = Identity { node, generation: *generation };
-        Some(Digest { identity, version: published.version, floor: published.floor })
+        Some(Digest { identity, version: published.version })
     }
 
     /// Changes a record and keeps the hash and the order of changes in step with it.

@@ -22,8 +22,6 @@ pub(crate) enum Timer {
     Relay(ProbeId),
     /// A suspect did not refute.
     Suspicion(NodeId),
-    /// Own deletions have been kept long enough.
-    Collect,
 }
 
 #[derive(Debug, Default)]

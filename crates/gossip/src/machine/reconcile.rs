@@ -6,7 +6,6 @@ use super::Gossip;
 use crate::event::Output;
 use crate::ids::StateHash;
 use crate::message::{Body, Claim, Delta, Digest, Page, Rumor};
-use crate::store::Applied;
 use crate::timers::Timer;
 
 /// The rounds after its start in which a node announces itself. Two rising heartbeats show peers
@@ -85,8 +84,7 @@ impl Gossip {
             let identity = delta.identity;
             if identity.node == self.me.node {
                 // Only this node writes its map; at most the delta shows that another one did.
-                let Delta { through: version, floor, .. } = delta;
-                if self.is_ahead_of_me(&Digest { identity, version, floor }) {
+                if self.is_ahead_of_me(&Digest { identity, version: delta.through }) {
                     self.report_id_conflict(identity, out);
                 }
                 continue;
@@ -94,9 +92,8 @@ impl Gossip {
             if !self.discover(identity, out) {
                 continue;
             }
-            if let Applied::Extended(keys) | Applied::Reset(keys) = self.store.apply(&delta) {
-                out.extend(keys.into_iter().map(|key| Output::ValueChanged { identity, key }));
-            }
+            let keys = self.store.apply(&delta).unwrap_or_default();
+            out.extend(keys.into_iter().map(|key| Output::ValueChanged { identity, key }));
         }
     }
 

@@ -10,13 +10,14 @@ use causality::NodeId;
 
 use super::Store;
 use super::record::Record;
-use crate::message::{DELTA_FIXED_BYTES, DIGEST_BYTES, Delta, Digest, Page, Start};
+use crate::ids::Version;
+use crate::message::{DELTA_FIXED_BYTES, DIGEST_BYTES, Delta, Digest, Page};
 
 /// A record that a peer lacks in part, with the place where it must continue.
 struct Candidate<'a> {
     node: NodeId,
     record: &'a Record,
-    start: Start,
+    base: Version,
 }
 
 impl Store {
@@ -69,10 +70,8 @@ impl Store {
         let listed: BTreeSet<NodeId> = page.digests.iter().map(|d| d.identity.node).collect();
         let unlisted =
             self.records.iter().filter(|(node, _)| page.covers(**node) && !listed.contains(node));
-        candidates.extend(unlisted.filter_map(|(node, record)| {
-            let start = record.start_for(None)?;
-            Some(Candidate { node: *node, record, start })
-        }));
+        let base = Version(0);
+        candidates.extend(unlisted.map(|(node, record)| Candidate { node: *node, record, base }));
         let wanted = self.wanted(page, bytes_max / 2);
         let bytes_left = bytes_max - wanted.len() * DIGEST_BYTES;
         (pack(candidates, rng, bytes_left), wanted)
@@ -95,13 +94,12 @@ impl Store {
         for theirs in digests {
             let node = theirs.identity.node;
             let Some(record) = self.records.get(&node) else { continue };
-            if theirs.identity.generation > record.generation {
-                continue;
-            }
-            let is_same = theirs.identity.generation == record.generation;
-            let Some(start) = record.start_for(is_same.then_some(theirs)) else { continue };
-            if seen.insert(node) {
-                candidates.push(Candidate { node, record, start });
+            let (generation, version) = (theirs.identity.generation, theirs.version);
+            let is_ahead = (record.generation, record.published.version) > (generation, version);
+            if is_ahead && seen.insert(node) {
+                // Of a later generation the peer holds nothing, not even that it exists.
+                let base = if generation == record.generation { version } else { Version(0) };
+                candidates.push(Candidate { node, record, base });
             }
         }
         candidates
@@ -110,7 +108,7 @@ impl Store {
     fn wanted(&self, page: &Page, bytes_max: usize) -> Vec<Digest> {
         let own_position = |theirs: &Digest| {
             let node = theirs.identity.node;
-            let nothing = Digest::nothing(node, theirs.identity.generation);
+            let nothing = Digest { version: Version(0), ..*theirs };
             let Some(record) = self.records.get(&node) else { return Some(nothing) };
             if theirs.identity.generation > record.generation {
                 return Some(nothing);
@@ -144,7 +142,7 @@ fn pack(
         if bytes < DELTA_FIXED_BYTES {
             break;
         }
-        if let Some(delta) = candidate.record.delta(candidate.node, candidate.start, bytes) {
+        if let Some(delta) = candidate.record.delta(candidate.node, candidate.base, bytes) {
             bytes_left -= delta.size_estimate();
             deltas.push(delta);
         }

@@ -1,29 +1,21 @@
 //! The local copy of one node's map, and how deltas apply to it.
 //!
-//! A position is (version V, floor F): complete up to V, and every deletion up to F is known even
-//! if forgotten. The owner forgets deletions by raising F; no other node may.
-//!
 //! What is published is the owner's exact map at one of its versions. A delta that was cut to fit
 //! its message leads to a state the owner never had: a key that the source knows rewritten beyond
 //! the cut still shows an older value. Such a state is staged, and published only when it reaches
 //! the version of every source it was built from. (Plain Scuttlebutt shows it at once, and two
 //! copies at one version may differ for ever when the owner is lost.)
 //!
-//! A node at V may have missed a deletion that a source at floor F > V has forgotten, so it needs a
-//! full resync, staged likewise; until it reaches F only sources at that floor can continue it.
 //! What was published stays readable meanwhile, and a staged state that no source continues is
 //! given up.
 //!
-//! Invariants: entries are in order of version, one per key; the published V is never below the
-//! published F, and neither ever falls within a generation.
-
-use std::collections::BTreeSet;
+//! Invariants: entries are in order of version, one per key; the published version never falls
+//! within a generation; no key is ever deleted.
 
 use causality::NodeId;
 
-use super::Applied;
 use crate::ids::{Generation, Identity, Version};
-use crate::message::{DELTA_FIXED_BYTES, Delta, Digest, Entry, Key, Start, Value};
+use crate::message::{DELTA_FIXED_BYTES, Delta, Digest, Entry, Key, Value};
 
 /// The size limits of a record.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +41,6 @@ pub(super) struct Record {
 #[derive(Debug)]
 struct Staged {
     contents: Contents,
-    start: Start,
     /// The latest version of all its sources.
     target: Version,
     listed_count: u8,
@@ -59,84 +50,49 @@ struct Staged {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Contents {
     pub(crate) version: Version,
-    pub(crate) floor: Version,
     pub(super) entries: Vec<Entry>,
 }
 
 impl Record {
     pub(super) const fn new(generation: Generation) -> Self {
-        let published = Contents { version: Version(0), floor: Version(0), entries: Vec::new() };
+        let published = Contents { version: Version(0), entries: Vec::new() };
         Self { generation, published, staged: None, changed_at: 0 }
     }
 
-    /// Takes in a delta of this record's generation.
-    pub(super) fn apply(&mut self, delta: &Delta, bounds: &Bounds) -> Applied {
-        if delta.identity.generation != self.generation {
-            return Applied::Ignored;
-        }
+    /// Takes in a delta, and returns the keys that have changed; `None` if it breaks a bound.
+    pub(super) fn apply(&mut self, delta: &Delta, bounds: &Bounds) -> Option<Vec<Key>> {
         if !is_well_formed(delta, bounds) {
-            return Applied::Refused;
+            return None;
         }
-        match delta.start {
-            Start::After(base) => self.apply_after(base, delta, bounds),
-            Start::FullResync => self.apply_full(delta),
-        }
-    }
-
-    fn apply_after(&mut self, base: Version, delta: &Delta, bounds: &Bounds) -> Applied {
-        let (current, start, target) = match self.staged.as_deref() {
-            Some(staged) => (&staged.contents, staged.start, staged.target),
-            None => (&self.published, delta.start, Version(0)),
-        };
-        if !current.continues(base, delta) {
-            return Applied::Ignored;
+        let current = self.latest();
+        let is_next = delta.base <= current.version && delta.through > current.version;
+        if delta.identity.generation != self.generation || !is_next {
+            return Some(Vec::new());
         }
         let contents = current.extended(delta);
         if contents.entries.len() > bounds.key_count_max {
-            return Applied::Refused;
+            return None;
         }
-        self.settle(Staged { contents, start, target: target.max(delta.latest), listed_count: 0 })
+        let target = self.staged.take().map_or(delta.latest, |one| one.target.max(delta.latest));
+        if contents.version < target {
+            self.staged = Some(Box::new(Staged { contents, target, listed_count: 0 }));
+            return Some(Vec::new());
+        }
+        assert!(contents.version > self.published.version, "only progress is published");
+        let before = std::mem::replace(&mut self.published, contents);
+        let changed = self.published.iter().filter(|(key, value)| before.get(key) != Some(value));
+        Some(changed.map(|(key, _)| key.clone()).collect())
     }
 
-    fn apply_full(&mut self, delta: &Delta) -> Applied {
-        let needed = delta.floor > self.published.version;
-        let newer = |staged: &Staged| {
-            let Contents { floor, version, .. } = staged.contents;
-            (delta.floor, delta.through) > (floor, version)
-        };
-        if !needed || !self.staged.as_deref().is_none_or(newer) {
-            return Applied::Ignored;
-        }
-        let contents = Contents { floor: delta.floor, ..Contents::default() }.extended(delta);
-        let (start, target) = (Start::FullResync, delta.latest);
-        self.settle(Staged { contents, start, target, listed_count: 0 })
-    }
-
-    /// Publishes the state if it has reached its target version, and stages it otherwise.
-    fn settle(&mut self, staged: Staged) -> Applied {
-        if staged.contents.version < staged.target {
-            self.staged = Some(Box::new(staged));
-            return Applied::Extended(Vec::new());
-        }
-        assert!(staged.contents.version > self.published.version, "only progress is settled");
-        assert!(staged.contents.floor <= staged.contents.version, "a source is above its floor");
-        let keys = changed_keys(&self.published, &staged.contents);
-        self.published = staged.contents;
-        self.staged = None;
-        match staged.start {
-            Start::After(_) => Applied::Extended(keys),
-            Start::FullResync => Applied::Reset(keys),
-        }
+    /// The staged state if there is one, or else the published one.
+    fn latest(&self) -> &Contents {
+        self.staged.as_ref().map_or(&self.published, |staged| &staged.contents)
     }
 
     /// The position from which this record needs deltas.
     pub(super) fn digest(&self, node: NodeId) -> Digest {
-        let contents = match self.staged.as_deref() {
-            Some(staged) => &staged.contents,
-            None => &self.published,
-        };
         let identity = Identity { node, generation: self.generation };
-        Digest { identity, version: contents.version, floor: contents.floor }
+        Digest { identity, version: self.latest().version }
     }
 
     /// Counts a request for more deltas. A staged state that makes no progress is eventually
@@ -148,29 +104,9 @@ impl Record {
         self.staged = self.staged.take().filter(|s| s.listed_count <= STAGED_LISTED_MAX);
     }
 
-    /// Where a delta for a peer starts; `None` if this record cannot advance it. Without a digest
-    /// of this generation the receiver holds nothing, not even the knowledge that it exists.
-    pub(super) fn start_for(&self, theirs: Option<&Digest>) -> Option<Start> {
-        let Some(theirs) = theirs else {
-            let forgotten = self.published.floor > Version(0);
-            return Some(if forgotten { Start::FullResync } else { Start::After(Version(0)) });
-        };
-        let floor = self.published.floor;
-        if floor > theirs.version && floor > theirs.floor {
-            return Some(Start::FullResync);
-        }
-        let is_staged_above = theirs.floor > theirs.version && theirs.floor > floor;
-        let is_ahead = self.published.version > theirs.version;
-        (is_ahead && !is_staged_above).then_some(Start::After(theirs.version))
-    }
-
-    /// As much of the published map as fits; `None` when not even one entry does.
-    pub(super) fn delta(&self, node: NodeId, start: Start, bytes_max: usize) -> Option<Delta> {
-        let base = match start {
-            Start::After(version) => version,
-            Start::FullResync => Version(0),
-        };
-        let Contents { version, floor, ref entries } = self.published;
+    /// As much of the published map after `base` as fits; `None` when not even one entry does.
+    pub(super) fn delta(&self, node: NodeId, base: Version, bytes_max: usize) -> Option<Delta> {
+        let Contents { version, ref entries } = self.published;
         let pending = &entries[entries.partition_point(|entry| entry.version <= base)..];
         let mut bytes_left = bytes_max.checked_sub(DELTA_FIXED_BYTES)?;
         let mut taken: Vec<Entry> = Vec::new();
@@ -185,7 +121,7 @@ impl Record {
             (false, None) => return None,
         };
         let identity = Identity { node, generation: self.generation };
-        Some(Delta { identity, start, through, latest: version, floor, entries: taken })
+        Some(Delta { identity, base, through, latest: version, entries: taken })
     }
 
     /// Stands for (node, generation, version) in the hash of all records.
@@ -196,22 +132,14 @@ impl Record {
 }
 
 impl Contents {
-    /// The live value of a key.
+    /// The value of a key.
     pub(crate) fn get(&self, key: &str) -> Option<&Value> {
-        self.entries.iter().find(|entry| &*entry.key == key)?.value.as_ref()
+        Some(&self.entries.iter().find(|entry| &*entry.key == key)?.value)
     }
 
-    /// Live keys and values, the last written last.
-    pub(crate) fn live(&self) -> impl Iterator<Item = (&Key, &Value)> {
-        self.entries.iter().filter_map(|entry| Some((&entry.key, entry.value.as_ref()?)))
-    }
-
-    /// Whether a delta after `base` leaves no gap and hides no missed deletion.
-    fn continues(&self, base: Version, delta: &Delta) -> bool {
-        let is_next = base <= self.version && delta.through > self.version;
-        let missed_here = delta.floor > self.version && delta.floor > self.floor;
-        let missed_there = self.floor > self.version && self.floor > delta.floor;
-        is_next && !missed_here && !missed_there
+    /// Keys and values, the last written last.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &Value)> {
+        self.entries.iter().map(|entry| (&entry.key, &entry.value))
     }
 
     fn extended(&self, delta: &Delta) -> Self {
@@ -220,7 +148,6 @@ impl Contents {
             next.put(entry.clone());
         }
         next.version = delta.through;
-        next.forget_deletions(self.floor.max(delta.floor));
         next
     }
 
@@ -229,40 +156,19 @@ impl Contents {
         self.entries.retain(|older| older.key != entry.key);
         self.entries.push(entry);
     }
-
-    pub(super) fn forget_deletions(&mut self, floor: Version) {
-        self.floor = floor;
-        self.entries.retain(|entry| entry.value.is_some() || entry.version > floor);
-    }
 }
 
 fn is_well_formed(delta: &Delta, bounds: &Bounds) -> bool {
-    let mut last = match delta.start {
-        Start::After(base) => base,
-        Start::FullResync => Version(0),
-    };
+    let mut last = delta.base;
     let mut is_next = |version| std::mem::replace(&mut last, version) < version;
-    delta.through.max(delta.floor) <= delta.latest
+    delta.through <= delta.latest
         && delta.entries.len() <= bounds.key_count_max
         && delta.entries.iter().all(|entry| {
             is_next(entry.version)
                 && entry.version <= delta.through
                 && entry.key.len() <= bounds.key_bytes_max
-                && entry.value.as_ref().is_none_or(|value| value.len() <= bounds.value_bytes_max)
+                && entry.value.len() <= bounds.value_bytes_max
         })
-}
-
-fn changed_keys(old: &Contents, new: &Contents) -> Vec<Key> {
-    let mut gone: BTreeSet<&Key> = old.live().map(|(key, _)| key).collect();
-    let mut keys = Vec::new();
-    for entry in &new.entries {
-        gone.remove(&entry.key);
-        if old.get(&entry.key) != entry.value.as_ref() {
-            keys.push(entry.key.clone());
-        }
-    }
-    keys.extend(gone.into_iter().cloned());
-    keys
 }
 
 /// The finalizer of splitmix64 (Steele et al., 2014): every input bit reaches every output bit.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use causality::NodeId;
 
-use super::{Applied, Store, WriteError};
+use super::{Store, WriteError};
 use crate::config::Config;
-use crate::ids::{ClusterHash, Generation, Identity, Millis, Version};
-use crate::message::{DIGEST_BYTES, Delta, Entry, Key, Page, Start, Value};
+use crate::ids::{ClusterHash, Generation, Identity, Version};
+use crate::message::{DIGEST_BYTES, Delta, Entry, Key, Page, Value};
 
 const OWNER: Identity = Identity { node: NodeId(1), generation: Generation(1) };
 
@@ -16,7 +16,6 @@ fn config() -> Config {
         key_count_max: 6,
         key_bytes_max: 8,
         value_bytes_max: 16,
-        deleted_keep: Millis(20),
         ..Config::new(ClusterHash(1))
     }
 }
@@ -33,12 +32,12 @@ fn copy(node: u32) -> Store {
 
 fn live(store: &Store) -> BTreeMap<Key, Value> {
     let contents = store.contents(OWNER.node).expect("all stores know the owner");
-    contents.live().map(|(key, value)| (key.clone(), value.clone())).collect()
+    contents.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
-fn position(store: &Store) -> (Version, Version) {
+fn position(store: &Store) -> Version {
     let contents = store.contents(OWNER.node).expect("all stores know the owner");
-    (contents.version, contents.floor)
+    contents.version
 }
 
 fn page(store: &mut Store, rng: &mut fastrand::Rng) -> Page {
@@ -52,8 +51,6 @@ struct Sim {
     stores: Vec<Store>,
     history: BTreeMap<Version, BTreeMap<Key, Value>>,
     late: Vec<(usize, Delta)>,
-    now: Millis,
-    resets: usize,
     rng: fastrand::Rng,
 }
 
@@ -62,33 +59,16 @@ impl Sim {
         let stores = std::iter::once(store(1)).chain((2..=5).map(copy)).collect();
         let rng = fastrand::Rng::with_seed(seed);
         let (history, late) = (BTreeMap::new(), Vec::new());
-        Self { stores, history, late, now: Millis(0), resets: 0, rng }
+        Self { stores, history, late, rng }
     }
 
     fn write(&mut self) {
-        self.now = self.now.plus(Millis(self.rng.u64(..4)));
         let key = format!("k{}", self.rng.u8(..9));
-        let owner = &mut self.stores[0];
-        if self.rng.u8(..5) < 3 {
-            let value = vec![self.rng.u8(..); self.rng.usize(..16)];
-            // Nine keys for six slots cause both refusals and early tombstone collection.
-            let _ = owner.set(&key, &value);
-        } else {
-            owner.delete(self.now, &key);
-        }
-        self.record();
-        if self.rng.u8(..4) == 0 {
-            self.stores[0].collect(self.now);
-            self.record();
-        }
-    }
-
-    fn record(&mut self) {
-        let queued = self.stores[0].deletions.len();
-        assert!(queued <= config().key_count_max, "{queued} tombstones are queued");
-        let (version, _) = position(&self.stores[0]);
+        let value = vec![self.rng.u8(..); self.rng.usize(..16)];
+        // Nine keys for six slots cause refusals.
+        let _ = self.stores[0].set(&key, &value);
         let live = live(&self.stores[0]);
-        let before = self.history.insert(version, live.clone());
+        let before = self.history.insert(position(&self.stores[0]), live.clone());
         assert!(before.is_none_or(|before| before == live), "a version names one state");
     }
 
@@ -122,17 +102,15 @@ impl Sim {
         }
         let before = position(&self.stores[target]);
         let applied = self.stores[target].apply(delta);
-        assert_ne!(applied, Applied::Refused, "valid deltas are accepted");
-        self.resets += usize::from(matches!(applied, Applied::Reset(_)));
+        assert!(applied.is_some(), "valid deltas are accepted");
         let after = position(&self.stores[target]);
-        assert!(before.0 <= after.0 && before.1 <= after.1, "a copy went backwards");
+        assert!(before <= after, "a copy went backwards");
         self.check(target);
     }
 
     /// Checks that a copy equals the owner's map at the copy's version.
     fn check(&self, target: usize) {
-        let (version, floor) = position(&self.stores[target]);
-        assert!(floor <= version, "a torn copy is shown");
+        let version = position(&self.stores[target]);
         if version > Version(0) {
             assert_eq!(live(&self.stores[target]), self.history[&version], "at {version:?}");
         }
@@ -146,7 +124,6 @@ impl Sim {
 
 #[test]
 fn copies_stay_consistent_and_converge() {
-    let mut resets = 0;
     for seed in 0..1_500 {
         let mut sim = Sim::new(seed);
         for _ in 0..150 {
@@ -168,13 +145,11 @@ fn copies_stay_consistent_and_converge() {
         }
         let truth = live(&sim.stores[0]);
         assert!(sim.stores.iter().all(|store| live(store) == truth), "seed {seed}");
-        resets += sim.resets;
     }
-    assert!(resets > 1_000, "floors were hardly exercised: {resets} resets");
 }
 
 #[test]
-fn copies_converge_when_the_owner_dies_during_a_resync() {
+fn copies_converge_when_the_owner_dies_during_a_partial_delta() {
     for seed in 0..1_500 {
         let mut sim = Sim::new(seed);
         for _ in 0..120 {
@@ -192,7 +167,7 @@ fn copies_converge_when_the_owner_dies_during_a_resync() {
             let source = sim.rng.usize(survivors.clone());
             let target = sim.rng.usize(survivors.clone());
             sim.exchange(source, target);
-            let mut versions = survivors.clone().map(|index| position(&sim.stores[index]).0);
+            let mut versions = survivors.clone().map(|index| position(&sim.stores[index]));
             let first = versions.next();
             versions.all(|version| Some(version) == first)
         });
@@ -210,14 +185,13 @@ fn the_hash_depends_only_on_the_records() {
     let entry = |version, value: &[u8]| Entry {
         key: format!("k{version}").into(),
         version: Version(version),
-        value: Some(value.into()),
+        value: value.into(),
     };
     let delta = |base, through, entries| Delta {
         identity: OWNER,
-        start: Start::After(Version(base)),
+        base: Version(base),
         through: Version(through),
         latest: Version(through),
-        floor: Version(0),
         entries,
     };
     left.apply(&delta(0, 1, vec![entry(1, b"a")]));
@@ -236,29 +210,28 @@ fn invalid_deltas_change_nothing() {
     let entry = |key: &str, version, bytes: usize| Entry {
         key: key.into(),
         version: Version(version),
-        value: Some(vec![0; bytes].into()),
+        value: vec![0; bytes].into(),
     };
     let seven = || (1..=7).map(|version| entry(&version.to_string(), version, 1)).collect();
-    let check = |entries: Vec<Entry>, through, expected| {
+    let check = |entries: Vec<Entry>, through, expected: Option<Vec<Key>>| {
         let mut store = copy(2);
         let hash = store.hash();
-        let start = Start::After(Version(0));
-        let (through, floor) = (Version(through), Version(0));
-        let delta = Delta { identity: OWNER, start, through, latest: through, floor, entries };
+        let (through, base) = (Version(through), Version(0));
+        let delta = Delta { identity: OWNER, base, through, latest: through, entries };
         assert_eq!(store.apply(&delta), expected);
-        assert_eq!(store.hash() == hash, expected == Applied::Refused);
+        assert_eq!(store.hash() == hash, expected.is_none());
     };
-    check(vec![entry("a", 1, 16)], 1, Applied::Extended(vec!["a".into()]));
-    check(vec![entry("a", 1, 17)], 1, Applied::Refused);
-    check(vec![entry("too long!", 1, 1)], 1, Applied::Refused);
-    check(vec![entry("a", 2, 1)], 1, Applied::Refused);
-    check(vec![entry("a", 0, 1)], 1, Applied::Refused);
-    check(vec![entry("a", 2, 1), entry("b", 2, 1)], 3, Applied::Refused);
-    check(seven(), 7, Applied::Refused);
+    check(vec![entry("a", 1, 16)], 1, Some(vec!["a".into()]));
+    check(vec![entry("a", 1, 17)], 1, None);
+    check(vec![entry("too long!", 1, 1)], 1, None);
+    check(vec![entry("a", 2, 1)], 1, None);
+    check(vec![entry("a", 0, 1)], 1, None);
+    check(vec![entry("a", 2, 1), entry("b", 2, 1)], 3, None);
+    check(seven(), 7, None);
 }
 
 #[test]
-fn writes_respect_limits_and_collect_tombstones_early_only_when_full() {
+fn writes_respect_limits() {
     let mut store = store(1);
     assert!(matches!(store.set("too long!", b""), Err(WriteError::KeyTooLong { .. })));
     assert!(matches!(store.set("k", &[0; 17]), Err(WriteError::ValueTooLarge { .. })));
@@ -267,14 +240,6 @@ fn writes_respect_limits_and_collect_tombstones_early_only_when_full() {
     }
     assert_eq!(store.set("3", b"v"), Ok(Version(3)), "the same value takes no version");
     assert_eq!(store.set("7", b"v"), Err(WriteError::KeysFull { count_max: 6 }));
-    assert_eq!(store.delete(Millis(5), "2"), Some(Version(7)));
-    assert_eq!(store.delete(Millis(6), "2"), None);
-    assert_eq!(store.collect_at(), Some(Millis(25)));
-    store.collect(Millis(24));
-    assert_eq!(position(&store), (Version(7), Version(0)));
-    assert_eq!(store.set("7", b"v"), Ok(Version(9)), "collection uses a version too");
-    assert_eq!(position(&store), (Version(9), Version(7)));
-    assert_eq!(store.collect_at(), None);
 }
 
 #[test]
@@ -308,11 +273,10 @@ fn a_large_record_is_not_starved_by_fresh_ones() {
     for node in 2..=50 {
         let identity = Identity { node: NodeId(node), generation: Generation(1) };
         store.renew(identity);
-        let value = Some(vec![0; 16].into());
+        let value = vec![0; 16].into();
         let entries = vec![Entry { key: "key".into(), version: Version(1), value }];
-        let start = Start::After(Version(0));
-        let (through, floor) = (Version(1), Version(0));
-        store.apply(&Delta { identity, start, through, latest: through, floor, entries });
+        let (through, base) = (Version(1), Version(0));
+        store.apply(&Delta { identity, base, through, latest: through, entries });
     }
     let nothing = Page { digests: Vec::new(), first: NodeId(0), last: NodeId(u32::MAX) };
     let stalest = NodeId(2);

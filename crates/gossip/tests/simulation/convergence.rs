@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use causality::NodeId;
-use gossip::{Body, Config, Generation, Millis, Output, Version};
+use gossip::{Body, Config, Generation, Millis, Version};
 
 use crate::sim::{CLUSTER, Net, Sim};
 use crate::{is_large_run, seeds};
 
-/// Small bounds, so that every split, page and floor is exercised by a handful of nodes.
+/// Small bounds, so that every split and page is exercised by a handful of nodes.
 fn tight_config() -> Config {
     Config {
         key_count_max: 8,
@@ -16,7 +16,6 @@ fn tight_config() -> Config {
         value_bytes_max: 64,
         rumor_count_max: 4,
         message_bytes_max: 700,
-        deleted_keep: Millis(3_000),
         ..Config::new(CLUSTER)
     }
 }
@@ -36,7 +35,6 @@ impl Progress {
                 let position = (report.identity.generation, report.version);
                 let before = self.seen.insert(key, position);
                 assert!(before <= Some(position), "seed {seed}: {key:?} went backwards");
-                assert!(report.floor <= report.version, "seed {seed}: {key:?} shows a torn map");
             }
         }
     }
@@ -47,11 +45,10 @@ fn random_step(sim: &mut Sim, generations: &mut BTreeMap<u32, u64>) {
     let node = nodes[sim.rng.usize(..nodes.len())];
     let key = format!("key{}", sim.rng.u8(..8));
     match sim.rng.u8(..20) {
-        0..8 => {
+        0..13 => {
             let value = vec![sim.rng.u8(..); sim.rng.usize(..64)];
             sim.set(node, &key, &value);
         }
-        8..13 => sim.delete(node, &key),
         13 => {
             let salt = sim.rng.u32(..);
             sim.cut(|node| u8::from((node ^ salt).count_ones().is_multiple_of(2)));
@@ -170,22 +167,4 @@ fn a_large_state_reaches_a_joiner_in_bounded_messages() {
     let took = sim.run_until(Millis(120_000), Millis(1_000), Sim::all_equal);
     println!("joiner complete after {took:?} ms");
     assert!(took.is_some(), "the joiner starves");
-}
-
-#[test]
-fn a_peer_that_missed_collected_tombstones_resyncs_once() {
-    let mut sim = Sim::new(11, tight_config());
-    sim.start_all(5);
-    (0..8).for_each(|key| sim.set(1, &format!("key{key}"), &[key; 60]));
-    assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
-    sim.cut(|node| u8::from(node >= 4));
-    sim.run(Millis(1_000));
-    (0..5).for_each(|key| sim.delete(1, &format!("key{key}")));
-    sim.run(Millis(30_000));
-    sim.others.clear();
-    sim.heal();
-    assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
-    assert_equal_to_owners(&sim, 11);
-    let changes = sim.others.iter().filter(|(_, o)| matches!(o, Output::ValueChanged { .. }));
-    assert_eq!(changes.count(), 2 * 5, "five keys vanish on two nodes, the others stay put");
 }

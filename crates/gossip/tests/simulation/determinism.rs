@@ -16,7 +16,6 @@ fn trace(seed: u64) -> u64 {
             5 => sim.cut(|node| u8::from(node < 6)),
             12 => sim.heal(),
             14 => sim.pause(7, Millis(8_000)),
-            20 => sim.delete(node, "key"),
             _ => {}
         }
         sim.run(Millis(1_500));

@@ -3,7 +3,7 @@
 use causality::NodeId;
 use gossip::{
     Body, Claim, Config, Delta, Digest, Entry, Event, Generation, Gossip, Heartbeat, Identity,
-    Incarnation, Message, Millis, Output, Page, ProbeId, Rumor, Start, StateHash, Version,
+    Incarnation, Message, Millis, Output, Page, ProbeId, Rumor, StateHash, Version,
 };
 
 use crate::seeds;
@@ -44,12 +44,12 @@ impl Fuzzer {
 
     fn digest(&mut self) -> Digest {
         let identity = self.identity();
-        Digest { identity, version: Version(self.number()), floor: Version(self.number()) }
+        Digest { identity, version: Version(self.number()) }
     }
 
     fn entry(&mut self) -> Entry {
         let key = "k".repeat(self.rng.usize(..80)) + &self.rng.u8(..).to_string();
-        let value = self.rng.bool().then(|| vec![1; self.rng.usize(..3_000)].into());
+        let value = vec![1; self.rng.usize(..2_200)].into();
         Entry { key: key.into(), version: Version(self.number()), value }
     }
 
@@ -63,10 +63,9 @@ impl Fuzzer {
         }
         Delta {
             identity: self.identity(),
-            start: if self.rng.bool() { Start::FullResync } else { Start::After(base) },
+            base,
             through: Version(self.number()),
             latest: Version(self.number()),
-            floor: Version(self.number()),
             entries,
         }
     }
@@ -138,9 +137,8 @@ fn assert_bounds(gossip: &Gossip, config: &Config, seed: u64) {
     assert!(gossip.peers().count() <= config.node_count_max, "seed {seed}");
     assert!(gossip.rumor_count() <= config.node_count_max + 1, "seed {seed}");
     assert!(gossip.health() <= 8, "seed {seed}");
-    for (node, digest) in gossip.peers() {
+    for (node, _) in gossip.peers() {
         assert!(gossip.values(node).count() <= config.key_count_max, "seed {seed}");
-        assert!(digest.is_none_or(|digest| digest.floor <= digest.version), "seed {seed}");
         for (key, value) in gossip.values(node) {
             assert!(key.len() <= config.key_bytes_max, "seed {seed}");
             assert!(value.len() <= config.value_bytes_max, "seed {seed}");
@@ -199,7 +197,7 @@ fn foreign_and_oversized_messages_are_dropped() {
     };
     let foreign = message(gossip::ClusterHash(8), Body::Notice);
     let identity = sender;
-    let digest = Digest { identity, version: Version(0), floor: Version(0) };
+    let digest = Digest { identity, version: Version(0) };
     let page = Page { digests: vec![digest; 40_000], first: NodeId(0), last: NodeId(u32::MAX) };
     let oversized = message(CLUSTER, Body::Syn { hash: StateHash(0), page });
     for message in [foreign, oversized] {

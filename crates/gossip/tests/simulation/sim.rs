@@ -190,13 +190,6 @@ impl Sim {
         machine.gossip.set(key, value).unwrap();
     }
 
-    pub(crate) fn delete(&mut self, node: u32, key: &str) {
-        let now = self.now;
-        let machine = self.machines.get_mut(&NodeId(node)).unwrap();
-        machine.gossip.delete(now, key);
-        self.reschedule(NodeId(node));
-    }
-
     pub(crate) fn handle(&mut self, node: NodeId, event: Event) {
         let mut out = Vec::new();
         let Some(machine) = self.machines.get_mut(&node) else { return };

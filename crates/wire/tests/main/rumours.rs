@@ -4,7 +4,7 @@ use causality::NodeId;
 use codec::DecodeError;
 use gossip::{
     ACCUSER_COUNT_MAX, Body, Claim, ClusterHash, Delta, Digest, Entry, Generation, Heartbeat,
-    Identity, Incarnation, Key, Message, Page, ProbeId, Rumor, Start, StateHash, Value, Version,
+    Identity, Incarnation, Key, Message, Page, ProbeId, Rumor, StateHash, Value, Version,
 };
 use wire::ControlMessage;
 
@@ -16,21 +16,20 @@ fn delta(rng: &mut fastrand::Rng) -> Delta {
     let entry = |rng: &mut fastrand::Rng| Entry {
         key: Key::from("view"),
         version: Version(rng.u64(..)),
-        value: rng.bool().then(|| Value::from(vec![7; rng.usize(..9)])),
+        value: Value::from(vec![7; rng.usize(..9)]),
     };
     Delta {
         identity: identity(rng),
-        start: if rng.bool() { Start::FullResync } else { Start::After(Version(rng.u64(..))) },
+        base: Version(rng.u64(..)),
         through: Version(rng.u64(..)),
         latest: Version(rng.u64(..)),
-        floor: Version(rng.u64(..)),
         entries: (0..rng.usize(..4)).map(|_| entry(rng)).collect(),
     }
 }
 
 fn digest(rng: &mut fastrand::Rng) -> Digest {
     let identity = identity(rng);
-    Digest { identity, version: Version(rng.u64(..)), floor: Version(rng.u64(..)) }
+    Digest { identity, version: Version(rng.u64(..)) }
 }
 
 fn body(rng: &mut fastrand::Rng) -> Body {
