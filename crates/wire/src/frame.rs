@@ -7,10 +7,11 @@
 //! Invariants: nothing here allocates, whatever length a header claims. An invalid header is
 //! rejected without waiting for the body. Bodies are parsed in `layout`.
 
-use codec::DecodeError;
+use codec::{Coded, DecodeError};
 use thiserror::Error;
 
-use crate::message::{Kind, TEXT_SIZE_MAX};
+use crate::layout::Kind;
+use crate::message::TEXT_SIZE_MAX;
 use crate::version::{ProtocolRange, ProtocolVersion};
 
 const LENGTH_SIZE: usize = 4;
@@ -153,7 +154,7 @@ fn checked_header(rest: &[u8]) -> Result<Option<(ProtocolVersion, Kind)>, WireEr
     if kind != Kind::Hello as u8 && !supported.contains(found) {
         return Err(WireError::Version { found, supported });
     }
-    let kind = Kind::from_byte(kind).ok_or(WireError::Kind(kind))?;
+    let kind = Kind::from_bytes(&[kind]).map_err(|_| WireError::Kind(kind))?;
     Ok(Some((found, kind)))
 }
 

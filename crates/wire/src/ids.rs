@@ -6,6 +6,8 @@ pub use placement::ShardId;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
+codec::coded_struct!(RequestId { 0 });
+
 /// Identifies the cluster, so that a wrong address cannot merge two clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterId(pub u64);
@@ -21,6 +23,8 @@ pub struct Proof(pub u64);
 /// One hash over the clocks of all shards that two nodes share.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RootHash(pub u64);
+
+codec::coded_fixed!(RootHash);
 
 /// 48 bits of a hash of one shard's clock.
 ///

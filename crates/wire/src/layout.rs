@@ -11,7 +11,6 @@ mod message;
 mod operation;
 mod plain;
 mod reader;
-mod sealing;
 mod snapshot;
 mod walk;
 mod writer;
@@ -20,7 +19,8 @@ use causality::Actor;
 use codec::DecodeError;
 
 pub(crate) use actors::{Actors, ActorsByName};
-pub(crate) use message::{read_message, read_ops, write_message, write_ops};
+pub use message::Kind;
+pub(crate) use message::{read_ops, write_ops};
 pub(crate) use reader::BodyReader;
 pub(crate) use writer::BodyWriter;
 
@@ -60,6 +60,37 @@ macro_rules! fields {
     };
 }
 use fields;
+
+/// Lays an enum out as the number of its variant and the listed fields. Never reuse a number.
+macro_rules! variants {
+    ($name:ident {
+        $($tag:literal => $variant:ident $(($only:ident))? $({ $($field:ident),+ })?),+ $(,)?
+    }) => {
+        impl Layout for $name {
+            fn write(&self, writer: &mut BodyWriter<'_>) {
+                match self {
+                    $(Self::$variant $(($only))? $({ $($field),+ })? => {
+                        writer.byte($tag);
+                        $($only.write(writer);)?
+                        $($($field.write(writer);)+)?
+                    })+
+                }
+            }
+
+            fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
+                match reader.bytes.byte()? {
+                    $($tag => {
+                        $(let $only = Layout::read(reader)?;)?
+                        $($(let $field = Layout::read(reader)?;)+)?
+                        Ok(Self::$variant $(($only))? $({ $($field),+ })?)
+                    })+
+                    _ => Err(DecodeError::Unknown(stringify!($name))),
+                }
+            }
+        }
+    };
+}
+use variants;
 
 /// The previous values in a frame, against which later ones are delta-encoded. Both ends keep the
 /// same state.

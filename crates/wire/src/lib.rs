@@ -38,8 +38,9 @@ pub use control::{
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
+pub use layout::Kind;
 pub use link::{Batch, Decoder, Encoder};
-pub use message::{Hello, Kind, Message, Outcome, Reason, ShardHash, ShardOps, TEXT_SIZE_MAX};
+pub use message::{Hello, Message, Outcome, Reason, ShardHash, ShardOps, TEXT_SIZE_MAX};
 pub use ops::Ops;
 pub use shard::Repair;
 pub use version::{ProtocolRange, ProtocolVersion, VersionError};

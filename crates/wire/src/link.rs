@@ -11,10 +11,8 @@ use codec::DecodeError;
 
 use crate::frame::{self, Frame, FrameLimit, TooLong, WireError};
 use crate::ids::{RequestId, ShardId};
-use crate::layout::{
-    Actors, ActorsByName, BodyReader, BodyWriter, read_message, read_ops, write_message, write_ops,
-};
-use crate::message::{Kind, Message};
+use crate::layout::{Actors, ActorsByName, BodyReader, BodyWriter, Kind, read_ops, write_ops};
+use crate::message::Message;
 use crate::version::ProtocolVersion;
 
 /// What the operations of one [`Message::Replicate`] have in common.
@@ -59,7 +57,7 @@ impl Encoder {
     /// # Errors
     /// The frame would be too long; `out` and the link are as before.
     pub fn message(&mut self, message: &Message, out: &mut Vec<u8>) -> Result<(), TooLong> {
-        self.frame(message.kind(), out, |writer| write_message(message, writer))
+        self.frame(message.kind(), out, |writer| message.write_body(writer))
     }
 
     /// Appends operations to `out` as one [`Message::Replicate`], without owning their bytes.
@@ -101,7 +99,7 @@ impl Decoder {
     /// # Errors
     /// The body is malformed, or that of an earlier frame was: the link must be closed.
     pub fn message(&mut self, frame: &Frame<'_>) -> Result<Message, WireError> {
-        self.frame(frame, |reader, _| read_message(frame.kind, reader))
+        self.frame(frame, |reader, _| Message::read_body(frame.kind, reader))
     }
 
     /// Reads the operations of a [`Kind::Replicate`] frame without owning their bytes, and hands

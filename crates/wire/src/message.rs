@@ -1,8 +1,7 @@
 //! Every message of one peer to another: a closed list.
 //!
-//! Invariant: each message has a kind of its own, whose number never means anything else, so that
-//! traces and captures of any release can be read. What a message does is decided by its receiver;
-//! the values that only replicas understand are in [`crate::shard`].
+//! Their numbers are those of [`Kind`](crate::Kind). What a message does is decided by its
+//! receiver; the values that only replicas understand are in [`crate::shard`].
 
 use causality::{Clock, HybridTime, Incarnation, Millis, NodeId};
 use merkle::{WalkRequest, WalkResponse};
@@ -383,46 +382,6 @@ numbered! {
 /// The bytes of text that a refusal carries at most.
 pub const TEXT_SIZE_MAX: usize = 1024;
 
-numbered! {
-    /// The number of a message's layout in a frame. Never reuse one.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-    #[expect(missing_docs, reason = "each is described by the message of the same name")]
-    pub enum Kind {
-        Hello = 1,
-        Refused = 2,
-        Gossip = 3,
-        Forward = 4,
-        Forwarded = 5,
-        Replicate = 6,
-        Acknowledged = 7,
-        RootDigest = 8,
-        ShardDigests = 9,
-        OpsRequest = 10,
-        OpsResponse = 11,
-        SnapshotRequest = 12,
-        SnapshotOpened = 13,
-        CellsRequest = 14,
-        CellsResponse = 15,
-        SnapshotClosed = 16,
-        TreeRequest = 17,
-        TreeResponse = 18,
-        Summary = 19,
-        Reinstate = 20,
-        Sealing = 21,
-        Hints = 22,
-        StatusRequest = 23,
-        StatusResponse = 24,
-        SummaryResponse = 25,
-        VersionList = 26,
-        ReinstateRequest = 27,
-        KeyOpsRequest = 28,
-        Relay = 29,
-        Relayed = 30,
-        Primaries = 31,
-        Transaction = 32,
-    }
-}
-
 impl Message {
     /// The operations that a write or a hint carries, each with its shard.
     pub fn ops(&self) -> impl Iterator<Item = (ShardId, &cells::OwnedOp)> {
@@ -437,54 +396,4 @@ impl Message {
         let all = one.into_iter().chain(parts.iter().map(|part| (part.shard, &part.ops)));
         all.flat_map(|(shard, ops)| ops.iter().map(move |op| (shard, op)))
     }
-
-    /// Returns the kind.
-    #[must_use]
-    pub const fn kind(&self) -> Kind {
-        match self {
-            Self::Hello(_) => Kind::Hello,
-            Self::Refused { .. } => Kind::Refused,
-            Self::Gossip(_) => Kind::Gossip,
-            Self::Primaries(_) => Kind::Primaries,
-            Self::Transaction { .. } => Kind::Transaction,
-            Self::Forward { .. } => Kind::Forward,
-            Self::Forwarded { .. } => Kind::Forwarded,
-            Self::Replicate { .. } => Kind::Replicate,
-            Self::Acknowledged { .. } => Kind::Acknowledged,
-            Self::RootDigest { .. } => Kind::RootDigest,
-            Self::ShardDigests { .. } => Kind::ShardDigests,
-            Self::OpsRequest { .. } => Kind::OpsRequest,
-            Self::OpsResponse { .. } => Kind::OpsResponse,
-            Self::SnapshotRequest { .. } => Kind::SnapshotRequest,
-            Self::SnapshotOpened { .. } => Kind::SnapshotOpened,
-            Self::CellsRequest { .. } => Kind::CellsRequest,
-            Self::CellsResponse { .. } => Kind::CellsResponse,
-            Self::SnapshotClosed { .. } => Kind::SnapshotClosed,
-            Self::TreeRequest { .. } => Kind::TreeRequest,
-            Self::TreeResponse { .. } => Kind::TreeResponse,
-            Self::Summary { .. } => Kind::Summary,
-            Self::Reinstate { .. } => Kind::Reinstate,
-            Self::Sealing { .. } => Kind::Sealing,
-            Self::Hints { .. } => Kind::Hints,
-            Self::StatusRequest { .. } => Kind::StatusRequest,
-            Self::StatusResponse { .. } => Kind::StatusResponse,
-            Self::SummaryResponse { .. } => Kind::SummaryResponse,
-            Self::VersionList { .. } => Kind::VersionList,
-            Self::ReinstateRequest { .. } => Kind::ReinstateRequest,
-            Self::KeyOpsRequest { .. } => Kind::KeyOpsRequest,
-            Self::Relay { .. } => Kind::Relay,
-            Self::Relayed { .. } => Kind::Relayed,
-        }
-    }
 }
-
-impl Kind {
-    /// Returns the kind of a number.
-    #[must_use]
-    pub fn from_byte(byte: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(byte).checked_sub(1)?).copied()
-    }
-}
-
-#[cfg(test)]
-mod tests;

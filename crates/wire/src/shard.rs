@@ -168,6 +168,8 @@ pub struct LostVersion {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId(pub u64);
 
+codec::coded_struct!(SnapshotId { 0 });
+
 impl SnapshotId {
     /// The live replica instead of a snapshot.
     pub const LIVE: Self = Self(0);

@@ -18,6 +18,16 @@ use super::{BodyReader, BodyWriter, COUNTER_MAX, Layout};
 /// Marks an explicit count of runs.
 const COUNTED: u64 = 3;
 
+impl Layout for Actor {
+    fn write(&self, writer: &mut BodyWriter<'_>) {
+        writer.actor(*self);
+    }
+
+    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
+        reader.actor().map(|(actor, _)| actor)
+    }
+}
+
 impl Layout for Clock {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         writer.varint(self.actor_count() as u64);

@@ -1,4 +1,4 @@
-//! Requests and responses of the log exchange.
+//! Requests and responses of the log exchange, and the steps of retiring an actor.
 //!
 //! ```text
 //! request  = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | budget | clock
@@ -11,19 +11,26 @@
 use cells::Keyspace;
 use codec::DecodeError;
 
-use super::{BodyReader, BodyWriter, Layout, fields};
-use crate::shard::{KeySum, OpsRequest, OpsResponse, Remaining, SealedPart};
+use super::{BodyReader, BodyWriter, Layout, fields, variants};
+use crate::shard::{KeySum, OpsRequest, OpsResponse, Remaining, SealedPart, Sealing};
 
 const SEALED_HASH: u8 = 0;
 const SEALED_WHOLE: u8 = 1;
 
 const GROUPS: u8 = 0;
-const STATE_NEEDED: u8 = 1;
+const SNAPSHOT_NEEDED: u8 = 1;
 const SEALED_NEEDED: u8 = 2;
 const HAS_MORE: u8 = 1 << 2;
 const HAS_SEALED: u8 = 1 << 3;
 
 fields!(OpsRequest { sealed, horizon, budget, applied });
+variants!(Sealing {
+    0 => Freeze { actor, ballot },
+    1 => Frozen { actor, ballot, counters },
+    2 => Allow { actor, ballot, counters },
+    3 => Complete { actor, ballot },
+    4 => Seal { actor, counters },
+});
 
 impl Layout for KeySum {
     const SIZE_MIN: usize = 20;
@@ -80,7 +87,7 @@ impl Layout for OpsResponse {
                 writer.items(sealed.as_slice());
                 writer.list(groups);
             }
-            Self::SnapshotNeeded => writer.byte(STATE_NEEDED),
+            Self::SnapshotNeeded => writer.byte(SNAPSHOT_NEEDED),
             Self::SealedNeeded => writer.byte(SEALED_NEEDED),
         }
     }
@@ -88,7 +95,7 @@ impl Layout for OpsResponse {
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         let form = reader.bytes.byte()?;
         match form {
-            STATE_NEEDED => return Ok(Self::SnapshotNeeded),
+            SNAPSHOT_NEEDED => return Ok(Self::SnapshotNeeded),
             SEALED_NEEDED => return Ok(Self::SealedNeeded),
             _ if form & !(HAS_MORE | HAS_SEALED) == GROUPS => {}
             _ => return Err(DecodeError::Unknown("form of an ops response")),

@@ -1,6 +1,7 @@
-//! The body of each kind of message: its fields, in the order of the table.
+//! The number of each kind of message, and its body: its fields, in the order of the table.
 //!
-//! Opaque bytes, where there are any, come last: they end with the body.
+//! Invariant: a number never means anything else, so that traces and captures of any release can be
+//! read. Opaque bytes, where there are any, come last: they end with the body.
 
 use causality::Dots;
 use cells::Op;
@@ -9,68 +10,85 @@ use codec::DecodeError;
 use super::{BodyReader, BodyWriter, Layout, fields};
 use crate::ids::{RequestId, ShardId};
 use crate::link::Batch;
-use crate::message::{Kind, Message, ShardOps};
+use crate::message::{Message, ShardOps};
 
-macro_rules! bodies {
-    (
-        $($whole:ident($value:ident)),+;
-        $($kind:ident { $($field:ident),+ })+
-    ) => {
-        /// Writes a message's body.
-        pub(crate) fn write_message(message: &Message, writer: &mut BodyWriter<'_>) {
-            match message {
-                $(Message::$whole($value) => $value.write(writer),)+
-                $(Message::$kind { $($field),+ } => { $($field.write(writer);)+ })+
-            }
+/// Defines [`Kind`], and lays each message out as the listed fields.
+macro_rules! messages {
+    ($($number:literal => $kind:ident $(($only:ident))? $({ $($field:ident),+ })?,)+) => {
+        numbered! {
+            /// The number of a message's layout in a frame. Never reuse one.
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+            #[expect(missing_docs, reason = "each is described by the message of the same name")]
+            pub enum Kind { $($kind = $number,)+ }
         }
 
-        /// Reads the body of a message of a kind.
-        pub(crate) fn read_message(
-            kind: Kind,
-            reader: &mut BodyReader<'_, '_>,
-        ) -> Result<Message, DecodeError> {
-            match kind {
-                $(Kind::$whole => Layout::read(reader).map(Message::$whole),)+
-                $(Kind::$kind => {
-                    $(let $field = Layout::read(reader)?;)+
-                    Ok(Message::$kind { $($field),+ })
-                })+
+        impl Message {
+            /// Returns the kind.
+            #[must_use]
+            pub const fn kind(&self) -> Kind {
+                match self {
+                    $(Self::$kind { .. } => Kind::$kind,)+
+                }
+            }
+
+            pub(crate) fn write_body(&self, writer: &mut BodyWriter<'_>) {
+                match self {
+                    $(Self::$kind $(($only))? $({ $($field),+ })? => {
+                        $($only.write(writer);)?
+                        $($($field.write(writer);)+)?
+                    })+
+                }
+            }
+
+            pub(crate) fn read_body(
+                kind: Kind,
+                reader: &mut BodyReader<'_, '_>,
+            ) -> Result<Self, DecodeError> {
+                match kind {
+                    $(Kind::$kind => {
+                        $(let $only = Layout::read(reader)?;)?
+                        $($(let $field = Layout::read(reader)?;)+)?
+                        Ok(Self::$kind $(($only))? $({ $($field),+ })?)
+                    })+
+                }
             }
         }
     };
 }
 
-bodies! {
-    Hello(hello), Gossip(bytes), Primaries(bytes);
-    Refused { request, reason, text }
-    Forward { request, bytes }
-    Forwarded { request, bytes }
-    Replicate { shard, request, ops }
-    Acknowledged { shard, request, outcome, clock }
-    RootDigest { now, handed_over, root }
-    ShardDigests { now, shards }
-    OpsRequest { shard, request, query }
-    OpsResponse { shard, request, response }
-    SnapshotRequest { shard, request, horizon }
-    SnapshotOpened { shard, request, opened }
-    CellsRequest { shard, request, query }
-    CellsResponse { shard, request, cells }
-    SnapshotClosed { shard, session }
-    TreeRequest { shard, request, session, query }
-    TreeResponse { shard, request, session, response }
-    Summary { shard, request, summary }
-    Reinstate { shard, request, reinstate }
-    Sealing { shard, request, sealing }
-    Hints { shard, request, target, ops }
-    StatusRequest { request, bytes }
-    StatusResponse { request, bytes }
-    SummaryResponse { shard, request, comparison }
-    VersionList { shard, request, list }
-    ReinstateRequest { shard, request, versions }
-    KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
-    Relay { shard, request, targets, ops }
-    Relayed { shard, request, origin, ops }
-    Transaction { parts }
+messages! {
+    1 => Hello(hello),
+    2 => Refused { request, reason, text },
+    3 => Gossip(bytes),
+    4 => Forward { request, bytes },
+    5 => Forwarded { request, bytes },
+    6 => Replicate { shard, request, ops },
+    7 => Acknowledged { shard, request, outcome, clock },
+    8 => RootDigest { now, handed_over, root },
+    9 => ShardDigests { now, shards },
+    10 => OpsRequest { shard, request, query },
+    11 => OpsResponse { shard, request, response },
+    12 => SnapshotRequest { shard, request, horizon },
+    13 => SnapshotOpened { shard, request, opened },
+    14 => CellsRequest { shard, request, query },
+    15 => CellsResponse { shard, request, cells },
+    16 => SnapshotClosed { shard, session },
+    17 => TreeRequest { shard, request, session, query },
+    18 => TreeResponse { shard, request, session, response },
+    19 => Summary { shard, request, summary },
+    20 => Reinstate { shard, request, reinstate },
+    21 => Sealing { shard, request, sealing },
+    22 => Hints { shard, request, target, ops },
+    23 => StatusRequest { request, bytes },
+    24 => StatusResponse { request, bytes },
+    25 => SummaryResponse { shard, request, comparison },
+    26 => VersionList { shard, request, list },
+    27 => ReinstateRequest { shard, request, versions },
+    28 => KeyOpsRequest { shard, request, repair, timeout_ms, keys, query },
+    29 => Relay { shard, request, targets, ops },
+    30 => Relayed { shard, request, origin, ops },
+    31 => Primaries(bytes),
+    32 => Transaction { parts },
 }
 
 fields!(ShardOps { shard, request, ops } at least 3);

@@ -14,38 +14,23 @@ use crate::version::{ProtocolRange, ProtocolVersion};
 const LOGICAL_MAX: u64 = (1 << 16) - 1;
 const MILLIS_MAX: u64 = (1 << 48) - 1;
 
-/// A varint.
-impl Layout for u64 {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.varint(*self);
-    }
+/// Lays values out as [`codec::Coded`] does: numbers as varints, numbered enums as one byte.
+macro_rules! as_coded {
+    ($($name:ty),+) => {$(
+        impl Layout for $name {
+            fn write(&self, writer: &mut BodyWriter<'_>) {
+                codec::Coded::put(self, writer.out);
+            }
 
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        reader.bytes.varint()
-    }
+            fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
+                codec::Coded::read(&mut reader.bytes)
+            }
+        }
+    )+};
 }
 
-/// A varint.
-impl Layout for u32 {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.varint(u64::from(*self));
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        Self::try_from(reader.bytes.varint()?).map_err(|_| DecodeError::Number)
-    }
-}
-
-/// A varint: ids are given from 1 on.
-impl Layout for NodeId {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        self.0.write(writer);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        u32::read(reader).map(Self)
-    }
-}
+as_coded!(u32, u64, Millis, NodeId, ShardId, RequestId, SnapshotId, RootHash);
+as_coded!(Outcome, Reason, Repair);
 
 /// Sixteen bytes: digests are as good as random.
 impl Layout for u128 {
@@ -57,17 +42,6 @@ impl Layout for u128 {
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         reader.bytes.u128()
-    }
-}
-
-/// A varint.
-impl Layout for Millis {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        self.0.write(writer);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        u64::read(reader).map(Self)
     }
 }
 
@@ -176,52 +150,6 @@ impl Layout for String {
     }
 }
 
-/// A varint.
-impl Layout for ShardId {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.varint(u64::from(self.0));
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        u16::try_from(reader.bytes.varint()?).map(Self).map_err(|_| DecodeError::Number)
-    }
-}
-
-/// A varint.
-impl Layout for RequestId {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        self.0.write(writer);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        u64::read(reader).map(Self)
-    }
-}
-
-/// A varint.
-impl Layout for SnapshotId {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        self.0.write(writer);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        u64::read(reader).map(Self)
-    }
-}
-
-/// Eight bytes.
-impl Layout for RootHash {
-    const SIZE_MIN: usize = 8;
-
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.fixed(&self.0.to_le_bytes());
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        reader.bytes.u64().map(Self)
-    }
-}
-
 /// The distance from the shard before, then six bytes of hash. Shards ascend.
 impl Layout for ShardHash {
     const SIZE_MIN: usize = 1 + ClockHash::SIZE;
@@ -243,42 +171,6 @@ impl Layout for ShardHash {
         low.copy_from_slice(reader.bytes.take(ClockHash::SIZE)?);
         reader.delta_base.next_shard = u64::from(shard) + 1;
         Ok(Self { shard: ShardId(shard), hash: ClockHash::of(u64::from_le_bytes(bytes)) })
-    }
-}
-
-/// Its number.
-impl Layout for Outcome {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.byte(*self as u8);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let outcome = Self::ALL.get(usize::from(reader.bytes.byte()?));
-        outcome.copied().ok_or(DecodeError::Unknown("outcome"))
-    }
-}
-
-/// Its number.
-impl Layout for Repair {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.byte(*self as u8);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let repair = Self::ALL.get(usize::from(reader.bytes.byte()?));
-        repair.copied().ok_or(DecodeError::Unknown("repair"))
-    }
-}
-
-/// Its number.
-impl Layout for Reason {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.byte(*self as u8);
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let reason = Self::ALL.get(usize::from(reader.bytes.byte()?));
-        reason.copied().ok_or(DecodeError::Unknown("reason"))
     }
 }
 

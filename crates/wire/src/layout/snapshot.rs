@@ -13,7 +13,7 @@ use cells::OwnedCellAddress;
 use codec::DecodeError;
 
 use super::writer::{Stamp, stamp_bits};
-use super::{BodyReader, BodyWriter, Layout, fields};
+use super::{BodyReader, BodyWriter, Layout, fields, variants};
 use crate::shard::{
     CellsRequest, CellsResponse, Comparison, Detail, LostVersion, Reinstate, SnapshotOpened,
     StateCell, StateClear, StateVersion, Summary, VersionList,
@@ -34,48 +34,14 @@ fields!(Reinstate { clock, cell, version });
 fields!(VersionList { horizon, clock, next, cells });
 fields!(LostVersion { cell, dot } at least OwnedCellAddress::SIZE_MIN + Dot::SIZE_MIN);
 
-impl Layout for Comparison {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        match self {
-            Self::Equal => writer.byte(0),
-            Self::EqualWithLosses => writer.byte(1),
-            Self::ClocksDiffer { horizon } => {
-                writer.byte(2);
-                horizon.write(writer);
-            }
-            Self::Different => writer.byte(3),
-            Self::Unable => writer.byte(4),
-        }
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        match reader.bytes.byte()? {
-            0 => Ok(Self::Equal),
-            1 => Ok(Self::EqualWithLosses),
-            2 => Ok(Self::ClocksDiffer { horizon: Layout::read(reader)? }),
-            3 => Ok(Self::Different),
-            4 => Ok(Self::Unable),
-            _ => Err(DecodeError::Unknown("comparison")),
-        }
-    }
-}
-
-impl Layout for Detail {
-    fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.byte(match self {
-            Self::Metadata => 0,
-            Self::Values => 1,
-        });
-    }
-
-    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        match reader.bytes.byte()? {
-            0 => Ok(Self::Metadata),
-            1 => Ok(Self::Values),
-            _ => Err(DecodeError::Unknown("detail")),
-        }
-    }
-}
+variants!(Detail { 0 => Metadata, 1 => Values });
+variants!(Comparison {
+    0 => Equal,
+    1 => EqualWithLosses,
+    2 => ClocksDiffer { horizon },
+    3 => Different,
+    4 => Unable,
+});
 
 impl Layout for StateCell {
     const SIZE_MIN: usize = OwnedCellAddress::SIZE_MIN;

@@ -9,73 +9,29 @@
 use codec::DecodeError;
 use merkle::{ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 
-use super::{BodyReader, BodyWriter, Layout};
+use super::{BodyReader, BodyWriter, Layout, variants};
 
-const OPEN: u8 = 0;
-const NODES: u8 = 1;
+variants!(WalkRequest { 0 => Open { root, count }, 1 => Nodes(nodes) });
+variants!(WalkResponse { 0 => Same, 1 => Children { depth, sums }, 2 => Shallow { depth } });
 
-const SAME: u8 = 0;
-const CHILDREN: u8 = 1;
-const SHALLOW: u8 = 2;
-
-impl Layout for WalkRequest {
+impl Layout for Digest {
     fn write(&self, writer: &mut BodyWriter<'_>) {
-        match self {
-            Self::Open { root, count } => {
-                writer.byte(OPEN);
-                writer.fixed(&root.0.to_le_bytes());
-                writer.varint(*count);
-            }
-            Self::Nodes(nodes) => {
-                writer.byte(NODES);
-                writer.list(nodes);
-            }
-        }
+        self.0.write(writer);
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        match reader.bytes.byte()? {
-            OPEN => {
-                let root = Digest(reader.bytes.u128()?);
-                Ok(Self::Open { root, count: reader.bytes.varint()? })
-            }
-            NODES => Layout::read(reader).map(Self::Nodes),
-            _ => Err(DecodeError::Unknown("tree request")),
-        }
+        u128::read(reader).map(Self)
     }
 }
 
-impl Layout for WalkResponse {
+impl Layout for Depth {
     fn write(&self, writer: &mut BodyWriter<'_>) {
-        match self {
-            Self::Same => writer.byte(SAME),
-            Self::Children { depth, sums } => {
-                writer.byte(CHILDREN);
-                writer.byte(depth.get());
-                writer.list(sums);
-            }
-            Self::Shallow { depth } => {
-                writer.byte(SHALLOW);
-                writer.byte(depth.get());
-            }
-        }
+        writer.byte(self.get());
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        match reader.bytes.byte()? {
-            SAME => Ok(Self::Same),
-            CHILDREN => {
-                let depth = read_depth(reader)?;
-                Ok(Self::Children { depth, sums: Layout::read(reader)? })
-            }
-            SHALLOW => Ok(Self::Shallow { depth: read_depth(reader)? }),
-            _ => Err(DecodeError::Unknown("tree response")),
-        }
+        Self::new(reader.bytes.byte()?).map_err(|_| DecodeError::Inconsistent("depth"))
     }
-}
-
-fn read_depth(reader: &mut BodyReader<'_, '_>) -> Result<Depth, DecodeError> {
-    Depth::new(reader.bytes.byte()?).map_err(|_| DecodeError::Inconsistent("depth"))
 }
 
 impl Layout for NodeRef {

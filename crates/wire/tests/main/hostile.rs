@@ -193,7 +193,7 @@ fn broken_clocks_are_refused() {
     );
     check(&one(&[7, 2, 0, 0]), Inconsistent("count of runs"));
     check(&[0, 0, 0, 2], Unknown("presence"));
-    check(&[0, 0, 4, 0], Unknown("outcome"));
+    check(&[0, 0, 4, 0], Unknown("Outcome"));
 }
 
 #[test]
@@ -225,17 +225,17 @@ fn broken_lists_are_refused() {
 fn unknown_forms_are_refused() {
     let no_version = [&[2, 1][..], &[0; 40]].concat();
     check(Kind::Hello, &no_version, Inconsistent("range of versions"));
-    check(Kind::Refused, &[0, 10, 0], Unknown("reason"));
+    check(Kind::Refused, &[0, 10, 0], Unknown("Reason"));
     check(Kind::Refused, &[0, 0, 1, 0xff], Inconsistent("text"));
     check(Kind::Refused, &[0, 0, 0x81, 8], Limit("text"));
     check(Kind::TreeResponse, &[0, 0, 0, 2, 7], Inconsistent("depth"));
-    check(Kind::TreeResponse, &[0, 0, 0, 3], Unknown("tree response"));
+    check(Kind::TreeResponse, &[0, 0, 0, 3], Unknown("WalkResponse"));
     check(Kind::TreeRequest, &[0, 0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
-    check(Kind::TreeRequest, &[0, 0, 0, 2], Unknown("tree request"));
+    check(Kind::TreeRequest, &[0, 0, 0, 2], Unknown("WalkRequest"));
     check(Kind::OpsRequest, &[0, 0, 2], Unknown("form of a sealed clock"));
     check(Kind::OpsResponse, &[0, 0, 5], Unknown("form of an ops response"));
-    check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("step of sealing"));
-    check(Kind::CellsRequest, &[[0; 5].as_slice(), &[2]].concat(), Unknown("detail"));
+    check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("Sealing"));
+    check(Kind::CellsRequest, &[[0; 5].as_slice(), &[2]].concat(), Unknown("Detail"));
     check(Kind::SnapshotClosed, &[0, 0, 0], Trailing);
     check(Kind::SnapshotClosed, &[0x80, 0x80, 4, 0], Number);
 }
