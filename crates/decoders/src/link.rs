@@ -2,7 +2,6 @@
 
 use std::num::NonZeroUsize;
 
-use cells::OwnedOp;
 use merkle::{
     ChildSums, Depth, Digest, FANOUT, Fingerprint, NodeRef, Tree, Walk, WalkRequest, WalkResponse,
 };
@@ -51,23 +50,12 @@ pub(crate) fn wire_stream(input: &[u8]) {
     }
 }
 
-/// The body of one message; the first byte selects its kind. Operations are read alike whether they
-/// are owned or borrowed.
+/// The body of one message; the first byte selects its kind.
 pub(crate) fn wire_message(input: &[u8]) {
     let mut script = Script::new(input);
     let kind = Kind::ALL[usize::from(script.byte()) % Kind::ALL.len()];
-    let decoded = decode(kind, script.rest());
-    if let Some(message) = &decoded {
-        assert_round_trip(message);
-    }
-    if kind == Kind::Replicate {
-        let frame = Frame { version: ProtocolVersion::CURRENT, kind, body: script.rest() };
-        let mut borrowed: Vec<OwnedOp> = Vec::new();
-        let read = Decoder::new().replicate(&frame, |_, op| borrowed.push((&op).into()));
-        match decoded {
-            Some(Message::Replicate { ops, .. }) => assert_eq!(borrowed, &ops[..]),
-            _ => assert!(read.is_err(), "borrowed operations came of what is no message"),
-        }
+    if let Some(message) = decode(kind, script.rest()) {
+        assert_round_trip(&message);
     }
 }
 

@@ -158,36 +158,25 @@ fn checked_header(rest: &[u8]) -> Result<Option<(ProtocolVersion, Kind)>, WireEr
     Ok(Some((found, kind)))
 }
 
-/// Opens a frame at the end of `out`; its length is not known yet.
-pub(crate) fn open(out: &mut Vec<u8>, version: ProtocolVersion, kind: Kind) -> Opened {
+/// Appends a frame to `out`, unless its body makes it too long.
+pub(crate) fn write(
+    out: &mut Vec<u8>,
+    version: ProtocolVersion,
+    kind: Kind,
+    limit: FrameLimit,
+    write_body: impl FnOnce(&mut Vec<u8>),
+) -> Result<(), TooLong> {
     let start = out.len();
     out.extend_from_slice(&[0; LENGTH_SIZE]);
     out.extend_from_slice(&[version.0, kind as u8]);
-    Opened { start, kind }
-}
-
-/// A frame that is being written.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Opened {
-    start: usize,
-    kind: Kind,
-}
-
-impl Opened {
-    /// Fills in the length, or removes the frame from `out` if it is too long.
-    pub(crate) fn seal(self, out: &mut Vec<u8>, limit: FrameLimit) -> Result<(), TooLong> {
-        let size = out.len() - self.start - LENGTH_SIZE;
-        assert!(VERSION_AND_KIND_SIZE <= size, "the header was written on opening");
-        let Some(length) = u32::try_from(size).ok().filter(|length| *length <= limit.0) else {
-            out.truncate(self.start);
-            return Err(TooLong { kind: self.kind, size, max: limit.0 });
-        };
-        let at = self.start..self.start + LENGTH_SIZE;
-        out.get_mut(at)
-            .expect("the length was reserved on opening")
-            .copy_from_slice(&length.to_le_bytes());
-        Ok(())
-    }
+    write_body(out);
+    let size = out.len() - start - LENGTH_SIZE;
+    let Some(length) = u32::try_from(size).ok().filter(|length| *length <= limit.0) else {
+        out.truncate(start);
+        return Err(TooLong { kind, size, max: limit.0 });
+    };
+    out[start..start + LENGTH_SIZE].copy_from_slice(&length.to_le_bytes());
+    Ok(())
 }
 
 #[cfg(test)]
@@ -259,9 +248,8 @@ mod tests {
     #[test]
     fn an_oversized_frame_leaves_the_buffer_unchanged() {
         let mut out = b"before".to_vec();
-        let opened = open(&mut out, ProtocolVersion::CURRENT, Kind::Gossip);
-        out.extend_from_slice(&[0; 99]);
-        let refused = opened.seal(&mut out, LIMIT).unwrap_err();
+        let (version, body) = (ProtocolVersion::CURRENT, |out: &mut Vec<u8>| out.extend([0; 99]));
+        let refused = write(&mut out, version, Kind::Gossip, LIMIT, body).unwrap_err();
         assert_eq!(refused, TooLong { kind: Kind::Gossip, size: 101, max: 100 });
         assert_eq!(out, b"before");
     }

@@ -20,7 +20,6 @@ use codec::DecodeError;
 
 pub(crate) use actors::{Actors, ActorsByName};
 pub use message::Kind;
-pub(crate) use message::{read_ops, write_ops};
 pub(crate) use reader::BodyReader;
 pub(crate) use writer::BodyWriter;
 

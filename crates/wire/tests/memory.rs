@@ -1,6 +1,6 @@
 //! Memory use of decoding. A separate binary, because the allocator counts the whole process.
 //!
-//! Decoding allocates at most 64 bytes per byte of any frame; live replication allocates nothing.
+//! Decoding allocates at most 64 bytes per byte of any frame.
 
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests panic and print")]
 
@@ -8,12 +8,11 @@
 mod generate;
 
 use causality::{Actor, Clock, Dot};
-use cells::OwnedOp;
 use generate::Generator;
 use peak_alloc::PeakAlloc;
 use wire::{
-    Batch, Decoder, Encoder, Frame, FrameLimit, Kind, Message, Outcome, ProtocolVersion, RequestId,
-    Scan, ShardId, scan,
+    Decoder, Encoder, Frame, FrameLimit, Kind, Message, Outcome, ProtocolVersion, RequestId, Scan,
+    ShardId, scan,
 };
 
 #[global_allocator]
@@ -41,36 +40,10 @@ fn complete(bytes: &[u8]) -> Frame<'_> {
 /// One test, so that no other allocates meanwhile.
 #[test]
 fn decoding_is_bounded_in_memory() {
-    check_replication_does_not_allocate();
     let worst =
         worst_case_frames().into_iter().map(|(name, kind, body)| measure(name, kind, &body));
     assert!(worst.fold(0.0, f64::max) > 20.0, "the worst-case frames use too little memory");
     check_corrupt_frames();
-}
-
-fn check_replication_does_not_allocate() {
-    let mut generator = Generator::new(1);
-    let is_hot = |op: &OwnedOp| !matches!(op.body, cells::OwnedBody::Clear(_));
-    let ops: Vec<OwnedOp> =
-        std::iter::repeat_with(|| generator.op()).filter(is_hot).take(500).collect();
-    let batch = Batch { shard: ShardId(1), request: RequestId(1) };
-    let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
-    let mut decoder = Decoder::new();
-    let mut out = Vec::with_capacity(1 << 20);
-    let mut sizes = Vec::with_capacity(8);
-    for _ in 0..8 {
-        out.clear();
-        let mut payload_size = 0;
-        sizes.push(peak_during(|| {
-            encoder.replicate(batch, ops.iter().map(OwnedOp::borrow), &mut out).unwrap();
-            let visit = |_, op: cells::Op<'_>| payload_size += op.cell.key.key.len();
-            decoder.replicate(&complete(&out), visit).unwrap();
-        }));
-        assert!(payload_size > 0);
-    }
-    // The first round learns the actors; a thread of the test runner may disturb one.
-    assert!(sizes[0] > 0, "no allocation was counted");
-    assert_eq!(sizes[1..].iter().min(), Some(&0), "{sizes:?}");
 }
 
 /// Frames that maximise memory use per byte.

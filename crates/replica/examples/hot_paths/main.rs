@@ -24,7 +24,9 @@ use merkle::{Digest, Tree};
 use plain_store::PlainStore;
 use replica::{Applied, Replica, Settings};
 use storage::{EntryId, Row, Store};
-use wire::{Batch, Decoder, Encoder, FrameLimit, ProtocolVersion, RequestId, Scan, ShardId, scan};
+use wire::{
+    Decoder, Encoder, FrameLimit, Message, ProtocolVersion, RequestId, Scan, ShardId, scan,
+};
 
 const NOW: Millis = Millis(1_760_000_000_000);
 const SHARD: u16 = 3;
@@ -289,24 +291,28 @@ fn merkle_add() -> Box<dyn FnMut(u64)> {
     })
 }
 
-const BATCH: Batch = Batch { shard: ShardId(SHARD), request: RequestId(200_000_000) };
-
-/// Encodes the overwrite of a step as a frame of its own.
-fn encode(encoder: &mut Encoder, step: u64, out: &mut Vec<u8>) {
+/// The overwrite of a step, as a message of its own.
+fn replicate(step: u64) -> Message {
     let (key, column) = (key(step), [Family::Register as u8]);
     let cell = CellAddress::new(KEYSPACE, &key, &column);
     let removed = [dot(step)];
     let (dot, time) = (dot(step + KEY_COUNT), time(step));
     let op = Op { dot, time, cell, removed: &removed, body: insert(&PAYLOAD) };
+    let ops = std::iter::once(cells::OwnedOp::from(&op)).collect();
+    Message::Replicate { shard: ShardId(SHARD), request: RequestId(200_000_000), ops }
+}
+
+fn encode(encoder: &mut Encoder, message: &Message, out: &mut Vec<u8>) {
     out.clear();
-    encoder.replicate(BATCH, [black_box(op)], out).expect("it fits a frame");
+    encoder.message(black_box(message), out).expect("it fits a frame");
 }
 
 fn wire_encode() -> Box<dyn FnMut(u64)> {
     let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
     let mut out = Vec::new();
-    Box::new(move |step| {
-        encode(&mut encoder, step, &mut out);
+    let message = replicate(1);
+    Box::new(move |_| {
+        encode(&mut encoder, &message, &mut out);
         black_box(&out);
     })
 }
@@ -316,9 +322,9 @@ fn wire_decode() -> Box<dyn FnMut(u64)> {
     let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
     let mut decoder = Decoder::new();
     let mut bytes = Vec::new();
-    encode(&mut encoder, 0, &mut bytes);
+    encode(&mut encoder, &replicate(0), &mut bytes);
     decode(&mut decoder, &bytes);
-    encode(&mut encoder, 1, &mut bytes);
+    encode(&mut encoder, &replicate(1), &mut bytes);
     Box::new(move |_| decode(&mut decoder, black_box(&bytes)))
 }
 
@@ -326,13 +332,7 @@ fn decode(decoder: &mut Decoder, bytes: &[u8]) {
     let Ok(Scan::Complete { frame, .. }) = scan(bytes, FrameLimit::default()) else {
         unreachable!("a whole frame was encoded")
     };
-    let mut count = 0;
-    let decoded = decoder.replicate(&frame, |_, op| {
-        black_box(op);
-        count += 1;
-    });
-    decoded.expect("the frame was encoded by our own end");
-    assert_eq!(count, 1);
+    black_box(decoder.message(&frame).expect("the frame was encoded by our own end"));
 }
 
 const SECRET: ContextKey = ContextKey::new([5; 16]);

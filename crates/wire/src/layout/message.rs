@@ -3,13 +3,9 @@
 //! Invariant: a number never means anything else, so that traces and captures of any release can be
 //! read. Opaque bytes, where there are any, come last: they end with the body.
 
-use causality::Dots;
-use cells::Op;
 use codec::DecodeError;
 
 use super::{BodyReader, BodyWriter, Layout, fields};
-use crate::ids::{RequestId, ShardId};
-use crate::link::Batch;
 use crate::message::{Message, ShardOps};
 
 /// Defines [`Kind`], and lays each message out as the listed fields.
@@ -92,34 +88,3 @@ messages! {
 }
 
 fields!(ShardOps { shard, request, ops } at least 3);
-
-/// Writes the body of a [`Message::Replicate`] from borrowed operations.
-pub(crate) fn write_ops<'a>(
-    batch: Batch,
-    ops: impl ExactSizeIterator<Item = Op<'a>>,
-    writer: &mut BodyWriter<'_>,
-) {
-    let Batch { shard, request } = batch;
-    shard.write(writer);
-    request.write(writer);
-    let mut left = ops.len();
-    writer.varint(left as u64);
-    for op in ops {
-        left = left.checked_sub(1).expect("an iterator knows its size");
-        writer.op(&op);
-    }
-    assert_eq!(left, 0, "an iterator knows its size");
-}
-
-/// Reads the body of a [`Message::Replicate`], one operation after the other.
-pub(crate) fn read_ops(
-    reader: &mut BodyReader<'_, '_>,
-    removed: &mut Dots,
-    mut visit: impl FnMut(Batch, Op<'_>),
-) -> Result<Batch, DecodeError> {
-    let batch = Batch { shard: ShardId::read(reader)?, request: RequestId::read(reader)? };
-    for _ in 0..reader.bytes.count("operations", usize::MAX)? {
-        visit(batch, reader.op(removed)?);
-    }
-    Ok(batch)
-}

@@ -35,12 +35,6 @@ const REMOVED_COUNTED: u8 = 3;
 const MEMBER_SIZE_MIN: usize = 2;
 
 impl BodyWriter<'_> {
-    /// Writes an operation with its cell.
-    pub(super) fn op(&mut self, op: &Op<'_>) {
-        self.cell(0, op.cell);
-        self.member(op.cell, Stamp { dot: op.dot, time: op.time }, op.removed, &op.body);
-    }
-
     fn member(&mut self, cell: CellAddress<'_>, stamp: Stamp, removed: &[Dot], body: &Body<'_>) {
         assert!(is_fitting(cell, body), "clears, and only they, are in the clear family");
         assert!(!removed.contains(&stamp.dot), "an operation does not supersede itself");
@@ -71,17 +65,6 @@ impl BodyWriter<'_> {
 }
 
 impl<'a> BodyReader<'a, '_> {
-    /// Reads an operation; the dots it supersedes go into `removed`, all else is borrowed from
-    /// the body.
-    pub(super) fn op<'s>(&mut self, removed: &'s mut Dots) -> Result<Op<'s>, DecodeError>
-    where
-        'a: 's,
-    {
-        let cell = self.plain_cell()?;
-        let (Stamp { dot, time }, body) = self.member(cell, removed)?;
-        Ok(Op { dot, time, cell, removed, body })
-    }
-
     fn member(
         &mut self,
         cell: CellAddress<'_>,
@@ -130,7 +113,9 @@ impl Layout for OwnedOp {
     const SIZE_MIN: usize = OwnedCellAddress::SIZE_MIN + MEMBER_SIZE_MIN;
 
     fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.op(&self.borrow());
+        let Op { dot, time, cell, removed, body } = self.borrow();
+        writer.cell(0, cell);
+        writer.member(cell, Stamp { dot, time }, removed, &body);
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {

@@ -1,9 +1,8 @@
 //! Round trips of message sequences over a link.
 
 use causality::{Actor, Clock, Counters, Dot};
-use cells::OwnedOp;
 use wire::{
-    Batch, Decoder, Encoder, Frame, FrameLimit, Kind, Message, Outcome, ProtocolVersion, Reason,
+    Decoder, Encoder, Frame, FrameLimit, Kind, Message, Outcome, ProtocolVersion, Reason,
     RequestId, Scan, ShardId, TEXT_SIZE_MAX, TooLong, WireError, scan,
 };
 
@@ -67,33 +66,6 @@ fn a_stream_may_arrive_in_pieces_of_any_size() {
             }
         }
         assert_eq!(received, messages, "seed {seed}");
-    }
-}
-
-#[test]
-fn borrowed_and_owned_operations_encode_and_decode_alike() {
-    for seed in seeds(300) {
-        let mut generator = Generator::new(seed);
-        let (mut by_message, mut by_ops) = (encoder(), encoder());
-        let mut decoder = Decoder::new();
-        let batch = Batch { shard: ShardId(7), request: RequestId(seed) };
-        for _ in 0..5 {
-            let Message::Replicate { ops, .. } = generator.message_of(Kind::Replicate) else {
-                panic!("expected Replicate")
-            };
-            let mut fast = Vec::new();
-            by_ops.replicate(batch, ops.iter().map(OwnedOp::borrow), &mut fast).unwrap();
-            let Batch { shard, request } = batch;
-            let message = Message::Replicate { shard, request, ops: ops.clone() };
-            assert_eq!(fast, encoded(&mut by_message, &message), "seed {seed}");
-            let mut seen = Vec::new();
-            let visit = |at, op: cells::Op<'_>| {
-                assert_eq!(at, batch);
-                seen.push(OwnedOp::from(&op));
-            };
-            assert_eq!(decoder.replicate(&frame(&fast), visit), Ok(batch));
-            assert_eq!(seen, &ops[..], "seed {seed}");
-        }
     }
 }
 
@@ -174,11 +146,6 @@ fn a_missed_frame_breaks_the_link_instead_of_confusing_actors() {
     // The second frame, which introduces actor 2, is lost.
     assert!(decoder.message(&frame(&frames[2])).is_err());
     assert_eq!(decoder.message(&frame(&frames[3])), Err(WireError::Broken));
-    let mut ops = 0;
-    let replicate =
-        Message::Replicate { shard: ShardId(0), request: RequestId(0), ops: vec![].into() };
-    let bytes = encoded(&mut encoder, &replicate);
-    assert_eq!(decoder.replicate(&frame(&bytes), |_, _| ops += 1), Err(WireError::Broken));
 }
 
 #[test]

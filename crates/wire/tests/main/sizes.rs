@@ -6,7 +6,7 @@
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run};
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedOp};
 use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
-use wire::{Batch, ClockHash, Encoder, Message, Outcome, RequestId, RootHash, ShardHash, ShardId};
+use wire::{ClockHash, Encoder, Message, Outcome, RequestId, RootHash, ShardHash, ShardId};
 
 use crate::links::{encoded, encoder};
 
@@ -181,11 +181,13 @@ fn writes(rng: &mut fastrand::Rng, count: u64, removed_count: usize) -> Vec<Owne
 #[test]
 fn an_operation_has_at_most_24_bytes_of_overhead() {
     let mut rng = fastrand::Rng::with_seed(6);
-    let batch = Batch { shard: SHARD, request: REQUEST };
     let mut encoder = warm_encoder(3);
     let mut replicated = |ops: &[OwnedOp]| {
         let mut out = Vec::new();
-        encoder.replicate(batch, ops.iter().map(OwnedOp::borrow), &mut out).unwrap();
+        let ops = ops.to_vec().into();
+        encoder
+            .message(&Message::Replicate { shard: SHARD, request: REQUEST, ops }, &mut out)
+            .unwrap();
         out.len()
     };
     let empty = replicated(&[]);
