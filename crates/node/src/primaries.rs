@@ -34,12 +34,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use api::Level;
 use causality::{Clock, Dot, Instant, NodeId};
+use codec::Coded;
 use wire::{Message, RequestId};
 
-use crate::cluster::levels::{Nodes, Owner, Requirement};
+use crate::cluster::levels::{Nodes, Owner, meet_level};
 use crate::context::Context;
 use crate::fetch::{Fetch, fetch_shard};
 use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
 use messages::{PrimaryMessage, Term};
 
 /// After how long without a claim an owner may vote for another node.
@@ -124,7 +126,7 @@ enum Purpose {
 #[derive(Debug)]
 struct CatchUpTarget {
     primary: NodeId,
-    number: u64,
+    number: RequestId,
     clock: Clock,
     asked_at: Instant,
 }
@@ -137,7 +139,7 @@ pub(crate) struct Primaries {
     /// From when on any vote that this node cast before its start is known or harmless.
     sure_from: Instant,
     /// The peers that have reported their terms since this node started.
-    told_by: BTreeSet<NodeId>,
+    reported_by: BTreeSet<NodeId>,
     /// The highest term number seen.
     highest: u64,
     /// How often votes arrived after their election timed out, since the last win.
@@ -199,7 +201,7 @@ impl Primaries {
     /// Whether this node runs the calls on a shard.
     #[inline]
     pub(crate) fn leads(&self, now: Instant, shard: u16) -> bool {
-        self.shards.get(usize::from(shard)).is_some_and(|state| now < state.lease_end)
+        self.state(shard).is_some_and(|state| now < state.lease_end)
     }
 
     pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {
@@ -230,6 +232,10 @@ impl Primaries {
 
     fn numbered(&self) -> impl Iterator<Item = (u16, &ShardPrimary)> {
         (0..).zip(&self.shards)
+    }
+
+    fn shards_where(&self, holds: impl Fn(&ShardPrimary) -> bool) -> ShardSet {
+        self.numbered().filter(|(_, state)| holds(state)).map(|(shard, _)| shard).collect()
     }
 
     /// Whether a request is one of this component's fetches.
@@ -317,7 +323,7 @@ impl Primaries {
 
 /// Whether the owners that `counts` accepts are a majority in this datacenter.
 fn is_majority(cx: &Context, shard: u16, counts: impl Fn(NodeId) -> bool) -> bool {
-    Requirement::across(Level::LocalQuorum, cx.write_sets(shard)).can_be_met(counts)
+    meet_level(Level::LocalQuorum, cx.write_sets(shard), counts)
 }
 
 /// Whether this node is a shard's only owner in its datacenter.
@@ -333,7 +339,7 @@ fn near_peers(cx: &Context) -> Vec<NodeId> {
 }
 
 fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
-    cx.send(to, Message::Primaries(message.encode()));
+    cx.send(to, Message::Primaries(message.to_bytes().into()));
 }
 
 /// Whether all shards have the same preferred primary in this datacenter, regardless of the current

@@ -1,7 +1,8 @@
 //! A bit set of shards.
 
 /// Some shards, one bit each.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
+#[cfg_attr(test, derive(PartialEq))]
 pub(crate) struct ShardSet(Vec<u64>);
 
 impl ShardSet {
@@ -14,14 +15,18 @@ impl ShardSet {
     }
 
     pub(crate) fn remove(&mut self, shard: u16) {
-        if let Some(held) = self.0.get_mut(usize::from(shard) / 64) {
-            *held &= !(1 << (shard % 64));
+        if let Some(bits) = self.0.get_mut(usize::from(shard) / 64) {
+            *bits &= !(1 << (shard % 64));
         }
     }
 
     pub(crate) fn contains(&self, shard: u16) -> bool {
         let (word, bit) = (usize::from(shard) / 64, shard % 64);
-        self.0.get(word).is_some_and(|held| held & (1 << bit) != 0)
+        self.0.get(word).is_some_and(|bits| bits & (1 << bit) != 0)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.iter().all(|bits| *bits == 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = u16> + '_ {

@@ -9,7 +9,7 @@ use cells::OwnedOp;
 use smallvec::SmallVec;
 use wire::RequestId;
 
-use super::messages::{PrimaryMessage, Shards, Term};
+use super::messages::{PrimaryMessage, Term};
 use super::{
     CatchUpTarget, FORGOTTEN_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy,
     is_majority, is_sole, near, near_peers, send_message,
@@ -18,6 +18,7 @@ use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
 
 /// For how long a primary runs calls after a claim that a majority has confirmed: less than the
 /// election timeout, by more than clocks can drift.
@@ -45,7 +46,10 @@ const MINTER_AND_PRIMARY_OF: usize = 3;
 const _: () = assert!(LEASE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
 
 /// The terms that are claimed, each with its shards.
-type Terms = Vec<(u64, Shards)>;
+type Terms = Vec<(u64, ShardSet)>;
+
+/// The clocks that a follower must cover, each with its shard.
+type Clocks = Vec<(u16, Clock)>;
 
 impl Primaries {
     /// Claims every shard of which this node is primary.
@@ -56,8 +60,8 @@ impl Primaries {
             if state.is_primary() {
                 state.heard = cx.now;
                 match terms.iter_mut().find(|(count, _)| *count == state.term.count) {
-                    Some((_, shards)) => shards.push(shard),
-                    None => terms.push((state.term.count, vec![shard])),
+                    Some((_, shards)) => shards.insert(shard),
+                    None => terms.push((state.term.count, ShardSet::from_iter([shard]))),
                 }
             }
         }
@@ -70,15 +74,13 @@ impl Primaries {
             self.claims.pop_front();
         }
         for peer in near_peers(cx) {
-            let led = terms.iter().flat_map(|(_, shards)| shards.iter().copied());
+            let led = terms.iter().flat_map(|(_, shards)| shards.iter());
             let lacks = |shard: &u16| {
                 cx.topology.is_owner(*shard, peer) && !self.in_sync.contains(&(peer, *shard))
             };
             let clock = |shard| Some((shard, cx.replicas.get(shard)?.whole_clock()));
-            let clocks: Vec<(u16, Clock)> =
-                led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
-            let message =
-                PrimaryMessage::Claimed { number: number.0, terms: terms.clone(), clocks };
+            let clocks = led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
+            let message = PrimaryMessage::Claimed { number, terms: terms.clone(), clocks };
             send_message(cx, peer, &message);
         }
     }
@@ -88,14 +90,14 @@ impl Primaries {
         &mut self,
         cx: &mut Context,
         from: NodeId,
-        number: u64,
-        terms: Terms,
-        clocks: Vec<(u16, Clock)>,
+        number: RequestId,
+        terms: &Terms,
+        clocks: Clocks,
     ) {
         let mut lost = Vec::new();
-        let terms = terms.into_iter().flat_map(|(count, shards)| {
-            let term = Term { count, node: from };
-            shards.into_iter().map(move |shard| (shard, term))
+        let terms = terms.iter().flat_map(|(count, shards)| {
+            let term = Term { count: *count, node: from };
+            shards.iter().map(move |shard| (shard, term))
         });
         for (shard, term) in terms {
             let Some(state) = self.state_mut(shard) else { continue };
@@ -110,30 +112,28 @@ impl Primaries {
             }
             self.highest = self.highest.max(term.count);
         }
-        let knows_own_votes = self.knows_own_votes(cx);
-        if knows_own_votes || !lost.is_empty() {
-            if knows_own_votes {
-                self.cover(cx, from, number, clocks);
-            }
-            // A node that has just started reports later terms, but renews no lease.
-            let number = if knows_own_votes { number } else { 0 };
+        if self.knows_own_votes(cx) {
+            self.cover(cx, from, number, clocks);
             send_message(cx, from, &PrimaryMessage::Confirmed { number, lost });
+        } else if !lost.is_empty() {
+            // A node that has just started reports later terms, but renews no lease.
+            send_message(cx, from, &PrimaryMessage::Confirmed { number: RequestId(0), lost });
         }
     }
 
     /// Reports the shards in which this node covers the primary's clock, and fetches for the rest.
-    fn cover(&mut self, cx: &mut Context, primary: NodeId, number: u64, clocks: Vec<(u16, Clock)>) {
-        let mut shards = Shards::new();
+    fn cover(&mut self, cx: &mut Context, primary: NodeId, number: RequestId, clocks: Clocks) {
+        let mut shards = ShardSet::default();
         for (shard, clock) in clocks {
             let follows = self.state(shard).is_some_and(|state| state.term.node == primary);
             let Some(replica) = cx.replicas.get(shard).filter(|_| follows) else { continue };
             if replica.covers(&clock) {
                 self.covering.remove(&shard);
-                shards.push(shard);
+                shards.insert(shard);
                 continue;
             }
-            let held = self.covering.get(&shard).filter(|held| held.primary == primary);
-            let asked_at = held.map(|held| held.asked_at);
+            let target = self.covering.get(&shard).filter(|target| target.primary == primary);
+            let asked_at = target.map(|target| target.asked_at);
             let is_due = asked_at.is_none_or(|asked| asked.plus(ASK_AGAIN_MS) <= cx.now);
             let asked_at = asked_at.filter(|_| !is_due).unwrap_or(cx.now);
             self.covering.insert(shard, CatchUpTarget { primary, number, clock, asked_at });
@@ -152,10 +152,9 @@ impl Primaries {
             return;
         };
         if cx.replicas.get(shard).is_some_and(|replica| replica.covers(clock)) {
-            let (primary, message) =
-                (*primary, PrimaryMessage::Covered { number: *number, shards: vec![shard] });
+            let shards = ShardSet::from_iter([shard]);
+            send_message(cx, *primary, &PrimaryMessage::Covered { number: *number, shards });
             self.covering.remove(&shard);
-            send_message(cx, primary, &message);
         }
     }
 
@@ -167,13 +166,7 @@ impl Primaries {
         number: RequestId,
         lost: &[(u16, Term)],
     ) {
-        for (shard, term) in lost {
-            self.highest = self.highest.max(term.count);
-            let Some(state) = self.state_mut(*shard) else { continue };
-            if *term > state.term {
-                self.follow(cx, *shard, *term);
-            }
-        }
+        lost.iter().for_each(|(shard, term)| self.learn_term(cx, *shard, *term));
         let claim = self.claims.iter().find(|(claim, _)| *claim == number);
         let Some((_, made)) = claim.copied() else { return };
         let confirmed = self.confirmed.entry(from).or_default();
@@ -183,10 +176,8 @@ impl Primaries {
 
     /// Renews the leases by what was confirmed.
     pub(super) fn renew_leases(&mut self, cx: &Context) {
-        let led = self.numbered().filter(|(_, state)| state.is_primary());
-        let led: Shards = led.map(|(shard, _)| shard).collect();
         let mut last: Option<(u16, Instant)> = None;
-        for shard in led {
+        for shard in self.shards_where(ShardPrimary::is_primary).iter() {
             let same = last.filter(|(of, _)| cx.write_sets(*of) == cx.write_sets(shard));
             let since = same.map_or_else(|| self.confirmed_since(cx, shard), |(_, since)| since);
             last = Some((shard, since));
@@ -252,9 +243,7 @@ impl Primaries {
             Role::Primary { confirmed, .. } => confirmed.plus(tenure_ms) <= cx.now,
             _ => false,
         };
-        let over = self.numbered().filter(|(_, state)| is_over(&state.role));
-        let over: Shards = over.map(|(shard, _)| shard).collect();
-        for shard in over {
+        for shard in self.shards_where(|state| is_over(&state.role)).iter() {
             self.leave(cx, shard);
         }
         self.update_tenure_end(cx);
@@ -268,11 +257,19 @@ impl Primaries {
         self.version += 1;
         if was_primary {
             self.counts.lost += 1;
-            self.in_sync.retain(|(_, held)| *held != shard);
-            self.early.retain(|(_, held, _)| *held != shard);
+            self.in_sync.retain(|(_, of)| *of != shard);
+            self.early.retain(|(_, of, _)| *of != shard);
             self.update_lease(cx, shard);
             self.update_tenure_end(cx);
             cx.emit(Effect::Deposed { shard });
+        }
+    }
+
+    /// Follows a term that a peer has reported, if it is later than the known one.
+    pub(super) fn learn_term(&mut self, cx: &mut Context, shard: u16, term: Term) {
+        self.highest = self.highest.max(term.count);
+        if self.state(shard).is_some_and(|state| term > state.term) {
+            self.follow(cx, shard, term);
         }
     }
 
@@ -294,20 +291,18 @@ impl Primaries {
     pub(super) fn on_covered(
         &mut self,
         cx: &mut Context,
-        from: NodeId,
-        number: RequestId,
-        shards: &[u16],
+        owner: NodeId,
+        claim: RequestId,
+        shards: &ShardSet,
     ) {
-        for shard in shards {
-            let role = self.state(*shard).map(|state| &state.role);
-            let is_of_this_term = matches!(
-                role, Some(Role::Primary { first_claim, .. }) if *first_claim <= number
-            );
-            if is_of_this_term && self.in_sync.insert((from, *shard)) {
-                let all = (from, *shard, RequestId(0))..=(from, *shard, RequestId(u64::MAX));
+        for shard in shards.iter() {
+            let role = self.state(shard).map(|state| &state.role);
+            let is_of_this_term =
+                matches!(role, Some(Role::Primary { first_claim, .. }) if *first_claim <= claim);
+            if is_of_this_term && self.in_sync.insert((owner, shard)) {
+                let all = (owner, shard, RequestId(0))..=(owner, shard, RequestId(u64::MAX));
                 let early = self.early.extract_if(all, |_| true);
                 let acknowledged = early.map(|(.., request)| request).collect();
-                let (owner, shard, claim) = (from, *shard, number);
                 cx.emit(Effect::FollowerInSync { owner, shard, claim, acknowledged });
                 // Such a write counts only through a claim that was made after it.
                 if self.unordered.get(&(owner, shard)).is_some_and(|write| *write > claim) {
@@ -390,7 +385,7 @@ impl Primaries {
         let me = cx.config.me;
         let is_of_other = |node: NodeId| node != me && cx.topology.is_near(node);
         if dots.any(|dot| is_of_other(dot.actor.node())) {
-            self.in_sync.retain(|(_, held)| *held != shard);
+            self.in_sync.retain(|(_, of)| *of != shard);
             self.claim_soon(cx.now);
         }
     }

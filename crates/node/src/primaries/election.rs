@@ -10,7 +10,8 @@ use api::Level;
 use causality::{Instant, NodeId};
 use smallvec::smallvec;
 
-use super::messages::{PrimaryMessage, Shards, Term};
+use super::handover::announce_release;
+use super::messages::{PrimaryMessage, Term};
 use super::{
     Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near, near_peers,
     send_message,
@@ -19,6 +20,7 @@ use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::fetch::{Fetch, Fetched, fetch_shard};
 use crate::mutation::Mutation;
+use crate::shard_set::ShardSet;
 
 /// The stagger between candidates; nodes that start together are not ready at the same time.
 const TURN_MS: u64 = 50;
@@ -40,22 +42,20 @@ impl Primaries {
             let is_free = state.term.node == me || state.free_from(sure_from) <= cx.now;
             matches!(state.role, Role::Owner) && is_free && sure_from <= cx.now
         };
-        let open = self.numbered().filter(|(_, state)| is_open(state));
-        let open: Shards = open.map(|(shard, _)| shard).collect();
         let stands = |shard: &u16| cx.serves(*shard) && self.is_my_turn(cx, *shard);
-        let shards: Shards = open.into_iter().filter(stands).collect();
+        let shards: ShardSet = self.shards_where(is_open).iter().filter(stands).collect();
         if shards.is_empty() {
             return;
         }
         self.highest += 1;
         let count = self.highest;
-        for shard in &shards {
-            let Some(state) = self.state_mut(*shard) else { continue };
+        for shard in shards.iter() {
+            let Some(state) = self.state_mut(shard) else { continue };
             state.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
         }
         for peer in near_peers(cx) {
-            let owned = shards.iter().copied().filter(|shard| cx.topology.is_owner(*shard, peer));
-            let shards: Shards = owned.collect();
+            let owned = shards.iter().filter(|shard| cx.topology.is_owner(*shard, peer));
+            let shards: ShardSet = owned.collect();
             if !shards.is_empty() {
                 send_message(cx, peer, &PrimaryMessage::VoteRequest { count, shards });
             }
@@ -119,14 +119,14 @@ impl Primaries {
         cx: &mut Context,
         from: NodeId,
         count: u64,
-        shards: Shards,
+        shards: &ShardSet,
     ) {
         let (sure_from, me) = (self.sure_from, cx.config.me);
         let knows_own_votes = self.knows_own_votes(cx);
         let term = Term { count, node: from };
-        let (mut granted, mut highest) = (Shards::new(), 0);
-        let mut given_up: BTreeMap<u64, Shards> = BTreeMap::new();
-        for shard in shards {
+        let (mut granted, mut highest) = (ShardSet::default(), 0);
+        let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
+        for shard in shards.iter() {
             if !cx.topology.is_owner(shard, me) {
                 continue;
             }
@@ -140,9 +140,9 @@ impl Primaries {
                 || state.term.count == 0;
             if knows_own_votes && (term == state.term || term > state.term && is_free) {
                 if let Role::Candidate { count, .. } = &state.role {
-                    given_up.entry(*count).or_default().push(shard);
+                    given_up.entry(*count).or_default().insert(shard);
                 }
-                granted.push(shard);
+                granted.insert(shard);
                 self.follow(cx, shard, term);
             } else {
                 highest = highest.max(state.term.count);
@@ -150,10 +150,7 @@ impl Primaries {
         }
         // Release this node's voters: of two candidates that vote for each other, neither wins.
         for (count, shards) in given_up {
-            for peer in near_peers(cx) {
-                let message = PrimaryMessage::Released { count, to: None, shards: shards.clone() };
-                send_message(cx, peer, &message);
-            }
+            announce_release(cx, count, None, shards);
         }
         self.highest = self.highest.max(count);
         send_message(cx, from, &PrimaryMessage::Voted { count, shards: granted, highest });
@@ -164,17 +161,18 @@ impl Primaries {
         cx: &mut Context,
         from: NodeId,
         count: u64,
-        shards: &[u16],
+        shards: &ShardSet,
         highest: u64,
     ) {
         self.highest = self.highest.max(highest);
-        let role = shards.first().and_then(|shard| self.state(*shard)).map(|state| &state.role);
+        let role =
+            shards.iter().next().and_then(|shard| self.state(shard)).map(|state| &state.role);
         if matches!(role, Some(Role::Candidate { count: asked, .. }) if *asked > count) {
             self.late_votes_count = self.late_votes_count.saturating_add(1);
         }
-        for shard in shards {
+        for shard in shards.iter() {
             if let Some(Role::Candidate { count: asked, votes, .. }) =
-                self.state_mut(*shard).map(|state| &mut state.role)
+                self.state_mut(shard).map(|state| &mut state.role)
                 && *asked == count
                 && !votes.contains(&from)
             {
@@ -185,13 +183,13 @@ impl Primaries {
     }
 
     /// Begins to catch up from the other owners in the shards where this node has a majority.
-    fn count_votes(&mut self, cx: &mut Context, shards: &[u16]) {
-        for shard in shards {
-            let Some(state) = self.state(*shard) else { continue };
+    fn count_votes(&mut self, cx: &mut Context, shards: &ShardSet) {
+        for shard in shards.iter() {
+            let Some(state) = self.state(shard) else { continue };
             let Role::Candidate { count, since, votes } = &state.role else { continue };
             let (term, since) = (Term { count: *count, node: cx.config.me }, *since);
             let has_voted = |node| votes.contains(&node) && cx.shares_view(node);
-            if !is_majority(cx, *shard, has_voted) {
+            if !is_majority(cx, shard, has_voted) {
                 continue;
             }
             // Its own vote follows the same rules. A holder that voted for it is primary no more.
@@ -202,19 +200,19 @@ impl Primaries {
                 continue;
             }
             let answered = smallvec![cx.config.me];
-            self.follow(cx, *shard, term);
-            if let Some(state) = self.state_mut(*shard) {
+            self.follow(cx, shard, term);
+            if let Some(state) = self.state_mut(shard) {
                 state.role = Role::CatchingUp { since, answered };
             }
-            if self.is_caught_up(cx, *shard) || cx.is_mutated(Mutation::PrimaryNotCaughtUp) {
-                self.lead(cx, *shard, since);
+            if self.is_caught_up(cx, shard) || cx.is_mutated(Mutation::PrimaryNotCaughtUp) {
+                self.lead(cx, shard, since);
                 continue;
             }
-            let owners = cx.topology.owners(*shard);
+            let owners = cx.topology.owners(shard);
             let others = near(&owners).filter(|node| cx.is_reachable(*node));
             let others: Vec<NodeId> = others.filter(|node| *node != cx.config.me).collect();
             for node in others {
-                self.fetch_missing(cx, node, *shard, Purpose::CatchUp);
+                self.fetch_missing(cx, node, shard, Purpose::CatchUp);
             }
         }
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use causality::NodeId;
-use wire::RequestId;
+use codec::Coded;
 
-use super::messages::{PrimaryMessage, Shards, Term};
+use super::messages::{PrimaryMessage, Term};
 use super::{Primaries, Vacancy, is_sole, near, send_message};
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -14,25 +14,25 @@ use crate::shard_set::ShardSet;
 impl Primaries {
     /// Handles a message about primaries. Malformed ones are dropped: the protocol retries.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
-        let Ok(message) = PrimaryMessage::decode(bytes) else { return };
+        let Ok(message) = PrimaryMessage::from_bytes(bytes) else { return };
         if !cx.has_primaries() || !cx.topology.is_near(from) {
             return;
         }
         match message {
             PrimaryMessage::VoteRequest { count, shards } => {
-                self.on_vote_request(cx, from, count, shards);
+                self.on_vote_request(cx, from, count, &shards);
             }
             PrimaryMessage::Voted { count, shards, highest } => {
                 self.on_votes(cx, from, count, &shards, highest);
             }
             PrimaryMessage::Claimed { number, terms, clocks } => {
-                self.on_claims(cx, from, number, terms, clocks);
+                self.on_claims(cx, from, number, &terms, clocks);
             }
             PrimaryMessage::Confirmed { number, lost } => {
-                self.on_confirmed(cx, from, RequestId(number), &lost);
+                self.on_confirmed(cx, from, number, &lost);
             }
             PrimaryMessage::Covered { number, shards } => {
-                self.on_covered(cx, from, RequestId(number), &shards);
+                self.on_covered(cx, from, number, &shards);
             }
             PrimaryMessage::Terms { terms } => self.on_terms(cx, from, terms),
             PrimaryMessage::Released { count, to, shards } => {
@@ -52,23 +52,18 @@ impl Primaries {
 
     /// Adopts a peer's later terms. Once all owners have sent theirs, this node knows every primary
     /// that it may have voted for.
-    fn on_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, Shards)>) {
+    fn on_terms(&mut self, cx: &mut Context, from: NodeId, terms: Vec<(Term, ShardSet)>) {
         if cx.is_mutated(Mutation::VotesForgotten) {
             return;
         }
         for (term, shards) in terms {
-            self.highest = self.highest.max(term.count);
-            for shard in shards {
-                if self.state(shard).is_some_and(|state| term > state.term) {
-                    self.follow(cx, shard, term);
-                }
-            }
+            shards.iter().for_each(|shard| self.learn_term(cx, shard, term));
         }
-        self.told_by.insert(from);
+        self.reported_by.insert(from);
         let me = cx.config.me;
         let owned = cx.topology.shards_of(me);
         let mut others = owned.iter().flat_map(|shard| near(cx.topology.all_owners(*shard)));
-        if others.all(|node| node == me || self.told_by.contains(&node)) {
+        if others.all(|node| node == me || self.reported_by.contains(&node)) {
             self.sure_from = self.sure_from.min(cx.now);
             self.schedule_now();
         }
@@ -79,10 +74,10 @@ impl Primaries {
         if !cx.has_primaries() || !cx.topology.is_near(peer) {
             return;
         }
-        let mut terms: BTreeMap<Term, Shards> = BTreeMap::new();
+        let mut terms: BTreeMap<Term, ShardSet> = BTreeMap::new();
         for (shard, state) in self.numbered() {
             if state.holder(cx.now).is_some() {
-                terms.entry(state.term).or_default().push(shard);
+                terms.entry(state.term).or_default().insert(shard);
             }
         }
         send_message(cx, peer, &PrimaryMessage::Terms { terms: terms.into_iter().collect() });
@@ -90,19 +85,15 @@ impl Primaries {
 
     /// Becomes primary where this node is the sole owner, and releases shards that it has lost.
     pub(crate) fn on_view_changed(&mut self, cx: &mut Context) {
-        let mut given_up = Shards::new();
+        let mut given_up = Vec::new();
         for shard in 0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX) {
-            let is_sole = is_sole(cx, shard);
-            let is_reader = cx.topology.is_reader(shard, cx.config.me);
-            let highest = self.highest + 1;
-            let me = cx.config.me;
+            let (count, me, now) = (self.highest + 1, cx.config.me, cx.now);
             let Some(state) = self.state_mut(shard) else { return };
-            if is_sole && !state.is_primary() {
-                state.term = Term { count: highest, node: me };
+            if is_sole(cx, shard) && !state.is_primary() {
+                state.term = Term { count, node: me };
                 (state.heard, state.vacancy) = (cx.now, Vacancy::No);
-                let now = cx.now;
                 self.lead(cx, shard, now);
-            } else if !is_reader && state.is_primary() {
+            } else if state.is_primary() && !cx.topology.is_reader(shard, me) {
                 given_up.push(shard);
             }
         }

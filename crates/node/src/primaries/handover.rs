@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 
-use super::messages::{PrimaryMessage, Shards, Term};
+use super::messages::{NO_NODE, PrimaryMessage, Term};
 use super::{Primaries, Role, ShardPrimary, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
 use crate::effect::Effect;
@@ -46,16 +46,15 @@ impl Primaries {
 
     /// Hands over the shards that have a successor, once their pending calls are answered.
     pub(super) fn hand_over(&mut self, cx: &mut Context, busy: &ShardSet) {
-        let led = self.numbered().filter(|(_, state)| state.is_primary());
-        let led: Shards = led.map(|(shard, _)| shard).collect();
+        let led = self.shards_where(ShardPrimary::is_primary);
         // Multi-shard commands wait while the primary role is split, so skip the usual delay.
         let is_of_other =
             |state: &ShardPrimary| state.holder(cx.now).is_some_and(|node| node != cx.config.me);
         let is_split =
             !led.is_empty() && self.shards.iter().any(is_of_other) && has_one_primary(cx);
         let at = if self.is_leaving || is_split { Instant(u64::MAX) } else { cx.now };
-        let mut released: BTreeMap<(u64, NodeId), Shards> = BTreeMap::new();
-        for shard in led {
+        let mut released: BTreeMap<(u64, NodeId), ShardSet> = BTreeMap::new();
+        for shard in led.iter() {
             let successor = self.successor(cx, shard, at);
             let Some(state) = self.state_mut(shard) else { continue };
             let Role::Primary { handing_to, .. } = &mut state.role else { continue };
@@ -72,21 +71,15 @@ impl Primaries {
             state.vacancy = Vacancy::Released(cx.now, Some(to));
             state.role = Role::Owner;
             self.counts.handed_over += 1;
-            released.entry((count, to)).or_default().push(shard);
+            released.entry((count, to)).or_default().insert(shard);
         }
         if released.is_empty() {
             return;
         }
         self.update_tenure_end(cx);
-        self.in_sync.retain(|(_, shard)| {
-            !released.values().any(|shards| shards.binary_search(shard).is_ok())
-        });
+        self.in_sync.retain(|(_, shard)| !released.values().any(|shards| shards.contains(*shard)));
         for ((count, to), shards) in released {
-            for peer in near_peers(cx) {
-                let shards = shards.clone();
-                let message = PrimaryMessage::Released { count, to: Some(to), shards };
-                send_message(cx, peer, &message);
-            }
+            announce_release(cx, count, Some(to), shards);
         }
     }
 
@@ -100,26 +93,23 @@ impl Primaries {
             let count = state.term.count;
             state.vacancy = Vacancy::Released(cx.now, to);
             self.leave(cx, *shard);
-            for peer in near_peers(cx) {
-                let message = PrimaryMessage::Released { count, to, shards: vec![*shard] };
-                send_message(cx, peer, &message);
-            }
+            announce_release(cx, count, to, ShardSet::from_iter([*shard]));
         }
     }
 
     /// A primary has given shards up.
-    pub(super) fn on_released(
-        &mut self,
-        now: Instant,
-        term: Term,
-        to: Option<NodeId>,
-        shards: &[u16],
-    ) {
-        for shard in shards {
-            if let Some(state) = self.state_mut(*shard).filter(|state| state.term == term) {
-                state.vacancy = Vacancy::Released(now, to);
+    pub(super) fn on_released(&mut self, now: Instant, term: Term, to: NodeId, shards: &ShardSet) {
+        for shard in shards.iter() {
+            if let Some(state) = self.state_mut(shard).filter(|state| state.term == term) {
+                state.vacancy = Vacancy::Released(now, (to != NO_NODE).then_some(to));
             }
         }
         self.schedule_now();
     }
+}
+
+/// Tells the datacenter that this node is not primary of shards under a term of this count.
+pub(super) fn announce_release(cx: &mut Context, count: u64, to: Option<NodeId>, shards: ShardSet) {
+    let message = PrimaryMessage::Released { count, to: to.unwrap_or(NO_NODE), shards };
+    near_peers(cx).into_iter().for_each(|peer| send_message(cx, peer, &message));
 }
