@@ -11,7 +11,7 @@ pub(crate) mod verification;
 
 use causality::NodeId;
 use wire::shard::{OpsResponse, Remaining, SnapshotId};
-use wire::{Batch, Message};
+use wire::{Message, RequestId, ShardId};
 
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
@@ -35,6 +35,22 @@ pub(crate) struct AntiEntropy {
     pub(crate) verification: Verification,
 }
 
+/// Identifies one request between this node and a peer, and its response.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rpc {
+    peer: NodeId,
+    shard: ShardId,
+    request: RequestId,
+}
+
+impl Rpc {
+    /// Answers a request for operations.
+    fn send_ops(self, cx: &mut Context, response: OpsResponse) {
+        let Self { peer, shard, request } = self;
+        cx.send(peer, Message::OpsResponse { shard, request, response });
+    }
+}
+
 impl AntiEntropy {
     /// Compares clocks with every peer, and cleans up finished and timed-out work.
     pub(crate) fn begin_round(&mut self, cx: &mut Context) {
@@ -47,6 +63,7 @@ impl AntiEntropy {
     /// Handles a message of the exchange, of read repair, of verification or of a snapshot sync.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
         let Self { exchange, repairs, snapshot_syncs, verification } = self;
+        let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
             Message::RootDigest { now: at, handed_over, root } => {
                 on_root_digest(cx, from, at, handed_over, root);
@@ -55,38 +72,38 @@ impl AntiEntropy {
                 exchange.on_shard_digests(cx, snapshot_syncs, from, at, &shards);
             }
             Message::OpsRequest { shard, request, query } => {
-                exchange.on_ops_request(cx, from, Batch { shard, request }, &query);
+                exchange.on_ops_request(cx, rpc(shard, request), &query);
             }
             Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query } => {
                 let (keys, query) = (&keys[..], &query);
-                let asked = KeyRequest { from, shard, request, repair, timeout_ms, keys, query };
-                repairs.on_key_ops_request(cx, exchange, asked);
+                let asked = KeyRequest { repair, timeout_ms, keys, query };
+                repairs.on_key_ops_request(cx, exchange, rpc(shard, request), asked);
             }
             Message::Summary { shard, request, summary } => {
-                verification.on_summary(cx, snapshot_syncs, from, (shard, request), &summary);
+                verification.on_summary(cx, snapshot_syncs, rpc(shard, request), &summary);
             }
             Message::SummaryResponse { shard, request, comparison } => {
-                verification.on_summary_response(cx, from, shard.0, request, comparison);
+                verification.on_summary_response(cx, rpc(shard, request), comparison);
             }
             Message::VersionList { shard, request, list } => {
-                verification.on_version_list(cx, from, shard, request, &list);
+                verification.on_version_list(cx, rpc(shard, request), &list);
             }
             Message::ReinstateRequest { shard, request, versions } => {
-                verification.on_reinstate_request(cx, from, shard, request, &versions);
+                verification.on_reinstate_request(cx, rpc(shard, request), &versions);
             }
             Message::Reinstate { shard, reinstate, .. } => {
                 verification.on_reinstate(cx, from, shard.0, &reinstate);
             }
             Message::TreeRequest { shard, request, session: SnapshotId::LIVE, query } => {
-                on_tree_request(cx, from, shard, request, &query);
+                on_tree_request(cx, rpc(shard, request), &query);
             }
             Message::TreeResponse { shard, request, session: SnapshotId::LIVE, response } => {
-                verification.on_tree_response(cx, from, shard.0, request, &response);
+                verification.on_tree_response(cx, rpc(shard, request), &response);
             }
             Message::CellsRequest { shard, request, query }
                 if query.session == SnapshotId::LIVE =>
             {
-                verification.on_version_list_request(cx, from, shard, request, query);
+                verification.on_version_list_request(cx, rpc(shard, request), query);
             }
             other => snapshot_syncs.receive(cx, from, other),
         }
@@ -108,7 +125,7 @@ impl AntiEntropy {
     ) -> Option<(Fetched, u64)> {
         let Fetch { peer, shard, request, .. } = fetch;
         cx.replicas.get(shard)?;
-        let (groups, rest, horizon) = match response {
+        let (groups, remaining, horizon) = match response {
             OpsResponse::SealedNeeded => return Some((Fetched::Partly, 0)),
             OpsResponse::SnapshotNeeded => {
                 self.exchange.fetches.forget_shard(shard);
@@ -142,7 +159,7 @@ impl AntiEntropy {
         cx.emit(Effect::Applied { shard });
         // Operations that were known are progress too: another peer may have sent them meanwhile.
         let has_moved = count > 0 || result.known_count > 0;
-        let is_more = rest == Remaining::More && !cx.is_mutated(Mutation::TruncationIgnored);
+        let is_more = remaining == Remaining::More && !cx.is_mutated(Mutation::TruncationIgnored);
         let fetched = if is_more && has_moved {
             self.exchange.fetches.extend_deadline(shard, peer, cx.now);
             Fetched::Partly

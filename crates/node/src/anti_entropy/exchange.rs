@@ -16,8 +16,9 @@ mod unlinked;
 use causality::{HybridTime, Millis, NodeId};
 use replica::Condition;
 use wire::shard::{OpsRequest, OpsResponse, SealedPart};
-use wire::{Batch, ClockHash, Message, RootHash, ShardHash, ShardId};
+use wire::{ClockHash, Message, RootHash, ShardHash, ShardId};
 
+use super::Rpc;
 use super::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::cluster::retired::learn_sealed;
@@ -97,15 +98,10 @@ impl Exchange {
         }
     }
 
-    pub(crate) fn on_ops_request(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        Batch { shard, request }: Batch,
-        query: &OpsRequest,
-    ) {
+    pub(crate) fn on_ops_request(&mut self, cx: &mut Context, rpc: Rpc, query: &OpsRequest) {
+        let Rpc { peer: from, shard, request } = rpc;
         // A read must not count an owner that is still bootstrapping.
-        if request.0 != 0 && cx.transfers.is_bootstrapping(shard.0) {
+        if request != UNAWAITED && cx.transfers.is_bootstrapping(shard.0) {
             return;
         }
         let moment = cx.ledger.lag.moment(cx.time());
@@ -121,9 +117,7 @@ impl Exchange {
         // The request's clock shows what the peer has; the log is pruned by it.
         replica.report(from, query.applied.clone());
         if request == UNAWAITED && self.offers_snapshot(cx, from, shard.0, query) {
-            let response = OpsResponse::SnapshotNeeded;
-            cx.send(from, Message::OpsResponse { shard, request, response });
-            return;
+            return rpc.send_ops(cx, OpsResponse::SnapshotNeeded);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         let response = if request == UNAWAITED {
@@ -132,7 +126,7 @@ impl Exchange {
             replica.serve_groups(&mut cx.store, query)
         };
         match response {
-            Ok(response) => cx.send(from, Message::OpsResponse { shard, request, response }),
+            Ok(response) => rpc.send_ops(cx, response),
             Err(error) if error.is_damage() => cx.emit(Effect::DamageSuspected { shard: shard.0 }),
             Err(_) => {}
         }
@@ -148,11 +142,11 @@ impl Exchange {
     ) -> bool {
         let Some(replica) = cx.replicas.get(shard) else { return false };
         let missing_count = replica.clock().count_beyond(&query.applied);
-        let is_less = missing_count > cx.config.coordination.ops_given_max
+        let is_smaller = missing_count > cx.config.coordination.ops_given_max
             && missing_count > replica.summary().element_count
             && replica.data_bytes() <= BYTES_MAX;
         // After a long partition only the side that lacks more syncs; the other serves meanwhile.
-        is_less
+        is_smaller
             && replica.condition() == Condition::Serving
             && !replica.has_losses()
             && missing_count > query.applied.count_beyond(replica.clock())
@@ -208,9 +202,9 @@ const fn moment(cx: &Context) -> Moment {
 fn note_equal(cx: &mut Context, peer: NodeId, shards: Vec<u16>, moment: Millis) {
     // A peer's clock may be ahead, but it cannot have what is not written yet.
     let until = moment.min(cx.time());
-    if let Some(held) = cx.peers.get_mut(&peer) {
-        held.shards_differing = 0;
-        shards.iter().for_each(|shard| held.note_complete(*shard, until));
+    if let Some(peer) = cx.peers.get_mut(&peer) {
+        peer.shards_differing = 0;
+        shards.iter().for_each(|shard| peer.note_complete(*shard, until));
     }
     for shard in shards {
         if (cx.unstable.contains(shard) || cx.ledger.is_open(shard))
@@ -224,11 +218,10 @@ fn note_equal(cx: &mut Context, peer: NodeId, shards: Vec<u16>, moment: Millis) 
 
 /// Hashes the clocks of the shards that are compared with a peer, as they were at a moment.
 fn shard_hashes(cx: &mut Context, peer: NodeId, moment: Millis) -> Vec<ShardHash> {
-    let held: Vec<u16> = cx.replicas.shards().collect();
-    let pair = (cx.config.me, peer);
+    let shards = cx.replicas.shards().collect();
     let mut hashes = Vec::new();
     let turn = pairs::Turn::at(moment, cx.config.exchange_interval_ms);
-    for shard in pairs::compared_shards(&cx.topology, held, pair, turn) {
+    for shard in pairs::compared_shards(&cx.topology, shards, cx.config.me, peer, turn) {
         if let Some(replica) = cx.replicas.get_mut(shard) {
             let hash = ClockHash::of(replica.clock_hash_before(moment));
             hashes.push(ShardHash { shard: ShardId(shard), hash });

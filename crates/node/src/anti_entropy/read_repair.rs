@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Instant, NodeId};
 use cells::{KeyAddress, OwnedOp};
 use wire::shard::{KeySum, OpsRequest, OpsResponse};
-use wire::{Message, Repair, RequestId, ShardId};
+use wire::{Repair, RequestId};
 
+use super::Rpc;
 use super::exchange::Exchange;
 use super::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
@@ -58,24 +59,13 @@ struct OpenRepair {
     /// How many have not answered.
     left: usize,
     deadline: Instant,
-    owed: Option<DeferredAnswer>,
-}
-
-/// An answer that waits for a repair.
-#[derive(Debug)]
-struct DeferredAnswer {
-    to: NodeId,
-    shard: ShardId,
-    request: RequestId,
-    response: OpsResponse,
+    /// The answer to a peer that waits for this repair.
+    owed: Option<(Rpc, OpsResponse)>,
 }
 
 /// A peer's request for some keys.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyRequest<'a> {
-    pub(crate) from: NodeId,
-    pub(crate) shard: ShardId,
-    pub(crate) request: RequestId,
     pub(crate) repair: Repair,
     pub(crate) timeout_ms: u64,
     pub(crate) keys: &'a [KeySum],
@@ -97,9 +87,11 @@ impl ReadRepairs {
         &mut self,
         cx: &mut Context,
         exchange: &mut Exchange,
+        rpc: Rpc,
         asked: KeyRequest<'_>,
     ) {
-        let KeyRequest { from, shard, request, keys, query, .. } = asked;
+        let Rpc { peer: from, shard, .. } = rpc;
+        let KeyRequest { keys, query, .. } = asked;
         let Some(timeout_ms) = cx.time_left(asked.timeout_ms) else { return };
         // A read must not count an owner that is still bootstrapping.
         if cx.transfers.is_bootstrapping(shard.0) {
@@ -109,27 +101,24 @@ impl ReadRepairs {
         note_covered(cx, from, shard.0, &query.applied);
         // Finding a key's operations would read the peer's whole backlog from the log.
         if exchange.offers_snapshot(cx, from, shard.0, query) {
-            let response = OpsResponse::SnapshotNeeded;
-            cx.send(from, Message::OpsResponse { shard, request, response });
-            return;
+            return rpc.send_ops(cx, OpsResponse::SnapshotNeeded);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };
-        let is_whole = matches!(response, OpsResponse::Groups { .. });
-        let is_behind = is_whole && asked.repair != Repair::No && replica.is_behind(query, keys);
+        let has_ops = matches!(response, OpsResponse::Groups { .. });
+        let is_behind = has_ops && asked.repair != Repair::No && replica.is_behind(query, keys);
         let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
-            cx.send(from, Message::OpsResponse { shard, request, response });
-            return;
+            return rpc.send_ops(cx, response);
         }
         if self.open.len() >= BLOCKING_REPAIRS_MAX {
             return;
         }
         self.counts.behind += 1;
         let owed = if is_first {
-            Some(DeferredAnswer { to: from, shard, request, response })
+            Some((rpc, response))
         } else {
-            cx.send(from, Message::OpsResponse { shard, request, response });
+            rpc.send_ops(cx, response);
             None
         };
         let deadline = cx.now.plus(timeout_ms.min(cx.config.request_timeout_ms));
@@ -142,7 +131,6 @@ impl ReadRepairs {
     pub(crate) fn fetch_dependencies(
         &mut self,
         cx: &mut Context,
-
         peer: NodeId,
         shard: u16,
         ops: &[OwnedOp],
@@ -204,8 +192,8 @@ impl ReadRepairs {
             return;
         }
         let open = self.open.remove(&request).expect("it was found just now");
-        if let Some(DeferredAnswer { to, shard, request, response }) = open.owed {
-            cx.send(to, Message::OpsResponse { shard, request, response });
+        if let Some((rpc, response)) = open.owed {
+            rpc.send_ops(cx, response);
         }
     }
 

@@ -11,11 +11,13 @@
 use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
+use cells::OwnedCellAddress;
 use merkle::{HashRange, Walk};
 use replica::{Condition, EVERY_KEY, Replica, StagedSnapshot};
-use wire::shard::{CellsRequest, CellsResponse, Detail, SnapshotId, SnapshotOpened, StateCell};
+use wire::shard::{CellsRequest, CellsResponse, Detail, SnapshotOpened, StateCell};
 use wire::{Message, RequestId, ShardId};
 
+use super::Rpc;
 use crate::cluster::bootstrap::sources;
 use crate::cluster::incarnations::detect_rollback;
 use crate::cluster::retired::learn_sealed;
@@ -31,7 +33,7 @@ const CELLS_BUDGET: u32 = 1024 * 1024;
 const TIMEOUT_MS: u64 = 10_000;
 
 /// The resend interval, so that one lost message does not abort a sync.
-const AGAIN_MS: u64 = 2_000;
+const RESEND_MS: u64 = 2_000;
 
 /// The most concurrent snapshot syncs.
 const SNAPSHOT_SYNCS_MAX: usize = 8;
@@ -60,16 +62,17 @@ struct SnapshotSync {
     step: Step,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 enum Step {
     /// The source was asked for a snapshot.
+    #[default]
     Asked,
     /// The trees are walked.
-    Walking { taking: StagedSnapshot, walk: Walk },
-    /// Cells are fetched, range by range.
-    Fetching { taking: StagedSnapshot, ranges: Vec<HashRange> },
+    Walking { staged: StagedSnapshot, walk: Walk },
+    /// Cells are fetched, range by range; in the last range, after a cell.
+    Fetching { staged: StagedSnapshot, ranges: Vec<HashRange>, after: Option<OwnedCellAddress> },
     /// Everything is here, to be published.
-    Complete { taking: StagedSnapshot },
+    Complete { staged: StagedSnapshot },
 }
 
 impl SnapshotSync {
@@ -110,9 +113,7 @@ impl SnapshotSyncs {
 
     /// Whether a sync currently blocks all other changes to a replica.
     pub(crate) fn is_under_way(&self, shard: u16) -> bool {
-        self.open
-            .get(&shard)
-            .is_some_and(|snapshot_sync| !matches!(snapshot_sync.step, Step::Asked))
+        self.open.get(&shard).is_some_and(|sync| !matches!(sync.step, Step::Asked))
     }
 
     /// Asks a peer for its state of a shard.
@@ -128,15 +129,15 @@ impl SnapshotSyncs {
         self.waiting.remove(&shard);
         let deadline = cx.now.plus(TIMEOUT_MS);
         let request = cx.new_request();
-        let snapshot_sync =
-            SnapshotSync { source, deadline, request, asked: None, step: Step::Asked };
-        self.open.insert(shard, snapshot_sync);
+        let sync = SnapshotSync { source, deadline, request, asked: None, step: Step::Asked };
+        self.open.insert(shard, sync);
         let message = Message::SnapshotRequest { shard: ShardId(shard), request, horizon };
         cx.send(source, message);
     }
 
     /// Handles the messages of a snapshot sync, as source or as receiver.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+        let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
             Message::SnapshotRequest { shard, request, horizon } => {
                 let time = cx.time();
@@ -163,106 +164,68 @@ impl SnapshotSyncs {
                 }
             }
             Message::SnapshotOpened { shard, request, opened } => {
-                self.begin_walk(cx, from, shard.0, request, opened);
+                self.begin_walk(cx, rpc(shard, request), opened);
             }
             Message::TreeResponse { shard, request, response, .. } => {
-                self.continue_walk(cx, from, shard.0, request, &response);
+                self.continue_walk(cx, rpc(shard, request), &response);
             }
             Message::CellsResponse { shard, request, cells } => {
-                self.stage(cx, from, shard.0, request, cells);
+                self.stage(cx, rpc(shard, request), cells);
             }
             // Meant for the driver, or from a later release.
             _ => {}
         }
     }
 
-    fn begin_walk(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
-        opened: SnapshotOpened,
-    ) {
-        let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
-            return;
-        };
-        if !matches!(snapshot_sync.step, Step::Asked) {
-            return;
-        }
+    fn begin_walk(&mut self, cx: &mut Context, rpc: Rpc, opened: SnapshotOpened) {
+        let Some(Step::Asked) = self.awaiting_step(cx, rpc) else { return };
+        let (from, shard) = (rpc.peer, rpc.shard.0);
         detect_rollback(cx, from, shard, &opened.applied);
         learn_sealed(cx, from, shard, &opened.sealed);
         let is_early = cx.is_mutated(Mutation::SnapshotSyncEarly);
         let time = cx.time();
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         let is_empty = replica.summary().element_count == 0;
-        let taking = match replica.begin_snapshot_sync(&mut cx.store, time, opened) {
-            Ok(taking) => taking,
-            Err(_) => {
-                self.open.remove(&shard);
-                return;
-            }
+        let Ok(staged) = replica.begin_snapshot_sync(&mut cx.store, time, opened) else {
+            self.open.remove(&shard);
+            return;
         };
         let step = if is_early {
-            Step::Fetching { taking, ranges: Vec::new() }
+            Step::Complete { staged }
         } else if is_empty {
-            Step::Fetching { taking, ranges: vec![EVERY_KEY] }
+            Step::Fetching { staged, ranges: vec![EVERY_KEY], after: None }
         } else {
-            Step::Walking { taking, walk: replica.start_walk() }
+            Step::Walking { staged, walk: replica.start_walk() }
         };
         cx.emit(Effect::SyncBegan { shard });
-        self.step(cx, shard, step);
+        self.take_step(cx, shard, step);
     }
 
-    fn continue_walk(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
-        response: &merkle::WalkResponse,
-    ) {
-        let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
-            return;
-        };
-        let Step::Walking { taking, mut walk } =
-            std::mem::replace(&mut snapshot_sync.step, Step::Asked)
-        else {
-            return;
-        };
+    fn continue_walk(&mut self, cx: &mut Context, rpc: Rpc, response: &merkle::WalkResponse) {
+        let step = self.awaiting_step(cx, rpc).map(std::mem::take);
+        let Some(Step::Walking { staged, mut walk }) = step else { return };
+        let shard = rpc.shard.0;
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
         if replica.walk_reply(&mut walk, response).is_err() {
             self.give_up(cx, shard);
             return;
         }
         let step = if walk.is_done() {
-            Step::Fetching { taking, ranges: walk.take_ranges() }
+            Step::Fetching { staged, ranges: walk.take_ranges(), after: None }
         } else {
-            Step::Walking { taking, walk }
+            Step::Walking { staged, walk }
         };
-        self.step(cx, shard, step);
+        self.take_step(cx, shard, step);
     }
 
-    fn stage(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
-        cells: CellsResponse,
-    ) {
-        let Some(snapshot_sync) = self.snapshot_sync_asked(cx, from, shard, request) else {
-            return;
-        };
-        let Step::Fetching { mut taking, mut ranges } =
-            std::mem::replace(&mut snapshot_sync.step, Step::Asked)
-        else {
-            return;
-        };
+    fn stage(&mut self, cx: &mut Context, rpc: Rpc, cells: CellsResponse) {
+        let step = self.awaiting_step(cx, rpc).map(std::mem::take);
+        let Some(Step::Fetching { mut staged, mut ranges, .. }) = step else { return };
+        let shard = rpc.shard.0;
         let Some(range) = ranges.last().copied() else { return };
         let after = cells.next.clone();
         let bytes = cells.cells.iter().map(size_of_cell).sum();
-        if taking.stage(range, cells).is_err() {
+        if staged.stage(range, cells).is_err() {
             self.give_up(cx, shard);
             return;
         }
@@ -270,73 +233,52 @@ impl SnapshotSyncs {
             ranges.pop();
         }
         cx.transfers.fetched(bytes);
-        self.fetch(cx, shard, taking, ranges, after);
+        self.take_step(cx, shard, Step::Fetching { staged, ranges, after });
     }
 
-    /// Sends the request for the next step.
-    fn step(&mut self, cx: &mut Context, shard: u16, step: Step) {
-        match step {
-            Step::Fetching { taking, ranges } => {
-                self.fetch(cx, shard, taking, ranges, None);
+    /// Sends the request of the next step, with a new id; publishes once all syncs are complete.
+    fn take_step(&mut self, cx: &mut Context, shard: u16, step: Step) {
+        let Some(sync) = self.open.get_mut(&shard) else { return };
+        sync.step = match step {
+            Step::Fetching { staged, ranges, .. } if ranges.is_empty() => Step::Complete { staged },
+            step => step,
+        };
+        let shard = ShardId(shard);
+        let message = match &sync.step {
+            Step::Asked => return,
+            Step::Walking { staged, walk } => {
+                let Some(query) = cx.replicas[shard.0].walk_request(walk) else { return };
+                sync.request = cx.new_request();
+                let (request, session) = (sync.request, staged.opened().session);
+                Message::TreeRequest { shard, request, session, query }
             }
-            Step::Walking { taking, walk } => {
-                let query = cx.replicas[shard].walk_request(&walk);
-                let session = taking.opened().session;
-                self.keep(cx.now, shard, Step::Walking { taking, walk });
-                if let Some(query) = query {
-                    let build_request =
-                        |shard, request| Message::TreeRequest { shard, request, session, query };
-                    self.ask_source(cx, shard, build_request);
+            Step::Fetching { staged, ranges, after } => {
+                let HashRange { first, last } = *ranges.last().expect("the sync is not complete");
+                let (session, after) = (staged.opened().session, after.clone());
+                let (detail, budget) = (Detail::Values, CELLS_BUDGET);
+                let query = CellsRequest { session, first, last, after, detail, budget };
+                sync.request = cx.new_request();
+                Message::CellsRequest { shard, request: sync.request, query }
+            }
+            Step::Complete { staged } => {
+                let session = staged.opened().session;
+                cx.send(sync.source, Message::SnapshotClosed { shard, session });
+                if self.open.values().all(SnapshotSync::is_complete) {
+                    self.publish_complete(cx);
                 }
+                return;
             }
-            Step::Asked | Step::Complete { .. } => {}
-        }
-    }
-
-    /// Fetches the next cells, or publishes when there are none left for any shard.
-    fn fetch(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        taking: StagedSnapshot,
-        ranges: Vec<HashRange>,
-        after: Option<cells::OwnedCellAddress>,
-    ) {
-        let session = taking.opened().session;
-        let Some(range) = ranges.last().copied() else {
-            self.keep(cx.now, shard, Step::Complete { taking });
-            self.close_snapshot(cx, shard, session);
-            if self.open.values().all(SnapshotSync::is_complete) {
-                self.publish_complete(cx);
-            }
-            return;
         };
-        let query = CellsRequest {
-            session,
-            first: range.first,
-            last: range.last,
-            after,
-            detail: Detail::Values,
-            budget: CELLS_BUDGET,
-        };
-        self.keep(cx.now, shard, Step::Fetching { taking, ranges });
-        let build_request = |shard, request| Message::CellsRequest { shard, request, query };
-        self.ask_source(cx, shard, build_request);
-    }
-
-    fn close_snapshot(&self, cx: &mut Context, shard: u16, session: SnapshotId) {
-        if let Some(snapshot_sync) = self.open.get(&shard) {
-            let message = Message::SnapshotClosed { shard: ShardId(shard), session };
-            cx.send(snapshot_sync.source, message);
-        }
+        sync.asked = Some((message.clone(), cx.now.plus(RESEND_MS)));
+        cx.send(sync.source, message);
     }
 
     /// Publishes the completed syncs, and starts queued ones.
     pub(crate) fn publish_complete(&mut self, cx: &mut Context) {
-        let complete = self.open.extract_if(.., |_, held| held.is_complete());
-        for (shard, snapshot_sync) in complete.collect::<Vec<_>>() {
-            if let Step::Complete { taking } = snapshot_sync.step {
-                publish(cx, shard, taking);
+        let complete = self.open.extract_if(.., |_, sync| sync.is_complete());
+        for (shard, sync) in complete.collect::<Vec<_>>() {
+            if let Step::Complete { staged } = sync.step {
+                publish(cx, shard, staged);
             }
         }
         while self.open.len() < SNAPSHOT_SYNCS_MAX
@@ -347,50 +289,19 @@ impl SnapshotSyncs {
         cx.emit(Effect::SyncsEnded);
     }
 
-    fn keep(&mut self, now: Instant, shard: u16, step: Step) {
-        if let Some(snapshot_sync) = self.open.get_mut(&shard) {
-            snapshot_sync.deadline = now.plus(TIMEOUT_MS);
-            snapshot_sync.step = step;
-        }
-    }
-
-    /// Sends the source the next request, with a new id.
-    fn ask_source(
-        &mut self,
-        cx: &mut Context,
-        shard: u16,
-        build_request: impl FnOnce(ShardId, RequestId) -> Message,
-    ) {
-        let request = cx.new_request();
-        let Some(snapshot_sync) = self.open.get_mut(&shard) else { return };
-        let message = build_request(ShardId(shard), request);
-        snapshot_sync.request = request;
-        snapshot_sync.asked = Some((message.clone(), cx.now.plus(AGAIN_MS)));
-        let source = snapshot_sync.source;
-        cx.send(source, message);
-    }
-
-    /// Returns the sync that awaits this response; `None` for a stale or duplicate response.
-    fn snapshot_sync_asked(
-        &mut self,
-        cx: &Context,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
-    ) -> Option<&mut SnapshotSync> {
+    /// Returns the step that awaits this response; `None` for a stale or duplicate response.
+    fn awaiting_step(&mut self, cx: &Context, rpc: Rpc) -> Option<&mut Step> {
         let takes_any = cx.is_mutated(Mutation::SnapshotResponseMismatched);
-        let snapshot_sync = self.open.get_mut(&shard)?;
-        let is_answer =
-            snapshot_sync.source == from && (snapshot_sync.request == request || takes_any);
-        if !is_answer {
+        let sync = self.open.get_mut(&rpc.shard.0)?;
+        if sync.source != rpc.peer || sync.request != rpc.request && !takes_any {
             return None;
         }
-        snapshot_sync.deadline = cx.now.plus(TIMEOUT_MS);
+        sync.deadline = cx.now.plus(TIMEOUT_MS);
         if !takes_any {
-            snapshot_sync.request = UNAWAITED;
+            sync.request = UNAWAITED;
         }
-        snapshot_sync.asked = None;
-        Some(snapshot_sync)
+        sync.asked = None;
+        Some(&mut sync.step)
     }
 
     fn give_up(&mut self, cx: &mut Context, shard: u16) {
@@ -402,27 +313,25 @@ impl SnapshotSyncs {
 
     /// Resends unanswered requests and aborts stalled syncs; the next exchange restarts them.
     pub(crate) fn retry_or_time_out(&mut self, cx: &mut Context) {
-        let late = self.open.iter().filter(|(_, snapshot_sync)| snapshot_sync.deadline <= cx.now);
-        let late: Vec<u16> = late.map(|(shard, _)| *shard).collect();
-        late.into_iter().for_each(|shard| self.give_up(cx, shard));
-        let mut again = Vec::new();
-        for snapshot_sync in self.open.values_mut() {
-            if let Some((message, due)) = &mut snapshot_sync.asked
+        for (shard, _) in self.open.extract_if(.., |_, sync| sync.deadline <= cx.now) {
+            cx.replicas.get_mut(shard).into_iter().for_each(Replica::abort_snapshot_sync);
+        }
+        for sync in self.open.values_mut() {
+            if let Some((message, due)) = &mut sync.asked
                 && *due <= cx.now
             {
-                *due = cx.now.plus(AGAIN_MS);
-                again.push((snapshot_sync.source, message.clone()));
+                *due = cx.now.plus(RESEND_MS);
+                cx.send(sync.source, message.clone());
             }
         }
-        again.into_iter().for_each(|(source, message)| cx.send(source, message));
     }
 
     pub(crate) fn abort_from(&mut self, cx: &mut Context, peer: NodeId) {
         self.waiting.retain(|_, source| *source != peer);
-        let is_lost = |held: &SnapshotSync| held.source == peer && !held.is_complete();
-        let lost = self.open.iter().filter(|(_, snapshot_sync)| is_lost(snapshot_sync));
-        let lost: Vec<u16> = lost.map(|(shard, _)| *shard).collect();
-        lost.into_iter().for_each(|shard| self.give_up(cx, shard));
+        let is_lost = |sync: &SnapshotSync| sync.source == peer && !sync.is_complete();
+        for (shard, _) in self.open.extract_if(.., |_, sync| is_lost(sync)) {
+            cx.replicas.get_mut(shard).into_iter().for_each(Replica::abort_snapshot_sync);
+        }
     }
 
     /// Whether a replica can be compared: it is usable, bootstrapped and not syncing.
@@ -441,10 +350,10 @@ fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
         || cx.is_mutated(Mutation::BootstrapFromAnyNode)
 }
 
-fn publish(cx: &mut Context, shard: u16, taking: StagedSnapshot) {
+fn publish(cx: &mut Context, shard: u16, staged: StagedSnapshot) {
     let Some(replica) = cx.replicas.get_mut(shard) else { return };
     let published =
-        replica.publish(&mut cx.store, taking).and_then(|()| replica.save_state(&mut cx.store));
+        replica.publish(&mut cx.store, staged).and_then(|()| replica.save_state(&mut cx.store));
     if published.is_ok() {
         cx.counts.delivered.snapshot_syncs += 1;
     }

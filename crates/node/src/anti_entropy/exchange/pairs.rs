@@ -26,11 +26,11 @@ impl Turn {
 pub(super) fn compared_shards(
     topology: &Topology,
     mut shards: Vec<u16>,
-    (me, peer): (NodeId, NodeId),
+    me: NodeId,
+    peer: NodeId,
     turn: Turn,
 ) -> Vec<u16> {
-    let is_elected =
-        |shard: &u16| is_elected(topology.all_owners(*shard), *shard, (me, peer), turn);
+    let is_elected = |shard: &u16| is_elected(topology.all_owners(*shard), *shard, me, peer, turn);
     shards.retain(|shard| {
         topology.is_owner(*shard, peer) && (!topology.is_owner(*shard, me) || is_elected(shard))
     });
@@ -38,17 +38,12 @@ pub(super) fn compared_shards(
 }
 
 /// Returns whether two owners are the pair that compares a shard in this round.
-fn is_elected(
-    owners: &[Owner],
-    shard: u16,
-    (left, right): (NodeId, NodeId),
-    Turn(turn): Turn,
-) -> bool {
+fn is_elected(owners: &[Owner], shard: u16, left: NodeId, right: NodeId, turn: Turn) -> bool {
     let Some(left_at) = rank_of(owners, left) else { return false };
     let Some(right_at) = rank_of(owners, right) else { return false };
     let is_same_datacenter = left_at.datacenter == right_at.datacenter;
     let pairs = left_at.owner_count * right_at.owner_count;
-    let turn = turn.wrapping_add(u64::from(shard)) % pairs;
+    let turn = turn.0.wrapping_add(u64::from(shard)) % pairs;
     // Both sides count the pairs of the lower datacenter's owners with the higher one's.
     let (low, high) = if left_at.datacenter < right_at.datacenter {
         (left_at, right_at)
@@ -71,7 +66,7 @@ fn rank_of(owners: &[Owner], node: NodeId) -> Option<Rank> {
     let mut nodes: Vec<NodeId> =
         owners.iter().filter(|o| o.datacenter == datacenter).map(|o| o.node).collect();
     nodes.sort_unstable();
-    let number = nodes.iter().position(|held| *held == node)? as u64;
+    let number = nodes.iter().position(|one| *one == node)? as u64;
     Some(Rank { datacenter, number, owner_count: nodes.len() as u64 })
 }
 
@@ -99,8 +94,8 @@ mod tests {
                 let mut elected = Vec::new();
                 for left in [1, 2, 3].map(NodeId) {
                     for right in [5, 7].map(NodeId) {
-                        let is = is_elected(&owners, shard, (left, right), at);
-                        assert_eq!(is, is_elected(&owners, shard, (right, left), at));
+                        let is = is_elected(&owners, shard, left, right, at);
+                        assert_eq!(is, is_elected(&owners, shard, right, left, at));
                         elected.extend(is.then_some((left, right)));
                     }
                 }
@@ -115,9 +110,9 @@ mod tests {
     fn local_owners_always_pair_and_non_owners_never_do() {
         let owners = [owner(1, 0), owner(2, 0), owner(3, 0), owner(4, 1)];
         for turn in (0..9).map(Turn) {
-            assert!(is_elected(&owners, 1, (NodeId(1), NodeId(3)), turn));
-            assert!(is_elected(&owners, 1, (NodeId(3), NodeId(2)), turn));
-            assert!(!is_elected(&owners, 1, (NodeId(1), NodeId(9)), turn));
+            assert!(is_elected(&owners, 1, NodeId(1), NodeId(3), turn));
+            assert!(is_elected(&owners, 1, NodeId(3), NodeId(2), turn));
+            assert!(!is_elected(&owners, 1, NodeId(1), NodeId(9), turn));
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The responder's side of verification: it answers from the live replica and keeps no session.
 
-use causality::NodeId;
 use merkle::WalkRequest;
+use wire::Message;
 use wire::shard::{CellsRequest, Comparison, LostVersion, SnapshotId, Summary};
-use wire::{Message, RequestId, ShardId};
 
 use super::Verification;
 use super::reinstating::size_of_list;
+use crate::anti_entropy::Rpc;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::incarnations::detect_rollback;
 use crate::context::Context;
@@ -27,33 +27,32 @@ impl Verification {
         &mut self,
         cx: &mut Context,
         snapshot_syncs: &SnapshotSyncs,
-        from: NodeId,
-        (shard, request): (ShardId, RequestId),
+        rpc: Rpc,
         theirs: &Summary,
     ) {
-        detect_rollback(cx, from, shard.0, &theirs.clock);
+        let Rpc { peer, shard, request } = rpc;
+        detect_rollback(cx, peer, shard.0, &theirs.clock);
         let comparison = compare(cx, snapshot_syncs, shard.0, theirs);
         if matches!(comparison, Comparison::Equal | Comparison::EqualWithLosses) {
             let due = cx.now.plus(cx.config.verification.period_ms);
-            self.schedule.verified((shard.0, from), cx.now, due);
+            self.schedule.verified((shard.0, peer), cx.now, due);
         }
-        cx.send(from, Message::SummaryResponse { shard, request, comparison });
+        cx.send(peer, Message::SummaryResponse { shard, request, comparison });
     }
 
     /// Lists the live versions in a range.
     pub(crate) fn on_version_list_request(
         &mut self,
         cx: &mut Context,
-        from: NodeId,
-        shard: ShardId,
-        request: RequestId,
+        rpc: Rpc,
         mut query: CellsRequest,
     ) {
+        let Rpc { peer, shard, request } = rpc;
         query.budget = query.budget.min(LIST_BUDGET_MAX);
         let Some(replica) = cx.replicas.get(shard.0) else { return };
         if let Ok(list) = replica.version_list(&mut cx.store, &query) {
             self.charge(size_of_list(&list));
-            cx.send(from, Message::VersionList { shard, request, list });
+            cx.send(peer, Message::VersionList { shard, request, list });
         }
     }
 
@@ -61,9 +60,7 @@ impl Verification {
     pub(crate) fn on_reinstate_request(
         &mut self,
         cx: &mut Context,
-        from: NodeId,
-        shard: ShardId,
-        request: RequestId,
+        rpc: Rpc,
         versions: &[LostVersion],
     ) {
         let mut size = 0;
@@ -71,7 +68,7 @@ impl Verification {
             if size >= REINSTATE_SIZE_MAX {
                 return;
             }
-            size += self.offer_version(cx, from, shard, request, lost);
+            size += self.offer_version(cx, rpc, lost);
         }
     }
 }
@@ -105,16 +102,11 @@ fn compare(
 }
 
 /// Answers a request for nodes of this replica's hash tree.
-pub(crate) fn on_tree_request(
-    cx: &mut Context,
-    from: NodeId,
-    shard: ShardId,
-    request: RequestId,
-    query: &WalkRequest,
-) {
+pub(crate) fn on_tree_request(cx: &mut Context, rpc: Rpc, query: &WalkRequest) {
+    let Rpc { peer, shard, request } = rpc;
     let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
     if let Ok(response) = replica.walk_answer(query) {
         let session = SnapshotId::LIVE;
-        cx.send(from, Message::TreeResponse { shard, request, session, response });
+        cx.send(peer, Message::TreeResponse { shard, request, session, response });
     }
 }

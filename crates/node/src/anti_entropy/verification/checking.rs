@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use causality::{Instant, Millis, NodeId};
-use merkle::WalkResponse;
+use causality::Instant;
+use cells::OwnedCellAddress;
+use merkle::{HashRange, WalkResponse};
 use replica::Condition;
 use wire::shard::{CellsRequest, Comparison, Detail, SnapshotId};
 use wire::{Message, RequestId, ShardId};
 
 use super::schedule::Pair;
 use super::{Check, CheckState, Step, Verdict, Verification};
+use crate::anti_entropy::Rpc;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -44,16 +46,10 @@ const ENVELOPE_SIZE: usize = 64;
 
 impl Verification {
     /// The comparison that an answer belongs to.
-    pub(super) fn awaiting_check(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
-    ) -> Option<&mut Check> {
+    pub(super) fn awaiting_check(&mut self, now: Instant, rpc: Rpc) -> Option<&mut Check> {
         self.wake = now;
-        let check = self.open.get_mut(&shard)?;
-        let is_answer = check.peer == from && check.request == request;
+        let check = self.open.get_mut(&rpc.shard.0)?;
+        let is_answer = check.peer == rpc.peer && check.request == rpc.request;
         (is_answer && matches!(check.at, CheckState::Asked(_))).then_some(check)
     }
 
@@ -90,7 +86,7 @@ impl Verification {
             }
             self.ask_next_step(cx, snapshot_syncs, shard);
         }
-        self.update_repairs(cx.now);
+        self.repairs.follow(cx.now, &self.counts);
         self.wake = self.verification_wake(cx);
     }
 
@@ -130,7 +126,7 @@ impl Verification {
         let replicas = &cx.replicas;
         let has_losses = |shard: u16| replicas.get(shard).is_some_and(replica::Replica::has_losses);
         let period_ms = cx.config.verification.period_ms;
-        self.schedule.follow(cx.now, (me, period_ms), &pairs, has_losses);
+        self.schedule.follow(cx.now, me, period_ms, &pairs, has_losses);
         let is_alone = |shard: &u16| cx.topology.other_owners(*shard).is_empty();
         let alone = cx.replicas.shards().filter(|shard| has_losses(*shard)).filter(is_alone);
         let complete: Vec<u16> = self.schedule.complete_again().into_iter().chain(alone).collect();
@@ -159,7 +155,7 @@ impl Verification {
             if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
                 self.open.insert(shard, Check::new(peer, cx.now));
                 let retry = cx.now.plus(RETRY_MS);
-                self.schedule.put_off((shard, peer), retry);
+                self.schedule.reschedule((shard, peer), retry);
             } else {
                 self.repairs.compared(cx.now, (shard, peer), Verdict::Unknown);
             }
@@ -174,13 +170,13 @@ impl Verification {
             }
             if self.open.contains_key(&shard) {
                 // Two peers of one shard are due: the second one's turn comes after the first.
-                self.schedule.put_off((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
+                self.schedule.reschedule((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
                 continue;
             }
             if snapshot_syncs.is_comparable(cx, shard) && cx.is_reachable(peer) {
                 self.open.insert(shard, Check::new(peer, cx.now));
             }
-            self.schedule.put_off((shard, peer), cx.now.plus(RETRY_MS));
+            self.schedule.reschedule((shard, peer), cx.now.plus(RETRY_MS));
         }
     }
 
@@ -220,15 +216,7 @@ impl Verification {
                 Message::TreeRequest { shard: at, request, session: SnapshotId::LIVE, query }
             }
             Step::List { ranges, after } => {
-                let range = ranges.last()?;
-                let query = CellsRequest {
-                    session: SnapshotId::LIVE,
-                    first: range.first,
-                    last: range.last,
-                    after: after.clone(),
-                    detail: Detail::Metadata,
-                    budget: LIST_BUDGET,
-                };
+                let query = list_request(*ranges.last()?, after.clone(), LIST_BUDGET);
                 self.charge(ENVELOPE_SIZE);
                 Message::CellsRequest { shard: at, request, query }
             }
@@ -240,12 +228,11 @@ impl Verification {
     pub(crate) fn on_summary_response(
         &mut self,
         cx: &mut Context,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
+        rpc: Rpc,
         comparison: Comparison,
     ) {
-        let Some(check) = self.awaiting_check(cx.now, from, shard, request) else { return };
+        let Some(check) = self.awaiting_check(cx.now, rpc) else { return };
+        let (from, shard) = (rpc.peer, rpc.shard.0);
         if !matches!(check.step, Step::Compare) {
             return;
         }
@@ -260,13 +247,24 @@ impl Verification {
                 self.end_check(cx, shard, Verdict::Verified);
             }
             Comparison::ClocksDiffer { horizon } => {
+                // Usually an operation is under way, and a moment later they are equal.
                 check.clock_mismatch_count += 1;
-                let clock_mismatch_count = check.clock_mismatch_count;
-                check.at = CheckState::Due(
-                    cx.now.plus(MISMATCH_PAUSE_MS * u64::from(clock_mismatch_count)),
-                );
+                let time = cx.time();
+                if let Some(replica) = cx.replicas.get_mut(shard) {
+                    // A horizon in this node's future is adopted later.
+                    let _ = replica.adopt_horizon(&mut cx.store, time, horizon);
+                }
+                if check.clock_mismatch_count < MISMATCH_COUNT_MAX {
+                    let pause_ms = MISMATCH_PAUSE_MS * u64::from(check.clock_mismatch_count);
+                    check.at = CheckState::Due(cx.now.plus(pause_ms));
+                } else if cx.peers.get(&from).is_some_and(|peer| peer.shards_differing > 0) {
+                    // The exchange has work to do first.
+                    self.end_check(cx, shard, Verdict::Unknown);
+                } else {
+                    check.is_moving = true;
+                    check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
+                }
                 self.counts.apart += 1;
-                self.on_clocks_differ(cx, from, shard, horizon, clock_mismatch_count);
             }
             Comparison::Different => {
                 check.rounds += 1;
@@ -284,49 +282,15 @@ impl Verification {
         }
     }
 
-    /// The clocks differ. Usually an operation is under way, and a moment later they do not.
-    fn on_clocks_differ(
-        &mut self,
-        cx: &mut Context,
-        peer: NodeId,
-        shard: u16,
-        horizon: Millis,
-        clock_mismatch_count: u32,
-    ) {
-        let time = cx.time();
-        if let Some(replica) = cx.replicas.get_mut(shard) {
-            // A horizon in this node's future is adopted later.
-            let _ = replica.adopt_horizon(&mut cx.store, time, horizon);
-        }
-        if clock_mismatch_count < MISMATCH_COUNT_MAX {
-            return;
-        }
-        let is_behind = cx.peers.get(&peer).is_some_and(|held| held.shards_differing > 0);
-        if is_behind {
-            // The exchange has work to do first.
-            self.end_check(cx, shard, Verdict::Unknown);
-        } else if let Some(check) = self.open.get_mut(&shard) {
-            check.is_moving = true;
-            check.at = CheckState::Due(cx.now);
-            check.step = Step::Walk(Box::new(cx.replicas[shard].start_walk()));
-        }
-    }
-
     /// Takes a step of a walk.
-    pub(crate) fn on_tree_response(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        shard: u16,
-        request: RequestId,
-        response: &WalkResponse,
-    ) {
+    pub(crate) fn on_tree_response(&mut self, cx: &mut Context, rpc: Rpc, response: &WalkResponse) {
         let size = match response {
             WalkResponse::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
             WalkResponse::Same | WalkResponse::Shallow { .. } => 0,
         };
         self.charge(ENVELOPE_SIZE + size);
-        let Some(check) = self.awaiting_check(cx.now, from, shard, request) else { return };
+        let Some(check) = self.awaiting_check(cx.now, rpc) else { return };
+        let shard = rpc.shard.0;
         let Step::Walk(walk) = &mut check.step else { return };
         check.at = CheckState::Due(cx.now);
         let Some(replica) = cx.replicas.get_mut(shard) else { return };
@@ -374,11 +338,11 @@ impl Verification {
                 self.schedule.verified(pair, cx.now, due);
             }
             Verdict::Unrepaired => {
-                self.schedule.put_off(pair, cx.now.plus(period_ms / 8));
+                self.schedule.reschedule(pair, cx.now.plus(period_ms / 8));
             }
             Verdict::Unknown => {
                 let retry_ms = RETRY_MS.min(period_ms / 8);
-                self.schedule.put_off(pair, cx.now.plus(retry_ms));
+                self.schedule.reschedule(pair, cx.now.plus(retry_ms));
             }
         }
     }
@@ -391,8 +355,18 @@ impl Verification {
             cx.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving);
         // An unusable shard is not compared; it was counted as damaged.
         let peers = if is_usable { cx.topology.other_owners(shard) } else { Vec::new() };
-        self.repairs.has_read(cx.now, shard, peers.into_iter().collect());
+        self.repairs.has_read(cx.now, shard, peers);
     }
+}
+
+/// Asks for the live versions in a range, without their values.
+pub(super) fn list_request(
+    range: HashRange,
+    after: Option<OwnedCellAddress>,
+    budget: u32,
+) -> CellsRequest {
+    let (session, detail) = (SnapshotId::LIVE, Detail::Metadata);
+    CellsRequest { session, first: range.first, last: range.last, after, detail, budget }
 }
 
 /// The bytes of a clock, roughly.

@@ -38,7 +38,7 @@ pub enum RepairError {
 }
 
 /// One repair, under way or ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Repair {
     /// Its number, from 1 since the node started.
     pub id: u64,
@@ -72,7 +72,7 @@ pub struct Repair {
 #[derive(Debug, Default)]
 pub(super) struct Repairs {
     begun: u64,
-    held: VecDeque<Repair>,
+    history: VecDeque<Repair>,
     active: Option<Active>,
 }
 
@@ -134,7 +134,9 @@ impl Repairs {
 
     /// Notes how a comparison ended.
     pub(super) fn compared(&mut self, now: Instant, (shard, peer): Pair, verdict: Verdict) {
-        let (Some(active), Some(repair)) = (&mut self.active, self.held.back_mut()) else { return };
+        let (Some(active), Some(repair)) = (&mut self.active, self.history.back_mut()) else {
+            return;
+        };
         let Some(peers) = active.open.get_mut(&shard) else { return };
         let Some(one) = peers.get_mut(&peer) else { return };
         one.count += 1;
@@ -152,7 +154,7 @@ impl Repairs {
 
     /// Updates the active repair's counts, and ends it when nothing is left to do.
     pub(super) fn follow(&mut self, now: Instant, counts: &VerificationCounts) {
-        let (Some(active), Some(repair)) = (&self.active, self.held.back_mut()) else { return };
+        let (Some(active), Some(repair)) = (&self.active, self.history.back_mut()) else { return };
         let before = &active.before;
         repair.damaged = counts.damaged - before.damaged;
         repair.equal = counts.verified - before.verified;
@@ -173,8 +175,10 @@ impl Repairs {
         if active.open.len() >= AHEAD_MAX { None } else { active.waiting.pop_front() }
     }
 
-    pub(super) fn has_read(&mut self, now: Instant, shard: u16, peers: BTreeSet<NodeId>) {
-        let (Some(active), Some(repair)) = (&mut self.active, self.held.back_mut()) else { return };
+    pub(super) fn has_read(&mut self, now: Instant, shard: u16, peers: Vec<NodeId>) {
+        let (Some(active), Some(repair)) = (&mut self.active, self.history.back_mut()) else {
+            return;
+        };
         if peers.is_empty() {
             repair.shards_done += 1;
         } else {
@@ -185,41 +189,6 @@ impl Repairs {
 }
 
 impl Verification {
-    pub(super) fn update_repairs(&mut self, now: Instant) {
-        let counts = self.counts;
-        self.repairs.follow(now, &counts);
-    }
-
-    fn open_repair(&mut self, now: Instant, shards: Vec<u16>) -> Result<Repair, RepairError> {
-        if self.repairs.active.is_some() {
-            return Err(RepairError::UnderWay(self.repairs.begun));
-        }
-        self.repairs.begun += 1;
-        let repair = Repair {
-            id: self.repairs.begun,
-            began: now,
-            ended: None,
-            shards_total: shards.len() as u64,
-            shards_done: 0,
-            damaged: 0,
-            equal: 0,
-            different: 0,
-            restored: 0,
-            offered: 0,
-            unrepaired: 0,
-            skipped: 0,
-            bytes: 0,
-        };
-        self.repairs.active =
-            Some(Active { before: self.counts, waiting: shards.into(), open: BTreeMap::new() });
-        self.repairs.held.push_back(repair);
-        if self.repairs.held.len() > REMEMBERED_MAX {
-            self.repairs.held.pop_front();
-        }
-        self.wake = now;
-        Ok(repair)
-    }
-
     /// Begins to repair shards of this node, or all of them. The driver wakes the node next.
     pub(crate) fn begin_repair(
         &mut self,
@@ -232,12 +201,25 @@ impl Verification {
         if let Some(other) = shards.and_then(|some| some.difference(&owned).next()) {
             return Err(RepairError::NotOwned(*other));
         }
-        let shards = shards.unwrap_or(&owned).iter().copied().collect();
-        self.open_repair(cx.now, shards)
+        let Repairs { begun, history, active } = &mut self.repairs;
+        if active.is_some() {
+            return Err(RepairError::UnderWay(*begun));
+        }
+        *begun += 1;
+        let waiting: VecDeque<u16> = shards.unwrap_or(&owned).iter().copied().collect();
+        let shards_total = waiting.len() as u64;
+        let repair = Repair { id: *begun, began: cx.now, shards_total, ..Repair::default() };
+        *active = Some(Active { before: self.counts, waiting, open: BTreeMap::new() });
+        history.push_back(repair);
+        if history.len() > REMEMBERED_MAX {
+            history.pop_front();
+        }
+        self.wake = cx.now;
+        Ok(repair)
     }
 
     /// The repairs since the node started, the last sixteen of them, oldest first.
     pub(crate) fn repairs(&self) -> impl Iterator<Item = Repair> + '_ {
-        self.repairs.held.iter().copied()
+        self.repairs.history.iter().copied()
     }
 }

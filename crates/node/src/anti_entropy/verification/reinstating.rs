@@ -2,11 +2,12 @@
 
 use causality::NodeId;
 use replica::ReplicaError;
-use wire::shard::{CellsRequest, Detail, LostVersion, Reinstate, SnapshotId, VersionList};
-use wire::{Message, RequestId, ShardId};
+use wire::Message;
+use wire::shard::{LostVersion, Reinstate, VersionList};
 
-use super::checking::clock_size;
+use super::checking::{clock_size, list_request};
 use super::{CheckState, Step, Verdict, Verification};
+use crate::anti_entropy::Rpc;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -17,27 +18,14 @@ const LOST_COUNT_MAX: usize = 1_024;
 impl Verification {
     /// Handles a peer's listing of a range: requests the versions lost here, and sends those that
     /// the peer has lost.
-    pub(crate) fn on_version_list(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        shard: ShardId,
-        request: RequestId,
-        list: &VersionList,
-    ) {
+    pub(crate) fn on_version_list(&mut self, cx: &mut Context, rpc: Rpc, list: &VersionList) {
+        let Rpc { peer, shard, request } = rpc;
         self.charge(size_of_list(list));
-        let Some(check) = self.awaiting_check(cx.now, from, shard.0, request) else { return };
+        let Some(check) = self.awaiting_check(cx.now, rpc) else { return };
         let Step::List { ranges, after } = &mut check.step else { return };
         let Some(range) = ranges.last().copied() else { return };
         check.at = CheckState::Due(cx.now);
-        let query = CellsRequest {
-            session: SnapshotId::LIVE,
-            first: range.first,
-            last: range.last,
-            after: after.take(),
-            detail: Detail::Metadata,
-            budget: 0,
-        };
+        let query = list_request(range, after.take(), 0);
         after.clone_from(&list.next);
         if list.next.is_none() {
             ranges.pop();
@@ -56,12 +44,12 @@ impl Verification {
             }
         } else {
             for lost in &found.lost_there {
-                self.offer_version(cx, from, shard, request, lost);
+                self.offer_version(cx, rpc, lost);
             }
         }
         for versions in found.lost_here.chunks(LOST_COUNT_MAX) {
             let versions = versions.to_vec();
-            cx.send(from, Message::ReinstateRequest { shard, request, versions });
+            cx.send(peer, Message::ReinstateRequest { shard, request, versions });
         }
         if is_last {
             self.compare_again(cx, shard.0);
@@ -72,11 +60,10 @@ impl Verification {
     pub(super) fn offer_version(
         &mut self,
         cx: &mut Context,
-        to: NodeId,
-        shard: ShardId,
-        request: RequestId,
+        rpc: Rpc,
         lost: &LostVersion,
     ) -> usize {
+        let Rpc { peer, shard, request } = rpc;
         let Some(replica) = cx.replicas.get(shard.0) else { return 0 };
         // The version may have been removed meanwhile.
         let Ok(reinstate) = replica.offer_version(&mut cx.store, &lost.cell, lost.dot) else {
@@ -86,7 +73,7 @@ impl Verification {
         let size = size_of_cell(&lost.cell) + clock_size(&reinstate.clock) + payload;
         self.charge(size);
         self.counts.offered += 1;
-        cx.send(to, Message::Reinstate { shard, request, reinstate });
+        cx.send(peer, Message::Reinstate { shard, request, reinstate });
         size
     }
 

@@ -35,16 +35,13 @@ impl Schedule {
     pub(super) fn follow(
         &mut self,
         now: Instant,
-        (me, period_ms): (NodeId, u64),
+        me: NodeId,
+        period_ms: u64,
         pairs: &BTreeSet<Pair>,
         has_losses: impl Fn(u16) -> bool,
     ) {
-        let gone: Vec<Pair> =
-            self.turns.keys().filter(|pair| !pairs.contains(pair)).copied().collect();
-        for pair in gone {
-            if let Some(turn) = self.turns.remove(&pair) {
-                self.by_due.remove(&(turn.due, pair));
-            }
+        for (pair, turn) in self.turns.extract_if(.., |pair, _| !pairs.contains(pair)) {
+            self.by_due.remove(&(turn.due, pair));
         }
         for pair in pairs {
             if self.turns.contains_key(pair) {
@@ -56,7 +53,7 @@ impl Schedule {
             self.by_due.insert((turn.due, *pair));
         }
         let incomplete: BTreeSet<u16> =
-            shards_of(pairs).filter(|shard| has_losses(*shard)).collect();
+            pairs.iter().map(|(shard, _)| *shard).filter(|shard| has_losses(*shard)).collect();
         let before = std::mem::replace(&mut self.incomplete, incomplete);
         let lost: Vec<Pair> = self
             .turns
@@ -65,7 +62,7 @@ impl Schedule {
             .filter(|(shard, _)| self.incomplete.contains(shard) && !before.contains(shard))
             .collect();
         for pair in lost {
-            self.put_off(pair, now);
+            self.reschedule(pair, now);
             self.turns.entry(pair).and_modify(|turn| turn.is_verified = false);
         }
     }
@@ -90,8 +87,8 @@ impl Schedule {
         self.by_due.iter().take_while(move |(due, _)| *due <= now).map(|(_, pair)| *pair)
     }
 
-    /// Reschedules a pair, to a later or an earlier time.
-    pub(super) fn put_off(&mut self, pair: Pair, due: Instant) {
+    /// Moves a pair to a later or an earlier time.
+    pub(super) fn reschedule(&mut self, pair: Pair, due: Instant) {
         if let Some(turn) = self.turns.get_mut(&pair) {
             self.by_due.remove(&(turn.due, pair));
             turn.due = due;
@@ -105,7 +102,7 @@ impl Schedule {
             turn.since = now;
             turn.is_verified = true;
         }
-        self.put_off(pair, due);
+        self.reschedule(pair, due);
     }
 
     /// How many pairs there are, how many were equal since the node started, and the oldest
@@ -114,10 +111,6 @@ impl Schedule {
         let verified = self.turns.values().filter(|turn| turn.is_verified).count();
         (self.turns.len(), verified, self.turns.values().map(|turn| turn.since).min())
     }
-}
-
-fn shards_of(pairs: &BTreeSet<Pair>) -> impl Iterator<Item = u16> + '_ {
-    pairs.iter().map(|(shard, _)| *shard)
 }
 
 /// A deterministic hash, for jitter.
@@ -137,15 +130,14 @@ mod tests {
     fn new_pairs_are_spread_over_the_period_and_removed_pairs_are_dropped() {
         let pairs: BTreeSet<Pair> = (0..100).map(|shard| (shard, NodeId(2))).collect();
         let mut schedule = Schedule::default();
-        schedule.follow(Instant(50), (NodeId(1), 1_000), &pairs, |shard| shard == 7);
+        schedule.follow(Instant(50), NodeId(1), 1_000, &pairs, |shard| shard == 7);
         assert_eq!(schedule.first(), Some((Instant(50), (7, NodeId(2)))));
         let early = schedule.due(Instant(549)).count();
         assert!((30..70).contains(&early), "{early}");
         assert_eq!(schedule.due(Instant(1_050)).count(), 100);
         schedule.verified((7, NodeId(2)), Instant(60), Instant(900));
         assert_eq!(schedule.tally(), (100, 1, Some(Instant(50))));
-        schedule
-            .follow(Instant(70), (NodeId(1), 1_000), &BTreeSet::from([(7, NodeId(2))]), |_| true);
+        schedule.follow(Instant(70), NodeId(1), 1_000, &BTreeSet::from([(7, NodeId(2))]), |_| true);
         assert_eq!(schedule.first(), Some((Instant(900), (7, NodeId(2)))));
         assert_eq!(schedule.tally(), (1, 1, Some(Instant(60))));
     }
