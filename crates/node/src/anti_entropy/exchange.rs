@@ -14,7 +14,6 @@ mod pairs;
 mod unlinked;
 
 use causality::{HybridTime, Millis, NodeId};
-use replica::Condition;
 use wire::shard::{OpsRequest, OpsResponse, SealedPart};
 use wire::{ClockHash, Message, RootHash, ShardHash, ShardId};
 
@@ -147,7 +146,7 @@ impl Exchange {
             && replica.data_bytes() <= BYTES_MAX;
         // After a long partition only the side that lacks more syncs; the other serves meanwhile.
         is_smaller
-            && replica.condition() == Condition::Serving
+            && cx.is_writable(shard)
             && !replica.has_losses()
             && missing_count > query.applied.count_beyond(replica.clock())
             && self.offers.begin(cx.now, peer, shard)

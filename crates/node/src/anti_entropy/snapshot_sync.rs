@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use causality::{Instant, NodeId};
 use cells::OwnedCellAddress;
 use merkle::{HashRange, Walk};
-use replica::{Condition, EVERY_KEY, Replica, StagedSnapshot};
+use replica::{EVERY_KEY, Replica, StagedSnapshot};
 use wire::shard::{CellsRequest, CellsResponse, Detail, SnapshotOpened, StateCell};
 use wire::{Message, RequestId, ShardId};
 
@@ -336,9 +336,7 @@ impl SnapshotSyncs {
 
     /// Whether a replica can be compared: it is usable, bootstrapped and not syncing.
     pub(crate) fn is_comparable(&self, cx: &Context, shard: u16) -> bool {
-        let replica = cx.replicas.get(shard);
-        let is_serving = replica.is_some_and(|one| one.condition() == Condition::Serving);
-        is_serving && !cx.transfers.is_bootstrapping(shard) && !self.has(shard)
+        cx.is_complete(shard) && !self.has(shard)
     }
 }
 

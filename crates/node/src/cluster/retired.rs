@@ -1,7 +1,7 @@
 //! Learning from a peer which actors are retired.
 
 use causality::{NodeId, Sealed};
-use replica::{Condition, Reminted};
+use replica::Reminted;
 
 use super::incarnations::{begin_incarnation_for, detect_own_retirement};
 use crate::context::Context;
@@ -23,10 +23,7 @@ pub(crate) fn learn_sealed(cx: &mut Context, from: NodeId, shard: u16, sealed: &
 }
 
 fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed) {
-    let Some(replica) = cx.replicas.get(shard) else { return };
-    if replica.condition() != Condition::Serving {
-        return;
-    }
+    let Some(replica) = cx.replicas.get(shard).filter(|_| cx.is_writable(shard)) else { return };
     let uncounted = replica.uncounted(sealed);
     if uncounted.dot_count() == 0 || cx.is_mutated(Mutation::RemintSkipped) {
         return;

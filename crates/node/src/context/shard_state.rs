@@ -77,6 +77,22 @@ impl Context {
         )
     }
 
+    /// Whether the replica takes operations: it is neither damaged nor in a snapshot sync.
+    pub(crate) fn is_writable(&self, shard: u16) -> bool {
+        self.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving)
+    }
+
+    /// Whether the replica can stand for its shard towards peers, whichever node serves reads.
+    pub(crate) fn is_complete(&self, shard: u16) -> bool {
+        self.is_writable(shard) && !self.transfers.is_bootstrapping(shard)
+    }
+
+    /// The shards whose replicas wait to be rebuilt.
+    pub(crate) fn quarantined_shards(&self) -> Vec<u16> {
+        let is_quarantined = |(_, one): &(u16, &Replica)| one.condition() == Condition::Quarantined;
+        self.replicas.iter().filter(is_quarantined).map(|(shard, _)| shard).collect()
+    }
+
     /// Whether the rows of a shard are untrusted.
     pub(crate) fn is_damaged(&self, shard: u16) -> bool {
         self.shard_state(shard) == ShardState::Quarantined

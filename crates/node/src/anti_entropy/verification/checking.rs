@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use causality::Instant;
 use cells::OwnedCellAddress;
 use merkle::{HashRange, WalkResponse};
-use replica::Condition;
 use wire::shard::{CellsRequest, Comparison, Detail, SnapshotId};
 use wire::{Message, RequestId, ShardId};
 
@@ -351,10 +350,9 @@ impl Verification {
     fn read_for_repair(&mut self, cx: &mut Context) {
         let Some(shard) = self.repairs.next_shard() else { return };
         self.scrub_shard(cx, shard);
-        let is_usable =
-            cx.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving);
         // An unusable shard is not compared; it was counted as damaged.
-        let peers = if is_usable { cx.topology.other_owners(shard) } else { Vec::new() };
+        let peers =
+            if cx.is_writable(shard) { cx.topology.other_owners(shard) } else { Vec::new() };
         self.repairs.has_read(cx.now, shard, peers);
     }
 }

@@ -83,9 +83,7 @@ impl Verification {
     /// Asks about damaged shards, and empties those of which another owner has everything.
     pub(crate) fn rebuild_damaged(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
         self.read_suspect(cx);
-        let held = cx.replicas.iter();
-        let damaged = held.filter(|(_, one)| one.condition() == Condition::Quarantined);
-        let damaged: Vec<u16> = damaged.map(|(shard, _)| shard).collect();
+        let damaged = cx.quarantined_shards();
         self.rebuilding.heard.retain(|shard, _| damaged.contains(shard));
         let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for shard in damaged {
@@ -167,11 +165,7 @@ impl Verification {
 
     /// Scrubs the shards that were found damaged when they were opened.
     pub(crate) fn scrub_quarantined(&mut self, cx: &mut Context) {
-        let damaged =
-            |(_, one): &(u16, &replica::Replica)| one.condition() == Condition::Quarantined;
-        let damaged: Vec<u16> =
-            cx.replicas.iter().filter(damaged).map(|(shard, _)| shard).collect();
-        damaged.into_iter().for_each(|shard| self.scrub_shard(cx, shard));
+        cx.quarantined_shards().into_iter().for_each(|shard| self.scrub_shard(cx, shard));
     }
 
     /// Scrubs a shard. If rows are lost, the remaining ones stay in use where possible.
