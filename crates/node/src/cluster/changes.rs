@@ -262,17 +262,17 @@ fn remove(
 /// A change waits for the one before it, unless it removes a node that is down: the one before may
 /// wait for just that node.
 fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<(), ChangeError> {
-    let is_for_the_dead = out.is_some_and(|node| cx.liveness(node) == Liveness::Down);
+    let replaces_down_node = out.is_some_and(|node| cx.liveness(node) == Liveness::Down);
     let view = &cx.membership.roster.view;
     // If all members were told to leave at once, they wait for a new node to join.
-    if !is_for_the_dead && view.has_future_owners() && !view.is_at_rest() {
+    if !replaces_down_node && view.has_future_owners() && !view.is_at_rest() {
         return Err(ChangeError::UnderWay);
     }
     if !is_view_settled(cx, now) {
         return Err(ChangeError::Unsettled);
     }
     match cx.topology.unheard().find(|node| !has_view(cx, *node)) {
-        Some(node) if !is_for_the_dead => Err(ChangeError::Unconfirmed(node)),
+        Some(node) if !replaces_down_node => Err(ChangeError::Unconfirmed(node)),
         _ => Ok(()),
     }
 }
@@ -327,14 +327,9 @@ fn copies_in(transition: &Transition) -> BTreeMap<String, Copies> {
 /// shards that it has not fetched.
 fn leave(view: &mut View, id: NodeId) -> Result<(), ChangeError> {
     let now = view.get(id).ok_or(ViewError::NotAMember(id))?.state;
-    match now {
-        MemberState::Active => drop(view.advance(id, MemberState::Leaving)?),
-        MemberState::Joining
-        | MemberState::Leaving
-        | MemberState::Removed
-        | MemberState::GivenUp => {
-            return Err(ViewError::Backwards { id, now, wanted: MemberState::Leaving }.into());
-        }
+    if now != MemberState::Active {
+        return Err(ViewError::Backwards { id, now, wanted: MemberState::Leaving }.into());
     }
+    let _ = view.advance(id, MemberState::Leaving)?;
     Ok(())
 }

@@ -71,8 +71,7 @@ pub(crate) fn on_time_response(cx: &mut Context, from: NodeId, reported: PeerClo
 }
 
 fn agree_on_time(cx: &mut Context) {
-    let members = cx.membership.others(cx.config.me);
-    let members: Vec<NodeId> = members.into_iter().filter(|node| cx.is_member(*node)).collect();
+    let members: Vec<NodeId> = cx.other_members().collect();
     if let Some(by_ms) = cx.clock.agree(cx.now, &members) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
     }

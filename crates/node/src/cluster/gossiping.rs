@@ -4,11 +4,12 @@
 //! the node's; liveness is an estimate that decides routing, never membership.
 
 use causality::{Instant, NodeId};
+use codec::{Coded, Reader, coded_struct};
 use gossip::{Generation, Identity, Output};
 use placement::ViewHash;
 use wire::{ControlMessage, RosterHash};
 
-use super::membership::{LOAD_KEY, peers_of, start};
+use super::membership::{LOAD_KEY, start_gossip};
 use super::roster::SavedMembership;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -34,6 +35,8 @@ pub(super) struct Published {
     /// Whether it knows that no node serves reads under an earlier view.
     pub(super) is_stable: bool,
 }
+
+coded_struct!(Published { view, roster, is_whole, keeps_retired_ops, is_stable });
 
 /// The membership state to save for the next incarnation.
 pub(crate) fn known(cx: &Context) -> SavedMembership {
@@ -76,35 +79,26 @@ pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
 /// Restarts gossip with a generation above the one that peers have seen. If the clock was earlier
 /// at this start than at a previous one, they mistake this process for an old one.
 fn restart_above(cx: &mut Context, seen: Identity) {
-    let peers = peers_of(&cx.membership.roster, cx.config.me);
-    let generation = cx.time().0.max(seen.generation.0.saturating_add(1));
-    let me = Identity { node: cx.config.me, generation: Generation(generation) };
-    let started = start(cx.now, &cx.membership.config, me, peers);
+    let generation = Generation(cx.time().0.max(seen.generation.0.saturating_add(1)));
+    let started = start_gossip(cx.now, &cx.config, generation, &cx.membership.roster);
     cx.membership.gossip = started.expect("the settings were checked at the first start");
 }
 
 fn publish_view(cx: &mut Context) {
-    let mut value = cx.membership.view_hash.0.to_le_bytes().to_vec();
-    value.extend_from_slice(&cx.membership.roster_hash.0.to_le_bytes());
-    value.push(u8::from(cx.transfers.is_whole()));
-    value.push(u8::from(keeps_retired_ops(cx)));
-    value.push(u8::from(is_stable(cx)));
-    publish_value(cx, VIEW_KEY, &value);
+    let published = Published {
+        view: cx.membership.view_hash,
+        roster: cx.membership.roster_hash,
+        is_whole: cx.transfers.is_whole(),
+        keeps_retired_ops: keeps_retired_ops(cx),
+        is_stable: is_stable(cx),
+    };
+    publish_value(cx, VIEW_KEY, &published.to_bytes());
 }
 
 /// What a node published last.
 pub(super) fn published(cx: &Context, node: NodeId) -> Option<Published> {
     let value = cx.membership.gossip.get(node, VIEW_KEY)?;
-    let (view, rest) = value.split_first_chunk()?;
-    let (roster, rest) = rest.split_first_chunk()?;
-    let [view, roster] = [view, roster].map(|bytes| u64::from_le_bytes(*bytes));
-    Some(Published {
-        view: ViewHash(view),
-        roster: RosterHash(roster),
-        is_whole: rest.first() == Some(&1),
-        keeps_retired_ops: rest.get(1) != Some(&0),
-        is_stable: rest.get(2) == Some(&1),
-    })
+    Published::read(&mut Reader::new(value)).ok()
 }
 
 /// Whether every other member has this node's roster, and so knows the same incarnations, and holds
@@ -115,10 +109,7 @@ pub(crate) fn peers_keep_no_retired_ops(cx: &Context) -> bool {
         let published = published(cx, node);
         published.is_some_and(|one| one.roster == mine && !one.keeps_retired_ops)
     };
-    let members = cx.membership.roster.view.members();
-    let members = members.filter(|member| !member.state.is_out());
-    let mut others = members.map(|member| member.id);
-    others.all(|node| node == cx.config.me || keeps_nothing(node))
+    cx.other_members().all(keeps_nothing)
 }
 
 /// Whether a node has announced this node's view, on the link or through gossip.
@@ -142,10 +133,7 @@ pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
         return true;
     }
     let grace = cx.rounds_ms(GRACE_ROUNDS);
-    let view = &cx.membership.roster.view;
-    let counted = view.members().filter(|member| !member.state.is_out());
-    let mut others = counted.map(|member| member.id);
-    others.all(|node| has_view(cx, node) || (age >= grace && !cx.seems_alive(node)))
+    cx.other_members().all(|node| has_view(cx, node) || (age >= grace && !cx.seems_alive(node)))
 }
 
 /// Whether this node holds operations of past incarnations for other owners.

@@ -6,6 +6,7 @@ use placement::{View, ViewHash};
 use wire::{Roster, RosterHash};
 
 use super::roster;
+use super::roster::SavedMembership;
 use super::topology::Topology;
 use crate::config::{Config, Origin};
 
@@ -13,8 +14,6 @@ use crate::config::{Config, Origin};
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub(crate) gossip: Gossip,
-    /// The settings, for starting the machine again under a higher generation.
-    pub(super) config: gossip::Config,
     pub(crate) roster: Roster,
     pub(crate) view_hash: ViewHash,
     pub(super) roster_hash: RosterHash,
@@ -37,42 +36,27 @@ pub(crate) struct Membership {
 impl Membership {
     /// Starts from the saved roster and base view, or else from the configuration.
     pub(crate) fn new(
-        (now, started): (Instant, Millis),
+        now: Instant,
+        started: Millis,
         config: &Config,
-        kept: Option<(Roster, View)>,
+        saved: Option<&SavedMembership>,
     ) -> Result<Self, String> {
-        let is_new = kept.is_none();
-        let (mut roster, base) = match kept {
-            Some(mut kept) => {
-                // Peers' addresses may have changed while this node was down.
-                if let Origin::Admitted(admitted) = &config.gossip.origin {
-                    let others = admitted.contacts.iter().filter(|(id, _)| **id != config.me);
-                    others.for_each(|(id, contact)| {
-                        let _ = roster::put_contact(&mut kept.0, *id, contact.clone());
-                    });
-                }
-                kept
+        let is_new = saved.is_none();
+        let mut roster =
+            saved.map_or_else(|| roster::first(config), |one| Ok(one.roster.clone()))?;
+        let base = saved.map_or(&roster.view, |saved| &saved.base).clone();
+        // Peers' addresses may have changed while this node was down.
+        if let Origin::Admitted(admitted) = &config.gossip.origin {
+            for (id, contact) in admitted.contacts.iter().filter(|(id, _)| **id != config.me) {
+                let _ = roster::put_contact(&mut roster, *id, contact.clone());
             }
-            None => {
-                let roster = roster::first(config)?;
-                let base = roster.view.clone();
-                (roster, base)
-            }
-        };
+        }
         if roster.view.get(config.me).is_none() {
             return Err(format!("node {} is not among the members", config.me.0));
         }
         roster::put_configured(&mut roster, started, config);
-        let settings = gossip_config(config);
-        let gossip = start(
-            now,
-            &settings,
-            Identity { node: config.me, generation: Generation(started.0) },
-            peers_of(&roster, config.me),
-        )?;
         Ok(Self {
-            gossip,
-            config: settings,
+            gossip: start_gossip(now, config, Generation(started.0), &roster)?,
             view_hash: roster.view.hash(),
             roster_hash: roster::hash(&roster),
             roster,
@@ -108,12 +92,6 @@ impl Membership {
     }
 }
 
-/// The other members, the removed ones apart.
-pub(super) fn peers_of(roster: &Roster, me: NodeId) -> Vec<NodeId> {
-    let members = roster.view.members().filter(|one| !one.state.is_out());
-    members.map(|one| one.id).filter(|id| *id != me).collect()
-}
-
 fn gossip_config(config: &Config) -> gossip::Config {
     let interval = gossip::Millis(config.gossip.interval_ms);
     gossip::Config {
@@ -127,23 +105,22 @@ fn gossip_config(config: &Config) -> gossip::Config {
     }
 }
 
-/// Starts gossip with the given peers.
-pub(super) fn start(
+/// Starts gossip with the other members.
+pub(super) fn start_gossip(
     now: Instant,
-    config: &gossip::Config,
-    me: Identity,
-    peers: Vec<NodeId>,
+    config: &Config,
+    generation: Generation,
+    roster: &Roster,
 ) -> Result<Gossip, String> {
     let mut seed = [0; 12];
-    seed[..4].copy_from_slice(&me.node.0.to_le_bytes());
-    seed[4..].copy_from_slice(&me.generation.0.to_le_bytes());
+    seed[..4].copy_from_slice(&config.me.0.to_le_bytes());
+    seed[4..].copy_from_slice(&generation.0.to_le_bytes());
     let seed = xxhash_rust::xxh3::xxh3_64(&seed);
-    let now = gossip::Millis(now.0);
-    let started = Gossip::new(now, config.clone(), me, seed);
+    let (now, me) = (gossip::Millis(now.0), Identity { node: config.me, generation });
+    let started = Gossip::new(now, gossip_config(config), me, seed);
     let mut gossip = started.map_err(|error| format!("gossip: {error}"))?;
-    let mut outputs = Vec::new();
-    for peer in peers {
-        gossip.handle(now, gossip::Event::PeerAdded(peer), &mut outputs);
+    for peer in roster::other_members(roster, config.me) {
+        gossip.handle(now, gossip::Event::PeerAdded(peer), &mut Vec::new());
     }
     Ok(gossip)
 }

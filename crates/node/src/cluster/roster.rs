@@ -103,6 +103,12 @@ pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: Contact) -> 
     Change::Changed
 }
 
+/// The other members, the removed ones apart.
+pub(crate) fn other_members(roster: &Roster, me: NodeId) -> impl Iterator<Item = NodeId> {
+    let members = roster.view.members().filter(|member| !member.state.is_out());
+    members.map(|member| member.id).filter(move |id| *id != me)
+}
+
 /// The incarnation that a member has announced; 0 if it has announced none.
 pub(crate) fn incarnation_of(roster: &Roster, id: NodeId) -> Incarnation {
     roster.contacts.get(&id).map(|contact| contact.incarnation).unwrap_or_default()
@@ -130,15 +136,12 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
     }
 }
 
+/// Hashes a roster without its epoch, in which equal rosters may differ.
 pub(super) fn hash(roster: &Roster) -> RosterHash {
-    RosterHash(xxhash_rust::xxh3::xxh3_64(&without_epoch(roster).to_bytes()))
-}
-
-/// Equal rosters may have different epochs.
-fn without_epoch(roster: &Roster) -> Roster {
     let members = roster.view.members().cloned();
     let view = View::restore(members, roster.view.placement_version(), placement::Epoch(0));
-    Roster { view, contacts: roster.contacts.clone() }
+    let bytes = Roster { view, contacts: roster.contacts.clone() }.to_bytes();
+    RosterHash(xxhash_rust::xxh3::xxh3_64(&bytes))
 }
 
 #[cfg(test)]

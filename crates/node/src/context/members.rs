@@ -46,6 +46,11 @@ impl Context {
             || matches!(seems, gossip::Liveness::Alive | gossip::Liveness::Suspect)
     }
 
+    /// The other members, the removed ones apart.
+    pub(crate) fn other_members(&self) -> impl Iterator<Item = NodeId> {
+        roster::other_members(&self.membership.roster, self.config.me)
+    }
+
     pub(crate) fn is_member(&self, node: NodeId) -> bool {
         let member = self.membership.roster.view.get(node);
         member.is_some_and(|member| !member.state.is_out())
@@ -90,11 +95,6 @@ impl Context {
         roster::incarnation_of(&self.membership.roster, node)
     }
 
-    fn is_removed(&self, node: NodeId) -> bool {
-        let member = self.membership.roster.view.get(node);
-        member.is_some_and(|member| member.state.is_out())
-    }
-
     /// Whether an actor provably mints no more dots.
     pub(crate) fn is_over(&self, actor: Actor) -> bool {
         let (node, incarnation) = (actor.node(), actor.incarnation());
@@ -105,6 +105,6 @@ impl Context {
             return true;
         }
         let is_past = !is_fallback(incarnation) && incarnation < self.incarnation_of(node);
-        is_past || is_late(incarnation) || self.is_removed(node)
+        is_past || is_late(incarnation) || self.has_member(node) && !self.is_member(node)
     }
 }

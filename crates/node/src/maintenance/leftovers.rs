@@ -308,9 +308,8 @@ fn reap_limits(cx: &Context, shard: u16) -> ReapLimits {
 
 /// The time before which no write to a shard can still arrive, from an owner or a fallback node.
 pub(super) fn settled_until(cx: &Context, shard: u16) -> Millis {
-    let members = cx.membership.roster.view.members().filter(|member| !member.state.is_out());
-    let others = members.map(|member| member.id).filter(|id| *id != cx.config.me);
-    let handed_over = others
+    let handed_over = cx
+        .other_members()
         .map(|id| cx.peers.get(&id).map_or(Millis(0), |peer| peer.handed_over))
         .chain([cx.handed_over_until(cx.time())]);
     let complete = cx.complete_until(cx.now, shard).min(cx.time());

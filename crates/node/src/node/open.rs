@@ -37,12 +37,10 @@ impl<S: Store + 'static> Node<S> {
     /// [`OpenError`] names the setting or shard at fault.
     pub fn open(config: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
-        let kept =
+        let saved =
             SavedMembership::read(&mut store, config.shard_count).map_err(OpenError::Config)?;
-        let bootstrapping = kept.as_ref().map(|kept| kept.bootstrapping.clone());
-        let known = kept.map(|kept| (kept.roster, kept.base));
         let membership =
-            Membership::new((now, started), &config, known).map_err(OpenError::Config)?;
+            Membership::new(now, started, &config, saved.as_ref()).map_err(OpenError::Config)?;
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
         let me = Actor::new(config.me, config.incarnation);
         let mut replicas = ByShard::default();
@@ -92,7 +90,7 @@ impl<S: Store + 'static> Node<S> {
             cx,
         };
         let cx = &mut node.cx;
-        resume_transfers(cx, bootstrapping);
+        resume_transfers(cx, saved.map(|saved| saved.bootstrapping));
         for (owner, op_ref) in left_over {
             node.replication.hints.hint(cx, owner, op_ref);
         }
