@@ -71,16 +71,16 @@ impl Ledger {
             return;
         }
         if owners.len() == 0 {
-            self.minted_alone(minted.count());
+            self.minted_alone(minted.count);
             return;
         }
-        self.minted += minted.count();
+        self.minted += minted.count;
         let open = self.open.entry(at);
         if open.is_empty() {
             open.set_owners(owners);
         }
         for owner in open.owners() {
-            self.peers.entry(*owner).or_default().behind += minted.count();
+            self.peers.entry(*owner).or_default().behind += minted.count;
         }
         open.add(minted);
         self.watched += 1;
@@ -151,8 +151,8 @@ impl Ledger {
                 self.peers.entry(owner).or_default().behind += count;
             }
             for (owner, count) in behind_before {
-                let book = self.peers.entry(owner).or_default();
-                book.behind = book.behind.saturating_sub(count);
+                let stats = self.peers.entry(owner).or_default();
+                stats.behind = stats.behind.saturating_sub(count);
             }
             for closed in converged {
                 self.note_converged(closed.count, now.since(closed.minted));
@@ -166,8 +166,8 @@ impl Ledger {
         let Some(open) = self.open.get_mut(at) else { return };
         self.minted -= open.count();
         for (owner, count) in open.counts_behind() {
-            let book = self.peers.entry(owner).or_default();
-            book.behind = book.behind.saturating_sub(count);
+            let stats = self.peers.entry(owner).or_default();
+            stats.behind = stats.behind.saturating_sub(count);
         }
         self.watched -= open.collapse().watched;
         *open = OpenWrites::default();
@@ -190,7 +190,7 @@ impl Ledger {
 
     /// Operations that a peer is not known to have.
     pub(crate) fn writes_behind(&self, peer: NodeId) -> u64 {
-        self.peers.get(&peer).map_or(0, |book| book.behind)
+        self.peers.get(&peer).map_or(0, |stats| stats.behind)
     }
 
     /// The shards with open writes.
@@ -219,9 +219,9 @@ impl Ledger {
     /// Notes that a write has reached an owner, and perhaps the last one.
     fn close(&mut self, now: Micros, owner: NodeId, closed: &[Closed]) {
         for closed in closed {
-            let book = self.peers.entry(owner).or_default();
-            book.behind = book.behind.saturating_sub(closed.count);
-            book.heard.record_many(now.since(closed.minted), closed.count);
+            let stats = self.peers.entry(owner).or_default();
+            stats.behind = stats.behind.saturating_sub(closed.count);
+            stats.heard.record_many(now.since(closed.minted), closed.count);
             if closed.is_everywhere {
                 self.note_converged(closed.count, now.since(closed.minted));
             }

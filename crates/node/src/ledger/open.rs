@@ -22,17 +22,11 @@ const RANGES_MAX: usize = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Minted {
     pub(crate) request: RequestId,
-    /// The first counter.
-    pub(crate) first: u64,
     /// The last counter.
     pub(crate) last: u64,
+    /// How many operations.
+    pub(crate) count: u64,
     pub(crate) at: Micros,
-}
-
-impl Minted {
-    pub(crate) const fn count(&self) -> u64 {
-        (self.last + 1).saturating_sub(self.first)
-    }
 }
 
 /// Writes that have reached an owner.
@@ -50,19 +44,26 @@ type Waiting = u128;
 /// The most owners whose arrivals can be tracked.
 pub(super) const OWNERS_MAX: usize = Waiting::BITS as usize;
 
+/// The writes of one request; or, as a range, of several that wait for the same owners, with the
+/// time of the oldest.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     minted: Minted,
     waiting: Waiting,
 }
 
-/// Collapsed entries that wait for the same owners.
-#[derive(Clone, Copy, Debug)]
-struct Range {
-    last: u64,
-    count: u64,
-    oldest: Micros,
-    waiting: Waiting,
+impl Entry {
+    /// Stops waiting for an owner; `None` if it was not waited for.
+    fn clear(&mut self, bit: Waiting) -> Option<Closed> {
+        let was_waited_for = self.waiting & bit != 0;
+        self.waiting &= !bit;
+        was_waited_for.then(|| self.closed())
+    }
+
+    const fn closed(&self) -> Closed {
+        let Minted { count, at, .. } = self.minted;
+        Closed { count, minted: at, is_everywhere: self.waiting == 0 }
+    }
 }
 
 /// The result of collapsing entries into ranges.
@@ -79,7 +80,7 @@ pub(super) struct Collapsed {
 pub(super) struct OpenWrites {
     owners: Vec<NodeId>,
     ring: VecDeque<Entry>,
-    ranges: Vec<Range>,
+    ranges: Vec<Entry>,
 }
 
 impl OpenWrites {
@@ -117,35 +118,30 @@ impl OpenWrites {
         let bit = self.bit_of(owner)?;
         let ranges = self.ranges.iter().filter(|range| range.waiting & bit != 0);
         let ring = self.ring.iter().find(|entry| entry.waiting & bit != 0);
-        ranges.map(|range| range.oldest).chain(ring.map(|entry| entry.minted.at)).min()
+        ranges.chain(ring).map(|entry| entry.minted.at).min()
     }
 
     pub(super) fn acknowledged(&mut self, request: RequestId, owner: NodeId) -> Option<Closed> {
         let bit = self.bit_of(owner)?;
         let at = self.find(request)?;
-        clear(&mut self.ring[at], bit)
+        self.ring[at].clear(bit)
     }
 
     /// Closes for an owner what its clock covers.
     pub(super) fn covered(&mut self, owner: NodeId, counters: &Counters) -> Vec<Closed> {
         let Some(bit) = self.bit_of(owner) else { return Vec::new() };
         let through = counters.base();
-        let mut closed = Vec::new();
-        for range in self.ranges.iter_mut().filter(|range| range.last <= through) {
-            if range.waiting & bit != 0 {
-                range.waiting &= !bit;
-                let (count, minted) = (range.count, range.oldest);
-                closed.push(Closed { count, minted, is_everywhere: range.waiting == 0 });
-            }
-        }
-        let covered = self.ring.iter_mut().take_while(|entry| entry.minted.last <= through);
-        closed.extend(covered.filter_map(|entry| clear(entry, bit)));
+        let ranges = self.ranges.iter_mut().filter(|range| range.minted.last <= through);
+        let ring = self.ring.iter_mut().take_while(|entry| entry.minted.last <= through);
+        let mut closed: Vec<_> = ranges.chain(ring).filter_map(|entry| entry.clear(bit)).collect();
         // Operations that an earlier incarnation lost before replicating leave a permanent gap.
         for run in counters.runs() {
-            let first = self.ring.partition_point(|entry| entry.minted.first < run.first);
+            let first = self
+                .ring
+                .partition_point(|Entry { minted, .. }| minted.last + 1 - minted.count < run.first);
             let later = self.ring.range_mut(first..);
             let covered = later.take_while(|entry| entry.minted.last <= run.last);
-            closed.extend(covered.filter_map(|entry| clear(entry, bit)));
+            closed.extend(covered.filter_map(|entry| entry.clear(bit)));
         }
         closed
     }
@@ -163,21 +159,13 @@ impl OpenWrites {
     /// Collapses all individual entries into ranges.
     pub(super) fn collapse(&mut self) -> Collapsed {
         let watched = self.ring.len();
-        for Entry { minted, waiting } in std::mem::take(&mut self.ring) {
-            if waiting == 0 {
-                continue;
-            }
-            match self.ranges.iter_mut().find(|range| range.waiting == waiting) {
+        for entry in std::mem::take(&mut self.ring).into_iter().filter(|one| one.waiting != 0) {
+            match self.ranges.iter_mut().find(|range| range.waiting == entry.waiting) {
                 Some(range) => {
-                    range.last = minted.last;
-                    range.count += minted.count();
+                    range.minted.last = entry.minted.last;
+                    range.minted.count += entry.minted.count;
                 }
-                None => self.ranges.push(Range {
-                    last: minted.last,
-                    count: minted.count(),
-                    oldest: minted.at,
-                    waiting,
-                }),
+                None => self.ranges.push(entry),
             }
         }
         let mut behind_again = Vec::new();
@@ -189,21 +177,18 @@ impl OpenWrites {
 
     /// How many operations some owner is not known to have.
     pub(super) fn count(&self) -> u64 {
-        let ring = self.ring.iter().filter(|entry| entry.waiting != 0);
-        let ranges = self.ranges.iter().map(|range| range.count);
-        ranges.chain(ring.map(|entry| entry.minted.count())).sum()
+        self.count_waiting_for(Waiting::MAX)
     }
 
     /// How many open operations each owner is not known to have.
     pub(super) fn counts_behind(&self) -> Vec<(NodeId, u64)> {
-        let count = |bit: Waiting| {
-            let ranges = self.ranges.iter().map(|range| (range.waiting, range.count));
-            let ring = self.ring.iter().map(|entry| (entry.waiting, entry.minted.count()));
-            let open = ranges.chain(ring).filter(|(waiting, _)| waiting & bit != 0);
-            open.map(|(_, count)| count).sum()
-        };
         let owners = self.owners.iter().enumerate();
-        owners.map(|(at, owner)| (*owner, count(1 << at))).collect()
+        owners.map(|(at, owner)| (*owner, self.count_waiting_for(1 << at))).collect()
+    }
+
+    fn count_waiting_for(&self, bits: Waiting) -> u64 {
+        let open = self.ranges.iter().chain(&self.ring).filter(|entry| entry.waiting & bits != 0);
+        open.map(|entry| entry.minted.count).sum()
     }
 
     /// Changes the owners; returns the writes that now wait for none.
@@ -213,26 +198,16 @@ impl OpenWrites {
         // A remaining owner keeps its bit, at its new index; a new owner needs every write.
         let restated = |waiting: Waiting| -> Waiting {
             let bits = owners.iter().enumerate().map(|(at, owner)| {
-                let was = before.iter().position(|held| held == owner);
+                let was = before.iter().position(|one| one == owner);
                 let is_waited_for = was.is_none_or(|was| waiting & (1 << was) != 0);
                 Waiting::from(is_waited_for) << at
             });
             bits.fold(0, |all, bit| all | bit)
         };
         let mut closed = Vec::new();
-        for range in &mut self.ranges {
-            range.waiting = restated(range.waiting);
-            if range.waiting == 0 {
-                let (count, minted) = (range.count, range.oldest);
-                closed.push(Closed { count, minted, is_everywhere: true });
-            }
-        }
-        for entry in self.ring.iter_mut().filter(|entry| entry.waiting != 0) {
+        for entry in self.ranges.iter_mut().chain(&mut self.ring).filter(|one| one.waiting != 0) {
             entry.waiting = restated(entry.waiting);
-            if entry.waiting == 0 {
-                let (count, minted) = (entry.minted.count(), entry.minted.at);
-                closed.push(Closed { count, minted, is_everywhere: true });
-            }
+            closed.extend((entry.waiting == 0).then(|| entry.closed()));
         }
         closed
     }
@@ -241,16 +216,17 @@ impl OpenWrites {
     fn join_two_ranges(&mut self, behind_again: &mut Vec<(NodeId, u64)>) {
         let first = self.ranges.remove(0);
         let second = self.ranges[0];
-        let joined = Range {
-            last: first.last.max(second.last),
-            count: first.count + second.count,
-            oldest: first.oldest.min(second.oldest),
-            waiting: first.waiting | second.waiting,
+        let minted = Minted {
+            last: first.minted.last.max(second.minted.last),
+            count: first.minted.count + second.minted.count,
+            at: first.minted.at.min(second.minted.at),
+            ..first.minted
         };
+        let joined = Entry { minted, waiting: first.waiting | second.waiting };
         for (at, owner) in self.owners.iter().enumerate() {
             for range in [first, second] {
                 if joined.waiting & !range.waiting & (1 << at) != 0 {
-                    behind_again.push((*owner, range.count));
+                    behind_again.push((*owner, range.minted.count));
                 }
             }
         }
@@ -262,19 +238,10 @@ impl OpenWrites {
     }
 
     fn bit_of(&self, owner: NodeId) -> Option<Waiting> {
-        self.owners.iter().position(|held| *held == owner).map(|at| 1 << at)
+        self.owners.iter().position(|one| *one == owner).map(|at| 1 << at)
     }
 
     fn find(&self, request: RequestId) -> Option<usize> {
         self.ring.binary_search_by_key(&request, |entry| entry.minted.request).ok()
     }
-}
-
-fn clear(entry: &mut Entry, bit: Waiting) -> Option<Closed> {
-    if entry.waiting & bit == 0 {
-        return None;
-    }
-    entry.waiting &= !bit;
-    let (count, minted) = (entry.minted.count(), entry.minted.at);
-    Some(Closed { count, minted, is_everywhere: entry.waiting == 0 })
 }

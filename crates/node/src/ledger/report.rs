@@ -96,18 +96,18 @@ impl Ledger {
     ) -> LedgerReport {
         let mut arrivals: BTreeMap<String, Arrivals> = BTreeMap::new();
         let mut peers = Vec::with_capacity(self.peers.len());
-        for (id, book) in &self.peers {
+        for (id, stats) in &self.peers {
             if let Some(datacenter) = datacenter_of(*id) {
-                let held = arrivals.entry(datacenter).or_default();
-                held.heard.merge(&book.heard);
-                held.ages.merge(&book.ages);
+                let sum = arrivals.entry(datacenter).or_default();
+                sum.heard.merge(&stats.heard);
+                sum.ages.merge(&stats.ages);
             }
             let oldest = self.open.iter().filter_map(|(_, open)| open.oldest_behind(*id)).min();
             peers.push(PeerLag {
                 id: *id,
-                writes_behind: book.behind,
+                writes_behind: stats.behind,
                 behind_micros: oldest.map(|oldest| now.since(oldest)),
-                heard: book.heard.clone(),
+                heard: stats.heard.clone(),
             });
         }
         LedgerReport {

@@ -48,7 +48,7 @@ impl Model {
         let next = self.next.entry(shard).or_insert(1);
         let count = self.rng.u64(1..4);
         let request = wire::RequestId(self.writes.len() as u64 + 1);
-        let minted = Minted { request, first: *next, last: *next + count - 1, at: self.now };
+        let minted = Minted { request, last: *next + count - 1, count, at: self.now };
         *next += count;
         self.ledger.minted((shard, me()), self.owners.iter().copied(), minted);
         let lacking = self.owners.iter().copied().collect();
@@ -78,7 +78,7 @@ impl Model {
         let mut clock = Clock::new();
         for write in self.writes.iter().filter(|write| write.shard == shard) {
             if !write.lacking.contains(&owner) {
-                let counters = write.minted.first..=write.minted.last;
+                let counters = write.minted.last + 1 - write.minted.count..=write.minted.last;
                 counters.for_each(|counter| {
                     clock.insert(causality::Dot::new(me(), counter));
                 });
@@ -104,7 +104,7 @@ impl Model {
     /// Checks that convergence is never over-reported and that each write is counted once.
     fn check(&self) {
         let report = self.ledger.report(self.now, |_| None);
-        let count = |write: &Write| write.minted.count();
+        let count = |write: &Write| write.minted.count;
         let minted: u64 = self.writes.iter().map(count).sum();
         let done = self.writes.iter().filter(|write| write.lacking.is_empty());
         let converged: u64 = done.map(count).sum();
@@ -200,7 +200,7 @@ fn merging_many_owner_sets_keeps_counts_exact() {
     let all: Vec<NodeId> = (2..10).map(NodeId).collect();
     let mut rng = fastrand::Rng::with_seed(1);
     for n in 1..=10_000 {
-        let minted = Minted { request: wire::RequestId(n), first: n, last: n, at: Micros(n) };
+        let minted = Minted { request: wire::RequestId(n), last: n, count: 1, at: Micros(n) };
         ledger.minted((3, me()), all.iter().copied(), minted);
         for owner in all.iter().filter(|_| rng.bool()) {
             ledger.acknowledged(Micros(n), 3, wire::RequestId(n), *owner);
@@ -216,7 +216,7 @@ fn merging_many_owner_sets_keeps_counts_exact() {
 #[test]
 fn writes_to_a_single_owner_converge_immediately() {
     let mut ledger = Ledger::default();
-    let minted = Minted { request: wire::RequestId(1), first: 1, last: 3, at: Micros(5) };
+    let minted = Minted { request: wire::RequestId(1), last: 3, count: 3, at: Micros(5) };
     ledger.minted((1, me()), std::iter::empty(), minted);
     let report = ledger.report(Micros(9), |_| None);
     assert_eq!((report.minted, report.converged, report.everywhere.max()), (3, 3, 0));
@@ -225,7 +225,7 @@ fn writes_to_a_single_owner_converge_immediately() {
 #[test]
 fn latency_is_measured_from_minting_to_acknowledgement() {
     let mut ledger = Ledger::default();
-    let minted = Minted { request: wire::RequestId(1), first: 1, last: 1, at: Micros(1_000) };
+    let minted = Minted { request: wire::RequestId(1), last: 1, count: 1, at: Micros(1_000) };
     ledger.minted((1, me()), owners(&[2, 3]).into_iter(), minted);
     ledger.acknowledged(Micros(1_004), 1, wire::RequestId(1), NodeId(2));
     ledger.level_met(Micros(1_004), 1, wire::RequestId(1));
