@@ -43,14 +43,14 @@ impl Replication {
     /// rest.
     pub(crate) fn send_write(&mut self, cx: &mut Context, write: &Write) {
         let Batch { shard, request } = write.batch;
-        let op_ref: OpRefs =
+        let op_refs: OpRefs =
             write.ops.iter().map(|op| OpRef::of(op, shard.0, write.kind)).collect();
         let mut sent: SmallVec<[Owner; 6]> = SmallVec::new();
         for owner in cx.topology.others(shard.0).iter() {
             if cx.is_reachable(owner.node) {
                 sent.push(*owner);
             } else {
-                op_ref.iter().for_each(|op_ref| self.hints.hint(cx, owner.node, *op_ref));
+                op_refs.iter().for_each(|op_ref| self.hints.hint(cx, owner.node, *op_ref));
             }
         }
         self.relays.send_to_owners(cx, &self.hints, write.batch, &sent, &write.ops);
@@ -61,7 +61,7 @@ impl Replication {
             }
         }
         let sent = sent.into_iter().map(|owner| owner.node).collect();
-        self.hints.sent(request, op_ref, sent, write.deadline);
+        self.hints.sent(request, op_refs, sent, write.deadline);
     }
 
     /// Sends operations to the owners in reach, and keeps no hints.

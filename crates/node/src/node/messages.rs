@@ -16,6 +16,7 @@ use crate::coordinator::waits::on_applied_request;
 use crate::fetch::{Fetch, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_delay_ms;
+use crate::replication::relays::relay_to;
 use crate::startup::on_history_request;
 
 impl Node<dyn Store> {
@@ -34,13 +35,8 @@ impl Node<dyn Store> {
                 parts.into_iter().for_each(|part| self.receive(from, part.into()));
             }
             Message::Relay { shard, request, targets, ops } => {
-                replication.on_relay(
-                    cx,
-                    primaries,
-                    from,
-                    Batch { shard, request },
-                    (&targets, ops),
-                );
+                relay_to(cx, &targets, from, Batch { shard, request }, &ops);
+                replication.on_replicate(cx, primaries, from, Batch { shard, request }, &ops);
             }
             Message::Relayed { shard, request, origin, ops } => {
                 replication.on_replicate(cx, primaries, origin, Batch { shard, request }, &ops);
@@ -184,9 +180,9 @@ impl Node<dyn Store> {
         let Self { coordinator, replication, startup, cx, .. } = self;
         // The peer may be unknown. It has the cluster's secret, or there would be no link, and the
         // two nodes will exchange rosters.
-        let held = cx.peers.entry(peer).or_default();
-        held.is_linked = true;
-        (held.linked_since, held.last_heard) = (cx.now, cx.now);
+        let link = cx.peers.entry(peer).or_default();
+        link.is_linked = true;
+        (link.linked_since, link.last_heard) = (cx.now, cx.now);
         request_time(cx, peer);
         startup.request_history(cx, peer);
         send_view(cx, peer);
@@ -199,9 +195,9 @@ impl Node<dyn Store> {
 
     pub(super) fn link_down(&mut self, peer: NodeId) {
         let Self { coordinator, replication, anti_entropy, cx, .. } = self;
-        if let Some(held) = cx.peers.get_mut(&peer) {
-            held.is_linked = false;
-            held.view = None;
+        if let Some(link) = cx.peers.get_mut(&peer) {
+            link.is_linked = false;
+            link.view = None;
         }
         cx.clock.forget(peer);
         coordinator.primaries.forget_follower(cx.now, peer);

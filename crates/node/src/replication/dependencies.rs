@@ -48,14 +48,14 @@ struct WaitingBatch {
 impl WaitingOps {
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let waiting = self.waiting.values().flatten();
-        waiting.map(|held| held.asks_at.unwrap_or(held.deadline)).min()
+        waiting.map(|one| one.asks_at.unwrap_or(one.deadline)).min()
     }
 
     /// The dots of the waiting operations, by shard.
     pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + '_ {
         self.waiting.iter().map(|(shard, waiting)| {
             let mut clock = Clock::new();
-            for op in waiting.iter().flat_map(|held| held.ops.iter()) {
+            for op in waiting.iter().flat_map(|one| one.ops.iter()) {
                 clock.insert(op.dot);
             }
             (*shard, clock)
@@ -64,7 +64,7 @@ impl WaitingOps {
 
     fn holds(&self, origin: NodeId, batch: Batch) -> bool {
         let mut of_shard = self.waiting.get(&batch.shard.0).into_iter().flatten();
-        of_shard.any(|held| (held.origin, held.batch.request) == (origin, batch.request))
+        of_shard.any(|one| (one.origin, one.batch.request) == (origin, batch.request))
     }
 
     fn push(&mut self, waiting: WaitingBatch) {
@@ -113,7 +113,7 @@ impl WaitingOps {
     pub(crate) fn apply_ready(&mut self, cx: &mut Context, primaries: &mut Primaries, shard: u16) {
         while let Some(of_shard) = self.waiting.get(&shard)
             && let Some(index) =
-                of_shard.iter().position(|held| !lacks_dependencies(cx, shard, &held.ops))
+                of_shard.iter().position(|one| !lacks_dependencies(cx, shard, &one.ops))
             && let Some(of_shard) = self.waiting.get_mut(&shard)
         {
             let WaitingBatch { origin, batch, ops, .. } = of_shard.remove(index);
@@ -128,17 +128,17 @@ impl WaitingOps {
             return;
         }
         let waiting = std::mem::take(&mut self.waiting);
-        for mut held in waiting.into_values().flatten() {
-            if held.deadline <= cx.now {
-                acknowledge(cx, held.origin, held.batch, Outcome::Busy);
+        for mut one in waiting.into_values().flatten() {
+            if one.deadline <= cx.now {
+                acknowledge(cx, one.origin, one.batch, Outcome::Busy);
                 continue;
             }
-            if held.asks_at.is_some_and(|at| at <= cx.now) {
-                held.asks_at = None;
-                let (origin, shard, ops) = (held.origin, held.batch.shard.0, held.ops.clone());
+            if one.asks_at.is_some_and(|at| at <= cx.now) {
+                one.asks_at = None;
+                let (origin, shard, ops) = (one.origin, one.batch.shard.0, one.ops.clone());
                 cx.emit(Effect::DependenciesMissing { origin, shard, ops });
             }
-            self.push(held);
+            self.push(one);
         }
     }
 }

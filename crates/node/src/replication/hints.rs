@@ -75,7 +75,7 @@ pub(super) type OpRefs = SmallVec<[OpRef; 1]>;
 /// A batch sent to owners that have not all acknowledged it.
 #[derive(Debug)]
 struct Unacked {
-    op_ref: OpRefs,
+    op_refs: OpRefs,
     owners: Nodes,
     deadline: Instant,
 }
@@ -87,13 +87,6 @@ pub(crate) struct Hints {
     unacked: ByRequest<Unacked>,
     deadlines: Deadlines,
     pub(crate) counts: HintCounts,
-}
-
-impl Hints {
-    /// Drops the hints for a removed member.
-    pub(crate) fn forget(&mut self, owner: NodeId) {
-        self.queues.remove(&owner);
-    }
 }
 
 impl Queue {
@@ -153,7 +146,7 @@ impl Hints {
     pub(crate) fn sent(
         &mut self,
         request: RequestId,
-        op_ref: OpRefs,
+        op_refs: OpRefs,
         owners: Nodes,
         deadline: Instant,
     ) {
@@ -161,12 +154,12 @@ impl Hints {
             return;
         }
         if self.unacked.len() >= UNACKED_MAX {
-            let each = owners.iter().flat_map(|to| op_ref.iter().map(|op_ref| (*to, *op_ref)));
-            each.for_each(|(to, op_ref)| self.store(deadline, to, op_ref, (0, 0)));
+            let each = owners.iter().flat_map(|to| op_refs.iter().map(|op_ref| (*to, *op_ref)));
+            each.for_each(|(to, op_ref)| self.store(deadline, to, op_ref, 0, 0));
             return;
         }
         self.deadlines.insert(deadline, request);
-        self.unacked.insert(request, Box::new(Unacked { op_ref, owners, deadline }));
+        self.unacked.insert(request, Box::new(Unacked { op_refs, owners, deadline }));
     }
 
     /// Stores a hint, unless the owner's bound is reached. Hints of owned shards are replayed only
@@ -176,7 +169,8 @@ impl Hints {
         now: Instant,
         to: NodeId,
         op_ref: OpRef,
-        (bytes_max, delay_ms): (u64, u64),
+        bytes_max: u64,
+        delay_ms: u64,
     ) {
         let queue = self.queues.entry(to).or_default();
         let is_bounded = op_ref.kind == ReplicaKind::Owned;
@@ -189,6 +183,11 @@ impl Hints {
             self.counts.stored += 1;
             queue.push(Hint { op_ref, since: now });
         }
+    }
+
+    /// Drops the hints for a removed member.
+    pub(crate) fn forget(&mut self, owner: NodeId) {
+        self.queues.remove(&owner);
     }
 
     /// Whether the acknowledgements of one more batch can be waited for.
@@ -204,7 +203,7 @@ impl Hints {
     /// A batch's operations, and the owners that have not acknowledged it; `None` if all have.
     pub(crate) fn lacking(&self, request: RequestId) -> Option<(OpRefs, &[NodeId])> {
         let unacked = self.unacked.get(request)?;
-        Some((unacked.op_ref.clone(), &unacked.owners))
+        Some((unacked.op_refs.clone(), &unacked.owners))
     }
 
     /// Notes that an owner has applied a batch; returns its operations.
@@ -217,11 +216,11 @@ impl Hints {
         };
         unacked.owners.swap_remove(at);
         if !unacked.owners.is_empty() {
-            return unacked.op_ref.clone();
+            return unacked.op_refs.clone();
         }
         let unacked = self.unacked.remove(request).expect("it was found just now");
         self.deadlines.remove(unacked.deadline, request);
-        unacked.op_ref
+        unacked.op_refs
     }
 
     /// Notes that part of the replayed batch is acknowledged; when all is, its hints are removed.
@@ -245,7 +244,7 @@ impl Hints {
         {
             self.deadlines.remove(deadline, request);
             if let Some(unacked) = self.unacked.remove(request) {
-                overdue.push((unacked.op_ref, unacked.owners));
+                overdue.push((unacked.op_refs, unacked.owners));
             }
         }
         overdue

@@ -2,14 +2,13 @@
 
 use causality::NodeId;
 use cells::OwnedOp;
-use wire::{Batch, Message, Ops, Outcome};
+use wire::{Batch, Ops, Outcome};
 
 use super::Replication;
 use super::apply::{apply_hints, apply_in_order, has_room_for};
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{OpRef, ReplicaKind};
-use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 
 impl Replication {
@@ -30,25 +29,6 @@ impl Replication {
         cx.emit(Effect::Acknowledge { origin, batch, outcome });
     }
 
-    /// Passes a write on to its targets as their relay, and applies it here.
-    pub(crate) fn on_relay(
-        &mut self,
-        cx: &mut Context,
-        primaries: &mut Primaries,
-        origin: NodeId,
-        batch: Batch,
-        (targets, ops): (&[NodeId], Ops),
-    ) {
-        let Batch { shard, request } = batch;
-        let targets: Vec<NodeId> = targets.iter().copied().filter(|to| *to != origin).collect();
-        let is_mutated = cx.is_mutated(Mutation::RelayDoesNotForward);
-        for target in targets.iter().filter(|_| !is_mutated) {
-            let ops = ops.clone();
-            cx.send(*target, Message::Relayed { shard, request, origin, ops });
-        }
-        self.on_replicate(cx, primaries, origin, batch, &ops);
-    }
-
     /// Applies hints that are for this node, or stores operations for `target` as a fallback node.
     pub(crate) fn on_hints(
         &mut self,
@@ -61,7 +41,7 @@ impl Replication {
         let shard = batch.shard;
         let outcome = if target == cx.config.me {
             // An owner can supply missing dependencies; a fallback node may have no more than this.
-            let is_of_owner = cx.topology.owners(shard.0).iter().any(|owner| owner.node == from);
+            let is_of_owner = cx.topology.is_reader(shard.0, from);
             if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, from, batch, ops) {
                 return;
             }
@@ -82,8 +62,7 @@ impl Replication {
         ops: &[OwnedOp],
     ) -> Outcome {
         let time = cx.time();
-        let owners = cx.topology.owners(shard);
-        let is_owner = |node: NodeId| owners.iter().any(|owner| owner.node == node);
+        let is_owner = |node: NodeId| cx.topology.is_reader(shard, node);
         let is_retired = ops.iter().any(|op| cx.is_over(op.dot.actor));
         if !is_owner(target) || is_owner(cx.config.me) || is_retired {
             return Outcome::Refused;

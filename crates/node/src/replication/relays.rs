@@ -9,7 +9,7 @@
 //! to the targets that have not acknowledged it, under the same request; what does not arrive after
 //! all is hinted as any write. An owner may get a write twice and applies it once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use causality::{Instant, NodeId};
 use wire::{Batch, Message, Ops, RequestId, ShardId};
@@ -21,6 +21,7 @@ use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::mutation::calls::sent_ops;
+use crate::requests::Deadlines;
 
 /// A relay times out after the request timeout divided by this.
 const TIMEOUT_PART: u64 = 4;
@@ -37,8 +38,7 @@ pub struct RelayCounts {
 /// The writes that relays pass on.
 #[derive(Debug, Default)]
 pub(crate) struct Relays {
-    due: BTreeSet<(Instant, RequestId)>,
-    by_relay: BTreeSet<(NodeId, RequestId)>,
+    due: Deadlines,
     open: BTreeMap<RequestId, Relayed>,
     pub(crate) counts: RelayCounts,
 }
@@ -51,28 +51,21 @@ struct Relayed {
 }
 
 /// One copy over a long link.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RelayGroup {
+#[derive(Debug)]
+struct RelayGroup {
     relay: NodeId,
     others: Vec<NodeId>,
 }
 
 impl Relays {
-    fn insert(&mut self, request: RequestId, due: Instant, groups: Vec<RelayGroup>) {
-        self.due.insert((due, request));
-        self.by_relay.extend(groups.iter().map(|group| (group.relay, request)));
-        self.open.insert(request, Relayed { due, groups });
-    }
-
     fn remove(&mut self, request: RequestId) -> Vec<RelayGroup> {
         let Some(relayed) = self.open.remove(&request) else { return Vec::new() };
-        self.due.remove(&(relayed.due, request));
-        relayed.groups.iter().for_each(|group| _ = self.by_relay.remove(&(group.relay, request)));
+        self.due.remove(relayed.due, request);
         relayed.groups
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.due.first().map(|(due, _)| *due)
+        self.due.first().map(|(due, _)| due)
     }
 
     /// Forgets a write once no acknowledgement of it is awaited.
@@ -94,14 +87,15 @@ impl Relays {
         &mut self,
         cx: &mut Context,
         hints: &Hints,
-        Batch { shard, request }: Batch,
+        batch: Batch,
         owners: &[Owner],
         ops: &Ops,
     ) {
+        let Batch { shard, request } = batch;
         let mut by_datacenter: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
         for owner in owners {
             if owner.is_local || !cx.config.coordination.relays || !hints.has_room() {
-                replicate_to(cx, owner.node, Batch { shard, request }, ops);
+                replicate_to(cx, owner.node, batch, ops);
             } else {
                 by_datacenter.entry(owner.datacenter).or_default().push(owner.node);
             }
@@ -111,7 +105,7 @@ impl Relays {
             let relay = relay_of(cx, &nodes, request);
             let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != relay).collect();
             if others.is_empty() {
-                replicate_to(cx, relay, Batch { shard, request }, ops);
+                replicate_to(cx, relay, batch, ops);
                 continue;
             }
             self.counts.saved += others.len() as u64;
@@ -121,13 +115,14 @@ impl Relays {
         }
         if !groups.is_empty() {
             let due = cx.now.plus(cx.config.request_timeout_ms / TIMEOUT_PART);
-            self.insert(request, due, groups);
+            self.due.insert(due, request);
+            self.open.insert(request, Relayed { due, groups });
         }
     }
 
     /// Sends writes directly to the targets that relays have not reached in time.
     pub(crate) fn replace_slow_relays(&mut self, cx: &mut Context, hints: &Hints) {
-        while let Some((due, request)) = self.due.first().copied()
+        while let Some((due, request)) = self.due.first()
             && due <= cx.now
         {
             self.replace_relays(cx, hints, request);
@@ -136,8 +131,9 @@ impl Relays {
 
     /// Sends writes directly to the targets of a relay whose link is lost.
     pub(crate) fn replace_relay(&mut self, cx: &mut Context, hints: &Hints, relay: NodeId) {
-        let all = (relay, RequestId(0))..=(relay, RequestId(u64::MAX));
-        let lost: Vec<RequestId> = self.by_relay.range(all).map(|(_, request)| *request).collect();
+        let uses = |relayed: &Relayed| relayed.groups.iter().any(|group| group.relay == relay);
+        let lost = self.open.iter().filter(|(_, relayed)| uses(relayed));
+        let lost: Vec<RequestId> = lost.map(|(request, _)| *request).collect();
         lost.into_iter().for_each(|request| self.replace_relays(cx, hints, request));
     }
 
@@ -146,12 +142,12 @@ impl Relays {
         if cx.is_mutated(Mutation::LostRelayNotReplaced) {
             return;
         }
-        let Some((op_ref, lacking)) = hints.lacking(request) else { return };
-        let Some(shard) = op_ref.first().map(|op_ref| ShardId(op_ref.shard)) else { return };
+        let Some((op_refs, lacking)) = hints.lacking(request) else { return };
+        let Some(shard) = op_refs.first().map(|op_ref| ShardId(op_ref.shard)) else { return };
         let others: Vec<NodeId> = groups.into_iter().flat_map(|group| group.others).collect();
         let is_due = |to: &NodeId| lacking.contains(to) && cx.is_reachable(*to);
         let others: Vec<NodeId> = others.into_iter().filter(is_due).collect();
-        let ops: Ops = op_ref.into_iter().filter_map(|of| logged_op(cx, of)).collect();
+        let ops: Ops = op_refs.into_iter().filter_map(|of| logged_op(cx, of)).collect();
         for owner in others.into_iter().filter(|_| !ops.is_empty()) {
             self.counts.resent += 1;
             replicate_to(cx, owner, Batch { shard, request }, &ops);
@@ -159,12 +155,27 @@ impl Relays {
     }
 }
 
+/// Passes a write on to its targets, as their relay.
+pub(crate) fn relay_to(
+    cx: &mut Context,
+    targets: &[NodeId],
+    origin: NodeId,
+    batch: Batch,
+    ops: &Ops,
+) {
+    let Batch { shard, request } = batch;
+    let is_mutated = cx.is_mutated(Mutation::RelayDoesNotForward);
+    for target in targets.iter().filter(|to| **to != origin && !is_mutated) {
+        cx.send(*target, Message::Relayed { shard, request, origin, ops: ops.clone() });
+    }
+}
+
 /// Chooses the relay of a remote datacenter: the healthy owners take turns.
 fn relay_of(cx: &Context, nodes: &[NodeId], request: RequestId) -> NodeId {
-    let well: Vec<NodeId> =
+    let up: Vec<NodeId> =
         nodes.iter().copied().filter(|node| cx.liveness(*node) == Liveness::Up).collect();
-    let able = if well.is_empty() { nodes } else { &well };
-    able[usize::try_from(request.0 % able.len() as u64).expect("less than a length")]
+    let candidates = if up.is_empty() { nodes } else { &up };
+    candidates[usize::try_from(request.0 % candidates.len() as u64).expect("less than a length")]
 }
 
 fn replicate_to(cx: &mut Context, owner: NodeId, Batch { shard, request }: Batch, ops: &Ops) {

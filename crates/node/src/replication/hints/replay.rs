@@ -61,10 +61,10 @@ impl Hints {
 
     /// Turns what was not acknowledged in time into hints, and replays those that are due.
     pub(crate) fn replay_hints(&mut self, cx: &mut Context) {
-        for (op_ref, owners) in self.overdue(cx.now) {
+        for (op_refs, owners) in self.overdue(cx.now) {
             let is_mutated = cx.is_mutated(Mutation::TimeoutNotHinted);
             for owner in owners.into_iter().filter(|_| !is_mutated) {
-                op_ref.iter().for_each(|op_ref| self.hint(cx, owner, *op_ref));
+                op_refs.iter().for_each(|op_ref| self.hint(cx, owner, *op_ref));
             }
         }
         for owner in self.due(cx) {
@@ -80,7 +80,7 @@ impl Hints {
     /// Stores a hint for an owner.
     pub(crate) fn hint(&mut self, cx: &Context, owner: NodeId, op_ref: OpRef) {
         let bytes_max = cx.config.coordination.hint_bytes_max;
-        self.store(cx.now, owner, op_ref, (bytes_max, hint_delay_ms(cx)));
+        self.store(cx.now, owner, op_ref, bytes_max, hint_delay_ms(cx));
     }
 
     /// Drops expired and unnecessary hints, also for owners that are down.
