@@ -21,8 +21,9 @@ use cells::OwnedOp;
 use replica::{Replica, ReplicaError, Settings};
 use storage::{Entry, Store};
 
+use crate::config::Config;
 use crate::error::OpenError;
-use actor::{fallback_actor, is_fallback};
+use actor::{fallback_actor, is_fallback_actor};
 
 /// What a hint costs besides its operation.
 const HINT_SIZE: u32 = 64;
@@ -54,7 +55,7 @@ struct Owed {
 }
 
 /// The fallback replicas of a node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Fallbacks {
     open: BTreeMap<u16, Fallback>,
     actor: Actor,
@@ -72,14 +73,16 @@ impl Fallbacks {
     /// Opens what an earlier incarnation of the node left to deliver; every operation is owed to
     /// every owner again, because deliveries are not persisted.
     pub(crate) fn open(
-        (me, incarnation, shard_count): (NodeId, Incarnation, u16),
+        config: &Config,
         owners: impl Fn(u16) -> Vec<NodeId>,
         store: &mut dyn Store,
         entries: &[Entry],
         now: Millis,
     ) -> Result<(Self, Vec<(NodeId, OpRef)>), OpenError> {
-        let actor = fallback_actor(me, incarnation);
-        let (mut open, mut hints, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
+        let (actor, shard_count) =
+            (fallback_actor(config.me, config.incarnation), config.shard_count);
+        let (mut fallbacks, mut hints) =
+            (Self { actor, shard_count, ..Self::default() }, Vec::new());
         for shard in 0..shard_count {
             let damaged = |source| OpenError::Shard { shard, source };
             let at = shard_count + shard;
@@ -88,23 +91,17 @@ impl Fallbacks {
             if !has_entries && !has_state {
                 continue;
             }
-
-            let mut replica =
-                Replica::open(at, actor, Settings::default(), store).map_err(damaged)?;
+            let replica = fallbacks.fallback(store, shard).map_err(damaged)?;
             for entry in entries.iter().filter(|entry| entry.shard == at) {
                 replica.replay(store, now, entry).map_err(damaged)?;
             }
-            let mut fallback = Fallback { replica, owed: BTreeMap::new(), sealed: BTreeSet::new() };
-            for op in fallback.ops(store).map_err(damaged)? {
-                let to = owners(shard);
-                let op_ref = OpRef::of(&op, shard, ReplicaKind::Fallback);
+            for op in logged_ops(replica, store).map_err(damaged)? {
+                let (to, op_ref) = (owners(shard), OpRef::of(&op, shard, ReplicaKind::Fallback));
                 hints.extend(to.iter().map(|owner| (*owner, op_ref)));
-                bytes += fallback.owe(op_ref, to, None);
+                fallbacks.owe(op_ref, to, None);
             }
-            open.insert(shard, fallback);
         }
-        let (spent, seal_from) = (BTreeSet::new(), Instant(0));
-        Ok((Self { open, actor, spent, seal_from, seal_delay_ms: 0, shard_count, bytes }, hints))
+        Ok((fallbacks, hints))
     }
 
     pub(crate) fn replica(&self, shard: u16) -> Option<&Replica> {
@@ -181,10 +178,15 @@ impl Fallbacks {
     }
 
     /// Notes that an operation has to reach owners.
-    pub(crate) fn owe(&mut self, op_ref: OpRef, to: Vec<NodeId>, holder: Option<Holder>) {
-        if let Some(fallback) = self.open.get_mut(&op_ref.shard) {
-            self.bytes += fallback.owe(op_ref, to, holder);
-        }
+    pub(crate) fn owe(&mut self, op_ref: OpRef, mut to: Vec<NodeId>, holder: Option<Holder>) {
+        let Some(fallback) = self.open.get_mut(&op_ref.shard) else { return };
+        let owed = fallback.owed.entry(op_ref.dot).or_insert_with(|| {
+            self.bytes += u64::from(op_ref.size);
+            Owed { to: Vec::new(), held_by: Vec::new(), size: op_ref.size }
+        });
+        to.retain(|to| !owed.to.contains(to));
+        owed.to.extend(to);
+        owed.held_by.extend(holder);
     }
 
     /// Redirects operations held for former owners to the current ones. Returns the new hints.
@@ -240,40 +242,11 @@ impl Fallbacks {
     pub(crate) fn save(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         self.open.values_mut().try_for_each(|fallback| fallback.replica.save_state(store))
     }
-}
 
-impl Fallback {
-    /// Returns by how many bytes the undelivered operations have grown.
-    fn owe(&mut self, op_ref: OpRef, to: Vec<NodeId>, holder: Option<Holder>) -> u64 {
-        let size = op_ref.size;
-        if let Some(owed) = self.owed.get_mut(&op_ref.dot) {
-            owed.held_by.extend(holder);
-            let new = to.into_iter().filter(|to| !owed.to.contains(to)).collect::<Vec<_>>();
-            owed.to.extend(new);
-            return 0;
-        }
-        self.owed.insert(op_ref.dot, Owed { to, held_by: holder.into_iter().collect(), size });
-        u64::from(size)
-    }
-
-    /// Reads every operation back.
-    fn ops(&self, store: &mut dyn Store) -> Result<Vec<OwnedOp>, ReplicaError> {
-        let mut ops = Vec::new();
-        for (actor, counters) in self.replica.clock().iter() {
-            for counter in counters.spans().flat_map(|run| run.first..=run.last) {
-                ops.extend(self.replica.logged(store, Dot::new(actor, counter))?);
-            }
-        }
-        Ok(ops)
-    }
-}
-
-impl Fallbacks {
     /// The next own actor that has minted in a fallback replica and is not sealed.
     pub(crate) fn unsealed(&self, shard: u16) -> Option<Actor> {
         let Fallback { replica, sealed, .. } = self.open.get(&shard)?;
-        let is_own =
-            |actor: &Actor| actor.node() == self.actor.node() && is_fallback(actor.incarnation());
+        let is_own = |actor: &Actor| actor.node() == self.actor.node() && is_fallback_actor(*actor);
         replica
             .clock()
             .iter()
@@ -309,6 +282,17 @@ impl Fallbacks {
             fallback.sealed.insert(actor);
         }
     }
+}
+
+/// Reads every operation of a replica back from its log.
+fn logged_ops(replica: &Replica, store: &mut dyn Store) -> Result<Vec<OwnedOp>, ReplicaError> {
+    let mut ops = Vec::new();
+    for (actor, counters) in replica.clock().iter() {
+        for counter in counters.spans().flat_map(|run| run.first..=run.last) {
+            ops.extend(replica.logged(store, Dot::new(actor, counter))?);
+        }
+    }
+    Ok(ops)
 }
 
 /// Which replica here has a hint's operation.

@@ -8,8 +8,8 @@ use crate::cluster::levels::Owners;
 use crate::cluster::liveness::Liveness;
 use crate::cluster::membership::LOAD_KEY;
 use crate::cluster::roster;
-use crate::fallbacks::actor::is_fallback;
-use crate::fallbacks::late::is_late;
+use crate::fallbacks::actor::is_fallback_actor;
+use crate::fallbacks::late::is_late_actor;
 use crate::mutation::Mutation;
 
 impl Context {
@@ -104,7 +104,7 @@ impl Context {
         if self.is_mutated(Mutation::RetiredTooEarly) {
             return true;
         }
-        let is_past = !is_fallback(incarnation) && incarnation < self.incarnation_of(node);
-        is_past || is_late(incarnation) || self.has_member(node) && !self.is_member(node)
+        let is_past = !is_fallback_actor(actor) && incarnation < self.incarnation_of(node);
+        is_past || is_late_actor(actor) || self.has_member(node) && !self.is_member(node)
     }
 }

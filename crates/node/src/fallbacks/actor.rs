@@ -25,10 +25,5 @@ pub(crate) fn node_incarnation(actor: Actor) -> Incarnation {
 /// Returns whether an actor mints for a fallback replica, not for a node's own shards.
 #[must_use]
 pub const fn is_fallback_actor(actor: Actor) -> bool {
-    is_fallback(actor.incarnation())
-}
-
-/// Returns whether an incarnation is one of a fallback replica.
-pub(crate) const fn is_fallback(incarnation: Incarnation) -> bool {
-    incarnation.0 & FALLBACK_BIT != 0
+    actor.incarnation().0 & FALLBACK_BIT != 0
 }

@@ -9,7 +9,7 @@ use cells::Op;
 use replica::{Applied, Replica, ReplicaError};
 use storage::Store;
 
-use super::actor::is_fallback;
+use super::actor::is_fallback_actor;
 
 /// Set in the incarnations of late dots; a node's own incarnation never gets that high.
 const LATE_BIT: u32 = 1 << 30;
@@ -20,11 +20,7 @@ pub(crate) const LAST_INCARNATION: u32 = LATE_BIT - 1;
 /// Returns whether an actor is that of late dots, under which no node mints.
 #[must_use]
 pub const fn is_late_actor(actor: Actor) -> bool {
-    is_late(actor.incarnation())
-}
-
-pub(crate) const fn is_late(incarnation: Incarnation) -> bool {
-    !is_fallback(incarnation) && incarnation.0 & LATE_BIT != 0
+    !is_fallback_actor(actor) && actor.incarnation().0 & LATE_BIT != 0
 }
 
 /// Applies an operation under its late dot. If there is none, or that actor is retired too, this

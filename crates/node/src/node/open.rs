@@ -48,12 +48,11 @@ impl<S: Store + 'static> Node<S> {
             replicas.insert(shard, open_shard(&mut store, shard, me)?);
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
-        let fallback = replay(&mut replicas, &mut store, (me, config.shard_count), at)?;
+        let fallback = replay(&mut replicas, &mut store, me, config.shard_count, at)?;
         drop_journal(&mut store, 2 * config.shard_count, &fallback)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
-        let identity = (config.me, config.incarnation, config.shard_count);
-        let (fallbacks, left_over) = Fallbacks::open(identity, owners, &mut store, &fallback, at)?;
+        let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
         let peers = membership.others(config.me);
         let peers = peers.into_iter().map(|peer| (peer, Peer::default())).collect();
         let unstable = replicas.shards().collect();
@@ -136,7 +135,8 @@ fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, O
 fn replay(
     replicas: &mut ByShard<Replica>,
     store: &mut dyn Store,
-    (me, shard_count): (Actor, u16),
+    me: Actor,
+    shard_count: u16,
     now: Millis,
 ) -> Result<Vec<Entry>, OpenError> {
     let (mut part, mut fallback) = (Vec::new(), Vec::new());
