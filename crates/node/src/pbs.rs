@@ -181,10 +181,10 @@ impl Owners {
     fn write(&self, quorum: Quorum, rng: &mut fastrand::Rng) -> (Vec<u64>, u64) {
         let arrivals: Vec<u64> =
             (0..self.datacenters.len()).map(|owner| self.leg(0, owner, rng)).collect();
-        let mut said: Vec<u64> =
+        let mut responses: Vec<u64> =
             self.counted(quorum).map(|owner| arrivals[owner] + self.leg(0, owner, rng)).collect();
-        said.sort_unstable();
-        (arrivals, said[quorum.answers - 1])
+        responses.sort_unstable();
+        (arrivals, responses[quorum.answers - 1])
     }
 
     /// The owners that answer a read: when the response arrives, when the request did, and which.
@@ -194,16 +194,16 @@ impl Owners {
         quorum: Quorum,
         rng: &mut fastrand::Rng,
     ) -> Vec<(u64, u64, usize)> {
-        let mut said: Vec<(u64, u64, usize)> = self
+        let mut responses: Vec<(u64, u64, usize)> = self
             .counted(quorum)
             .map(|owner| {
                 let there = self.leg(reader, owner, rng);
                 (there + self.leg(reader, owner, rng), there, owner)
             })
             .collect();
-        said.sort_unstable();
-        said.truncate(quorum.answers);
-        said
+        responses.sort_unstable();
+        responses.truncate(quorum.answers);
+        responses
     }
 }
 

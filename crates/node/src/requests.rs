@@ -18,13 +18,13 @@ const EMPTY_MAX: usize = 64;
 #[derive(Debug)]
 pub(crate) struct ByRequest<T> {
     first: u64,
-    places: VecDeque<Option<Box<T>>>,
+    slots: VecDeque<Option<Box<T>>>,
     count: usize,
 }
 
 impl<T> Default for ByRequest<T> {
     fn default() -> Self {
-        Self { first: 0, places: VecDeque::new(), count: 0 }
+        Self { first: 0, slots: VecDeque::new(), count: 0 }
     }
 }
 
@@ -34,46 +34,46 @@ impl<T> ByRequest<T> {
     }
 
     pub(crate) fn get(&self, request: RequestId) -> Option<&T> {
-        self.places.get(self.index(request)?)?.as_deref()
+        self.slots.get(self.index(request)?)?.as_deref()
     }
 
     pub(crate) fn get_mut(&mut self, request: RequestId) -> Option<&mut T> {
         let index = self.index(request)?;
-        self.places.get_mut(index)?.as_deref_mut()
+        self.slots.get_mut(index)?.as_deref_mut()
     }
 
     /// Adds a value; its id must not be in use.
-    pub(crate) fn insert(&mut self, request: RequestId, thing: Box<T>) {
-        if self.places.is_empty() {
+    pub(crate) fn insert(&mut self, request: RequestId, value: Box<T>) {
+        if self.slots.is_empty() {
             self.first = request.0;
         }
         while request.0 < self.first {
-            self.places.push_front(None);
+            self.slots.push_front(None);
             self.first -= 1;
         }
         let index = self.index(request).expect("it is not before the first");
-        if self.places.len() <= index {
-            self.places.resize_with(index + 1, || None);
+        if self.slots.len() <= index {
+            self.slots.resize_with(index + 1, || None);
         }
-        let before = self.places[index].replace(thing);
+        let before = self.slots[index].replace(value);
         assert!(before.is_none(), "a number is given out once");
         self.count += 1;
     }
 
     pub(crate) fn remove(&mut self, request: RequestId) -> Option<Box<T>> {
         let index = self.index(request)?;
-        let thing = self.places.get_mut(index)?.take()?;
+        let value = self.slots.get_mut(index)?.take()?;
         self.count -= 1;
-        while self.places.pop_front_if(|index| index.is_none()).is_some() {
+        while self.slots.pop_front_if(|index| index.is_none()).is_some() {
             self.first += 1;
         }
-        Some(thing)
+        Some(value)
     }
 
     /// All of them, the oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (RequestId, &T)> {
-        let places = (self.first..).zip(&self.places);
-        places.filter_map(|(number, index)| Some((RequestId(number), index.as_deref()?)))
+        let slots = (self.first..).zip(&self.slots);
+        slots.filter_map(|(number, index)| Some((RequestId(number), index.as_deref()?)))
     }
 
     fn index(&self, request: RequestId) -> Option<usize> {

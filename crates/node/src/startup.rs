@@ -116,9 +116,9 @@ impl Startup {
             return Vec::new();
         }
         let unheard = self.unheard(cx);
-        let is_told = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
+        let is_answered = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
         let is_due = cx.now >= self.next_ask;
-        if !(is_told || is_due && self.asks_left == 0) {
+        if !(is_answered || is_due && self.asks_left == 0) {
             if is_due {
                 self.next_ask = cx.now.plus(ASK_EVERY_MS);
                 self.asks_left -= 1;

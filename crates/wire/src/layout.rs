@@ -9,7 +9,7 @@ mod clock;
 mod exchange;
 mod message;
 mod operation;
-mod plain;
+mod primitives;
 mod reader;
 mod snapshot;
 mod walk;

@@ -92,8 +92,8 @@ pub(super) fn shards_changed(cx: &mut Context) {
     let bootstrapping = &cx.transfers.bootstrapping;
     let given_up = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     let given_up = given_up.filter(|shard| !left.contains_key(shard));
-    let whole = given_up.filter(|shard| !bootstrapping.contains_key(shard));
-    cx.transfers.left_complete.extend(whole);
+    let complete = given_up.filter(|shard| !bootstrapping.contains_key(shard));
+    cx.transfers.left_complete.extend(complete);
     let gained = owned.iter().copied();
     let gained: Vec<u16> =
         gained.filter(|shard| !cx.replicas.contains(*shard) || left.contains_key(shard)).collect();
@@ -108,7 +108,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
     begin_bootstrap(cx, gained);
     cx.transfers.bootstrapping.retain(|shard, _| owned.contains(shard));
     for (shard, bootstrapping) in &mut cx.transfers.bootstrapping {
-        bootstrapping.heard.clear();
+        bootstrapping.reports.clear();
         cx.transfers.given_up.remove(shard);
         bootstrapping.was_complete |= cx.transfers.left_complete.remove(shard);
     }
@@ -126,7 +126,7 @@ pub(super) fn forget_old_answers(cx: &mut Context) {
         cx.peers.keys().map(|node| (*node, cx.incarnation_of(*node))).collect();
     let oldest = cx.now.minus(cx.rounds_ms(ABSENCE_ROUNDS));
     for bootstrapping in cx.transfers.bootstrapping.values_mut() {
-        bootstrapping.heard.retain(|node, heard| {
+        bootstrapping.reports.retain(|node, heard| {
             heard.at >= oldest
                 && incarnations
                     .get(node)
@@ -138,12 +138,12 @@ pub(super) fn forget_old_answers(cx: &mut Context) {
 /// Ends the bootstrap of the shards that are now complete.
 pub(super) fn finish_bootstrap(cx: &mut Context) {
     let shards = cx.transfers.bootstrapping.keys().copied();
-    let whole: Vec<u16> = shards.filter(|shard| is_bootstrapped(cx, *shard)).collect();
-    for shard in &whole {
+    let complete: Vec<u16> = shards.filter(|shard| is_bootstrapped(cx, *shard)).collect();
+    for shard in &complete {
         cx.transfers.bootstrapping.remove(shard);
     }
     // Save it, or the next incarnation must prove it again, perhaps after the sources are lost.
-    cx.membership.is_unsaved |= !whole.is_empty() && cx.transfers.bootstrapping.is_empty();
+    cx.membership.is_unsaved |= !complete.is_empty() && cx.transfers.bootstrapping.is_empty();
 }
 
 /// Whether the replica has everything that the previous owners reported under the current view.
@@ -158,13 +158,13 @@ fn is_bootstrapped(cx: &Context, shard: u16) -> bool {
     };
     let mut sources = sources(cx, shard);
     let me = cx.config.me;
-    let reported = bootstrapping.heard.values().filter_map(|heard| heard.clock.as_ref());
+    let reported = bootstrapping.reports.values().filter_map(|heard| heard.clock.as_ref());
     let is_new = replica.clock().is_empty() && reported.clone().all(Clock::is_empty);
     // In a new cluster all replicas are empty, so this node is as good a source as any.
     if (bootstrapping.was_complete || is_new) && cx.topology.earlier_owners(shard).contains(&me) {
         sources.push(me);
     }
-    let is_responsive = |node: &NodeId| *node == me || bootstrapping.heard.contains_key(node);
+    let is_responsive = |node: &NodeId| *node == me || bootstrapping.reports.contains_key(node);
     let heard: Vec<NodeId> = sources.iter().copied().filter(is_responsive).collect();
     let mut missing = sources.iter().filter(|node| !is_responsive(node));
     let are_enough = missing.clone().next().is_none()
@@ -253,7 +253,7 @@ fn may_drop(cx: &Context, shard: u16) -> bool {
 /// Whether a node has been down for so long that it is skipped.
 pub(super) fn is_long_absent(cx: &Context, node: NodeId) -> bool {
     let since = cx.peers.get(&node).and_then(|peer| peer.absent_since);
-    since.is_some_and(|since| cx.now.minus(since.0).0 >= cx.rounds_ms(ABSENCE_ROUNDS))
+    since.is_some_and(|since| cx.now.since(since) >= cx.rounds_ms(ABSENCE_ROUNDS))
 }
 
 pub(super) fn note_absences(cx: &mut Context) {

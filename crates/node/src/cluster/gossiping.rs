@@ -29,17 +29,17 @@ pub(super) struct Published {
     pub(super) view: ViewHash,
     roster: RosterHash,
     /// Whether all its shards are bootstrapped.
-    pub(super) is_whole: bool,
+    pub(super) is_bootstrapped: bool,
     /// Whether it holds operations of past incarnations for other owners.
     keeps_retired_ops: bool,
     /// Whether it knows that no node serves reads under an earlier view.
     pub(super) is_stable: bool,
 }
 
-coded_struct!(Published { view, roster, is_whole, keeps_retired_ops, is_stable });
+coded_struct!(Published { view, roster, is_bootstrapped, keeps_retired_ops, is_stable });
 
 /// The membership state to save for the next incarnation.
-pub(crate) fn known(cx: &Context) -> SavedMembership {
+pub(crate) fn saved_membership(cx: &Context) -> SavedMembership {
     SavedMembership {
         roster: cx.membership.roster.clone(),
         base: cx.membership.base.clone(),
@@ -88,7 +88,7 @@ fn publish_view(cx: &mut Context) {
     let published = Published {
         view: cx.membership.view_hash,
         roster: cx.membership.roster_hash,
-        is_whole: cx.transfers.is_whole(),
+        is_bootstrapped: cx.transfers.is_bootstrapped(),
         keeps_retired_ops: keeps_retired_ops(cx),
         is_stable: is_stable(cx),
     };
@@ -128,7 +128,7 @@ fn is_stable(cx: &Context) -> bool {
 
 /// Whether every reachable member has adopted this node's view, or the wait has timed out.
 pub(super) fn is_view_settled(cx: &Context, now: Instant) -> bool {
-    let age = now.minus(cx.membership.since.0).0;
+    let age = now.since(cx.membership.since);
     if age >= cx.rounds_ms(SETTLE_ROUNDS) || cx.is_mutated(Mutation::ViewSettledEarly) {
         return true;
     }

@@ -24,7 +24,7 @@ pub(crate) const SHARDS_PER_REQUEST: usize = 256;
 /// round, so that a new cluster serves reads as soon as its founders have met.
 pub(crate) fn request_reports_from(cx: &mut Context, peer: NodeId) {
     let unheard = cx.transfers.bootstrapping.iter();
-    let unheard = unheard.filter(|(_, bootstrapping)| !bootstrapping.heard.contains_key(&peer));
+    let unheard = unheard.filter(|(_, bootstrapping)| !bootstrapping.reports.contains_key(&peer));
     let wanted = unheard.filter(|(shard, _)| sources(cx, **shard).contains(&peer));
     let wanted: Vec<ShardId> = wanted.map(|(shard, _)| ShardId(*shard)).collect();
     for shards in wanted.chunks(SHARDS_PER_REQUEST) {
@@ -52,7 +52,7 @@ pub(crate) fn on_reports_request(
         return;
     }
     let report = |shard: &ShardId| {
-        let held = cx.replicas.get(shard.0);
+        let replica = cx.replicas.get(shard.0);
         let status = match cx.health(shard.0) {
             None => ReplicaStatus::Absent,
             Some(ReplicaHealth::Healthy) => ReplicaStatus::Ready,
@@ -62,8 +62,8 @@ pub(crate) fn on_reports_request(
         ShardReport {
             shard: *shard,
             status,
-            clock: held.map(Replica::whole_clock).unwrap_or_default(),
-            element_count: held.map_or(0, |replica| replica.summary().element_count),
+            clock: replica.map(Replica::whole_clock).unwrap_or_default(),
+            element_count: replica.map_or(0, |replica| replica.summary().element_count),
         }
     };
     let reports = shards.iter().take(SHARDS_PER_REQUEST).map(report).collect();
@@ -86,7 +86,7 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
             bootstrapping.element_count = bootstrapping.element_count.max(element_count);
             let clock = (status != ReplicaStatus::Absent).then_some(clock);
             // Keep the first report, or continuing writes would keep moving the target.
-            bootstrapping.heard.entry(from).or_insert(SourceReport {
+            bootstrapping.reports.entry(from).or_insert(SourceReport {
                 incarnation,
                 at: cx.now,
                 clock,
@@ -115,7 +115,7 @@ pub(crate) fn move_shards(cx: &mut Context) {
     let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
     for (shard, bootstrapping) in &cx.transfers.bootstrapping {
         let sources = sources(cx, *shard).into_iter();
-        for node in sources.filter(|node| !bootstrapping.heard.contains_key(node)) {
+        for node in sources.filter(|node| !bootstrapping.reports.contains_key(node)) {
             questions.entry(node).or_default().push(ShardId(*shard));
         }
     }

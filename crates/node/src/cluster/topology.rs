@@ -18,7 +18,7 @@ use crate::config::Config;
 use earlier::{Earlier, ViewAcks, is_over};
 
 /// The most earlier views kept, more than should ever be unsettled; beyond it the oldest stay.
-const BEFORE_COUNT_MAX: usize = 16;
+const EARLIER_COUNT_MAX: usize = 16;
 
 /// The owners of every shard, seen from this node.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Topology {
     copies: u8,
     present: Transition,
     /// Earlier views that other nodes may still use.
-    before: Vec<Earlier>,
+    earlier: Vec<Earlier>,
     /// Long-absent nodes, which writes wait for only if they could form a quorum.
     long_absent: BTreeSet<NodeId>,
     /// The placement under which every owner was last bootstrapped.
@@ -75,7 +75,7 @@ impl Topology {
             shards,
             copies,
             present,
-            before: Vec::new(),
+            earlier: Vec::new(),
             long_absent: BTreeSet::new(),
             gainers: BTreeSet::new(),
             datacenters: BTreeMap::new(),
@@ -93,14 +93,14 @@ impl Topology {
     pub(crate) fn adopt_view(&mut self, view: &View) -> Result<(), String> {
         let next = self.transition(view)?;
         let last = std::mem::replace(&mut self.present, next);
-        self.keep_before(last, view);
+        self.keep_earlier(last, view);
         Ok(())
     }
 
     /// Also counts the owners in an earlier view, which some nodes may still use.
     pub(crate) fn add_earlier_view(&mut self, earlier: &View, view: &View) -> Result<(), String> {
         let earlier = self.transition(earlier)?;
-        self.keep_before(earlier, view);
+        self.keep_earlier(earlier, view);
         Ok(())
     }
 
@@ -109,8 +109,8 @@ impl Topology {
     /// as they may still serve reads.
     pub(crate) fn settle(&mut self, view: &View, heard: ViewAcks) -> Change {
         let change = self.change_when_settled();
-        let mut has_changed = !self.before.is_empty() && self.long_absent != heard.long_absent;
-        for earlier in &mut self.before {
+        let mut has_changed = !self.earlier.is_empty() && self.long_absent != heard.long_absent;
+        for earlier in &mut self.earlier {
             has_changed |= earlier.note(&heard.adopted);
         }
         self.long_absent = heard.long_absent;
@@ -123,8 +123,8 @@ impl Topology {
     /// Drops all earlier views. Returns whether that made a difference.
     pub(crate) fn forget_earlier(&mut self, view: &View) -> Change {
         let change = self.change_when_settled();
-        if !self.before.is_empty() {
-            self.before.clear();
+        if !self.earlier.is_empty() {
+            self.earlier.clear();
             self.fill(view);
         }
         change
@@ -132,7 +132,7 @@ impl Topology {
 
     /// Whether settling may change the owners, because an earlier view is still unsettled.
     fn change_when_settled(&self) -> Change {
-        match self.before.iter().any(|earlier| !earlier.is_settled) {
+        match self.earlier.iter().any(|earlier| !earlier.is_settled) {
             true => Change::Changed,
             false => Change::Nothing,
         }
@@ -146,7 +146,7 @@ impl Topology {
 
     /// Whether no earlier view can serve reads any more.
     pub(crate) const fn is_settled(&self) -> bool {
-        self.before.is_empty()
+        self.earlier.is_empty()
     }
 
     /// Returns the change that a view would bring about from what is owned today.
@@ -280,9 +280,9 @@ impl Topology {
         self.rows.get(usize::from(shard)).unwrap_or(&self.nowhere)
     }
 
-    fn keep_before(&mut self, last: Transition, view: &View) {
-        if self.before.len() < BEFORE_COUNT_MAX {
-            self.before.push(Earlier::new(last));
+    fn keep_earlier(&mut self, last: Transition, view: &View) {
+        if self.earlier.len() < EARLIER_COUNT_MAX {
+            self.earlier.push(Earlier::new(last));
         }
         self.fill(view);
     }
@@ -311,12 +311,12 @@ impl Topology {
                 status: OwnerStatus::Current,
             }
         };
-        let mut are_of_use = vec![false; self.before.len()];
-        let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_of_use));
+        let mut are_needed = vec![false; self.earlier.len()];
+        let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_needed));
         self.rows = rows.collect();
         self.rank_candidates();
-        let mut are_of_use = are_of_use.into_iter();
-        self.before.retain(|_| are_of_use.next() == Some(true));
+        let mut are_needed = are_needed.into_iter();
+        self.earlier.retain(|_| are_needed.next() == Some(true));
     }
 
     /// Orders the owners of each shard by preference as primary. Where all shards have the same
@@ -340,7 +340,7 @@ impl Topology {
         &self,
         shard: u16,
         owner: impl Fn(NodeId) -> Owner + Copy,
-        are_of_use: &mut [bool],
+        are_needed: &mut [bool],
     ) -> Row {
         let tables = |one: &Transition| {
             [&one.old, &one.new].map(|table| {
@@ -354,18 +354,18 @@ impl Topology {
         let mut sets = vec![Owners::from(&now[..])];
         add(&mut sets, after);
         // Of two views with the same owners the later one counts: fewer have moved on from it.
-        for (earlier, is_of_use) in self.before.iter().zip(are_of_use).rev() {
+        for (earlier, is_needed) in self.earlier.iter().zip(are_needed).rev() {
             for mut owners in tables(&earlier.transition) {
                 if !earlier.is_settled {
                     everyone.extend(nodes_in(&owners));
                     add(&mut sets, owners);
-                    *is_of_use = true;
+                    *is_needed = true;
                     continue;
                 }
                 for owner in &mut owners {
                     owner.status = earlier.status(owner.node);
                 }
-                *is_of_use |= !is_over(&owners, &now, &self.long_absent) && add(&mut sets, owners);
+                *is_needed |= !is_over(&owners, &now, &self.long_absent) && add(&mut sets, owners);
             }
         }
         everyone.sort_unstable();

@@ -32,7 +32,7 @@ impl Transfers {
     }
 
     /// Whether every owned shard is bootstrapped, and startup is confirmed.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_bootstrapped(&self) -> bool {
         self.bootstrapping.is_empty() && !self.is_unconfirmed
     }
 
@@ -62,7 +62,7 @@ impl Transfers {
 
     /// Forgets the reports of an unreachable node: it may come back with less data.
     pub(crate) fn doubt(&mut self, node: NodeId) {
-        self.leaving.values_mut().for_each(|heard| drop(heard.remove(&node)));
+        self.leaving.values_mut().for_each(|reports| drop(reports.remove(&node)));
     }
 
     /// What a later incarnation would have to fetch.
@@ -80,7 +80,7 @@ impl Transfers {
 #[derive(Debug, Default)]
 pub(super) struct Bootstrap {
     /// Each source's report under the current view.
-    pub(super) heard: BTreeMap<NodeId, SourceReport>,
+    pub(super) reports: BTreeMap<NodeId, SourceReport>,
     /// This node had a complete replica before, so it counts as a source itself.
     pub(super) was_complete: bool,
     /// By actor, the last operation that was missing when one that supersedes it was applied, and

@@ -89,8 +89,8 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
 /// cluster that it does not know: its disk was lost, and it has founded a separate cluster.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
     let incarnation = roster::incarnation_of(theirs, cx.config.me);
-    let lived = Actor::new(cx.config.me, incarnation);
-    let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(lived).is_some());
+    let actor = Actor::new(cx.config.me, incarnation);
+    let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(actor).is_some());
     let is_unknown =
         |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
     incarnation > Incarnation(0)
@@ -230,7 +230,7 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnreachableOwnerDropped) {
         return cx.topology.forget_earlier(view);
     }
-    let is_late = cx.now.minus(cx.membership.since.0).0 >= cx.rounds_ms(SETTLE_ROUNDS);
+    let is_late = cx.now.since(cx.membership.since) >= cx.rounds_ms(SETTLE_ROUNDS);
     let mut heard = ViewAcks::default();
     for member in view.members() {
         let node = member.id;
@@ -252,12 +252,12 @@ fn is_join_unannounced(cx: &Context) -> bool {
 /// Whether this node and every node that gains shards have bootstrapped.
 fn gainers_are_complete(cx: &Context) -> bool {
     let mine = cx.membership.view_hash;
-    let is_whole = |node: &NodeId| match *node == cx.config.me {
-        true => cx.transfers.is_whole(),
-        false => published(cx, *node).is_some_and(|one| one.is_whole && one.view == mine),
+    let is_bootstrapped = |node: &NodeId| match *node == cx.config.me {
+        true => cx.transfers.is_bootstrapped(),
+        false => published(cx, *node).is_some_and(|one| one.is_bootstrapped && one.view == mine),
     };
-    let is_rest_whole = cx.is_mutated(Mutation::ServedBeforeReady);
-    is_rest_whole || cx.topology.gainers().iter().chain([&cx.config.me]).all(is_whole)
+    let is_mutated = cx.is_mutated(Mutation::ServedBeforeReady);
+    is_mutated || cx.topology.gainers().iter().chain([&cx.config.me]).all(is_bootstrapped)
 }
 
 /// A known-wrong rule: see [`Mutation::DetectorRemoves`].

@@ -16,7 +16,7 @@ use crate::context::Context;
 
 /// Keys that are removed in one turn, and the pause before the next ones.
 const KEYS_PER_TURN: usize = 48;
-const REST_MS: u64 = 4;
+const PAUSE_MS: u64 = 4;
 
 /// The most shards that are looked at in one turn.
 const SHARDS_PER_TURN: usize = 32;
@@ -46,7 +46,7 @@ impl Expiry {
             self.due = cx.next_round;
             return;
         }
-        self.due = cx.now.plus(REST_MS);
+        self.due = cx.now.plus(PAUSE_MS);
         let mut left = KEYS_PER_TURN;
         for _ in 0..SHARDS_PER_TURN {
             let Expiry { shard, column, .. } = self;

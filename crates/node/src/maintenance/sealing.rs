@@ -108,7 +108,7 @@ impl SealingRounds {
             let owners = cx.topology.owners(*shard);
             let before_me = owners.iter().filter(|owner| owner.node < cx.config.me).count();
             let rounds = OWNER_TIMEOUT_ROUNDS + before_me as u64;
-            cx.now.0.saturating_sub(since.0) >= rounds * round_ms(cx)
+            cx.now.since(*since) >= rounds * round_ms(cx)
         };
         let late = self.frozen.iter().filter(is_late);
         let late: Vec<(u16, Actor)> = late.map(|(at, _)| *at).collect();

@@ -50,7 +50,7 @@ impl BackgroundTask {
     /// Estimates when it ends, from its rate so far; `None` before any progress.
     #[must_use]
     pub const fn ends_at(&self, now: Instant) -> Option<Instant> {
-        let took_ms = now.0.saturating_sub(self.began.0);
+        let took_ms = now.since(self.began);
         match (self.ended, self.left.saturating_mul(took_ms).checked_div(self.done())) {
             (Some(ended), _) => Some(ended),
             (None, Some(left_ms)) => Some(now.plus(left_ms)),
@@ -94,7 +94,7 @@ impl BackgroundTasks {
             self.open.insert((kind, peer), task);
         }
         for task in before.into_values() {
-            if now.0.saturating_sub(task.began.0) > ROUNDS_MIN * round_ms {
+            if now.since(task.began) > ROUNDS_MIN * round_ms {
                 self.ended.push_back(BackgroundTask { ended: Some(now), left: 0, ..task });
             }
         }

@@ -6,7 +6,7 @@ use crate::context::Context;
 
 /// Cells that are summed in one turn, and the pause before the next ones.
 const CELLS_PER_TURN: usize = 2_048;
-const REST_MS: u64 = 4;
+const PAUSE_MS: u64 = 4;
 
 /// The next tree to resize, and when.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ impl Trees {
                 from = shard + 1;
                 continue;
             }
-            *self = Trees { due: cx.now.plus(REST_MS), shard };
+            *self = Trees { due: cx.now.plus(PAUSE_MS), shard };
             return;
         }
         *self = Trees { due: cx.next_round, shard: 0 };

@@ -15,7 +15,7 @@ use crate::event::KeyOf;
 use crate::primaries::Primaries;
 
 /// The pause between two ranges.
-const REST_MS: u64 = 10;
+const PAUSE_MS: u64 = 10;
 
 /// The streams that may have rows to reclaim.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl TrimmedStreams {
             let is_more = leaves_trimmed(&draft);
             if mint_unawaited(cx, shard, key, draft) > 0 && is_more {
                 self.insert((keyspace, key.key.to_vec()));
-                self.due = cx.now.plus(REST_MS);
+                self.due = cx.now.plus(PAUSE_MS);
             }
         }
     }

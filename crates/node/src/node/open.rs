@@ -9,7 +9,7 @@ use storage::{ByShard, Entry, Store};
 use super::Node;
 use crate::anti_entropy::AntiEntropy;
 use crate::cluster::bootstrap::resume_transfers;
-use crate::cluster::gossiping::known;
+use crate::cluster::gossiping::saved_membership;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::roster::SavedMembership;
@@ -109,7 +109,7 @@ impl Node<dyn Store> {
         for replica in self.cx.replicas.iter_mut().map(|(_, replica)| replica) {
             replica.save_state(&mut self.cx.store)?;
         }
-        known(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;
+        saved_membership(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;
         if self.cx.is_mutated(Mutation::FallbacksForgotten) {
             return Ok(());
         }

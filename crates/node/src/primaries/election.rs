@@ -131,10 +131,10 @@ impl Primaries {
                 continue;
             }
             let Some(state) = self.state_mut(shard) else { continue };
-            let is_own_idea =
+            let has_stepped_down =
                 state.term.node == me && matches!(state.role, Role::Owner | Role::Candidate { .. });
             let is_free = state.term.node == from
-                || is_own_idea
+                || has_stepped_down
                 || state.free_from(sure_from) <= cx.now
                 // Matters only under `Mutation::VotesForgotten`.
                 || state.term.count == 0;

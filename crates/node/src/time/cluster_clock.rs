@@ -147,7 +147,7 @@ pub(crate) struct ClusterClock {
     kept: Option<SavedTime>,
     /// When the others' clocks are read again.
     pub(crate) next_reading: Instant,
-    /// The standing that was last reported in a notice.
+    /// The agreement that was last reported in a notice.
     pub(crate) reported: ClockAgreement,
 }
 
@@ -249,15 +249,15 @@ impl ClusterClock {
         if signed(reading.error_ms) > ERROR_MS_MAX {
             return;
         }
-        let is_kept = self.readings.get(&peer).is_some_and(|held| {
+        let is_kept = self.readings.get(&peer).is_some_and(|previous| {
             let is_same = |one: i64, other: i64| {
-                one.abs_diff(other) <= held.error_ms + reading.error_ms + DRIFT_MS
+                one.abs_diff(other) <= previous.error_ms + reading.error_ms + DRIFT_MS
             };
-            held.error_ms < reading.error_ms
-                && held.trust == reading.trust
-                && reading.at.since(held.at) <= KNOWN_MS / 2
-                && is_same(held.time, reading.time)
-                && is_same(held.wall, reading.wall)
+            previous.error_ms < reading.error_ms
+                && previous.trust == reading.trust
+                && reading.at.since(previous.at) <= KNOWN_MS / 2
+                && is_same(previous.time, reading.time)
+                && is_same(previous.wall, reading.wall)
         });
         if !is_kept {
             self.readings.insert(peer, reading);
@@ -291,7 +291,7 @@ impl ClusterClock {
         // Differences within the measurement error are ignored.
         let errors = known.iter().map(|reading| signed(reading.error_ms));
         self.slack_ms = errors.max().unwrap_or(0);
-        let moved_ms = self.follow_peers(span_ms, &known, (others.len() + 1, majority));
+        let moved_ms = self.follow_peers(span_ms, &known, others.len() + 1, majority);
         self.follow_calendar(now, span_ms, &known, majority).or(moved_ms)
     }
 
@@ -300,7 +300,8 @@ impl ClusterClock {
         &mut self,
         span_ms: i64,
         known: &[Reading],
-        (member_count, majority): (usize, usize),
+        member_count: usize,
+        majority: usize,
     ) -> Option<i64> {
         let own = (self.trust, self.time);
         let all = known.iter().map(|reading| (reading.trust, reading.time)).chain([own]);
@@ -351,9 +352,9 @@ impl ClusterClock {
         let walls: Vec<i64> = known.iter().map(|reading| reading.wall).chain([self.wall]).collect();
         let group = largest_group(&walls);
         if group.len() < majority {
-            let is_told = walls.len() >= majority;
+            let has_enough = walls.len() >= majority;
             self.agreement =
-                if is_told { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
+                if has_enough { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
             return None;
         }
         self.calendar = median(&group);

@@ -83,7 +83,7 @@ impl<'a> BodyReader<'a, '_> {
     }
 
     /// Reads an address that carries no number.
-    pub(super) fn plain_cell(&mut self) -> Result<CellAddress<'a>, DecodeError> {
+    pub(super) fn unmarked_cell(&mut self) -> Result<CellAddress<'a>, DecodeError> {
         match self.cell()? {
             (0, cell) => Ok(cell),
             _ => Err(DecodeError::Unknown("mark of a cell")),
@@ -99,7 +99,7 @@ impl Layout for OwnedCellAddress {
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        reader.plain_cell().map(Self::from)
+        reader.unmarked_cell().map(Self::from)
     }
 }
 
@@ -108,10 +108,10 @@ impl Layout for Dot {
     const SIZE_MIN: usize = 2;
 
     fn write(&self, writer: &mut BodyWriter<'_>) {
-        writer.mention(*self);
+        writer.dot(*self);
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        reader.mention()
+        reader.dot()
     }
 }

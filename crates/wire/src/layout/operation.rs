@@ -90,7 +90,7 @@ impl<'a> BodyReader<'a, '_> {
         let count = usize::try_from(count).map_err(|_| DecodeError::Truncated)?;
         removed.reserve(self.checked_count(count, Dot::SIZE_MIN)?);
         for _ in 0..count {
-            removed.push(self.mention()?);
+            removed.push(self.dot()?);
         }
         if removed.contains(&own) {
             return Err(DecodeError::Inconsistent("operation that supersedes itself"));
@@ -119,7 +119,7 @@ impl Layout for OwnedOp {
     }
 
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
-        let cell = reader.plain_cell()?;
+        let cell = reader.unmarked_cell()?;
         let mut removed = Dots::new();
         let (Stamp { dot, time }, body) = reader.member(cell, &mut removed)?;
         Ok(Self { dot, time, cell: cell.into(), removed, body: owned(body) })

@@ -7,7 +7,7 @@ use causality::{Actor, Dot, Millis};
 use codec::{DecodeError, Reader};
 
 use super::actors::{Actors, Slot};
-use super::plain::{hybrid_time, read_logical};
+use super::primitives::{hybrid_time, read_logical};
 use super::writer::{Stamp, stamp_bits};
 use super::{COUNTER_MAX, DeltaBase, Layout, unzigzag};
 
@@ -53,8 +53,8 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         size_min: usize,
     ) -> Result<usize, DecodeError> {
         assert!(0 < size_min, "every item takes bytes");
-        let is_held = count <= self.bytes.rest().len() / size_min;
-        if is_held { Ok(count) } else { Err(DecodeError::Truncated) }
+        let fits = count <= self.bytes.rest().len() / size_min;
+        if fits { Ok(count) } else { Err(DecodeError::Truncated) }
     }
 
     pub(super) fn actor(&mut self) -> Result<(Actor, Slot), DecodeError> {
@@ -65,7 +65,7 @@ impl<'a, 'l> BodyReader<'a, 'l> {
     }
 
     /// Reads a dot without a time.
-    pub(super) fn mention(&mut self) -> Result<Dot, DecodeError> {
+    pub(super) fn dot(&mut self) -> Result<Dot, DecodeError> {
         let (actor, slot) = self.actor()?;
         Ok(Dot { actor, counter: self.counter(slot)? })
     }

@@ -8,7 +8,7 @@ use causality::{Actor, Dot, HybridTime, Millis};
 use codec::{put_slice, put_varint};
 
 use super::actors::{ActorsByName, Slot};
-use super::plain::logical;
+use super::primitives::logical;
 use super::{COUNTER_MAX, DeltaBase, Layout, zigzag};
 
 /// Appends one body.
@@ -89,7 +89,7 @@ impl<'a> BodyWriter<'a> {
     }
 
     /// Writes a dot without a time. Its counter is relative to its actor's last stamp.
-    pub(super) fn mention(&mut self, dot: Dot) {
+    pub(super) fn dot(&mut self, dot: Dot) {
         let slot = self.actor(dot.actor);
         self.counter(dot.counter, self.actors.list().base(slot));
     }

@@ -101,7 +101,7 @@ impl Repair {
         if self.ended.is_some() || self.shards_done == 0 {
             return self.ended;
         }
-        let took_ms = now.0.saturating_sub(self.began.0);
+        let took_ms = now.since(self.began);
         let left = self.shards_total.saturating_sub(self.shards_done);
         Some(now.plus(took_ms.saturating_mul(left) / self.shards_done))
     }

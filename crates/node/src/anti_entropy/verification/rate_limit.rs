@@ -30,7 +30,7 @@ pub(super) struct RateLimit {
 impl RateLimit {
     /// Adds credit for the elapsed time, less if many clients are `waiting`.
     pub(super) fn refill(&mut self, now: Instant, config: &VerificationConfig, waiting: usize) {
-        let passed_ms = self.at.map_or(1_000, |at| now.0.saturating_sub(at.0)).min(1_000);
+        let passed_ms = self.at.map_or(1_000, |at| now.since(at)).min(1_000);
         self.at = Some(now);
         self.slowdown = (1 + waiting / CALLS_PER_STEP) as u64;
         self.slowdown = self.slowdown.min(SLOWDOWN_MAX);

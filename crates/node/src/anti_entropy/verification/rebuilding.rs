@@ -47,7 +47,7 @@ pub enum AcceptError {
 /// The damaged local shards, and the other owners' reports on them.
 #[derive(Debug, Default)]
 pub(super) struct Rebuilding {
-    heard: BTreeMap<u16, BTreeMap<NodeId, (ReplicaStatus, Clock)>>,
+    reports: BTreeMap<u16, BTreeMap<NodeId, (ReplicaStatus, Clock)>>,
     /// Shards with a row that could not be read or decoded.
     suspects: BTreeSet<u16>,
     /// When each suspect shard was last scrubbed.
@@ -70,7 +70,7 @@ impl Verification {
     /// Scrubs one suspect shard per round, skipping those scrubbed recently.
     fn read_suspect(&mut self, cx: &mut Context) {
         let rebuilding = &mut self.rebuilding;
-        rebuilding.read.retain(|_, at| cx.now.0.saturating_sub(at.0) < READ_PAUSE_MS);
+        rebuilding.read.retain(|_, at| cx.now.since(*at) < READ_PAUSE_MS);
         let read = &rebuilding.read;
         let next = rebuilding.suspects.iter().copied().find(|shard| !read.contains_key(shard));
         if let Some(shard) = next {
@@ -84,14 +84,14 @@ impl Verification {
     pub(crate) fn rebuild_damaged(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
         self.read_suspect(cx);
         let damaged = cx.quarantined_shards();
-        self.rebuilding.heard.retain(|shard, _| damaged.contains(shard));
+        self.rebuilding.reports.retain(|shard, _| damaged.contains(shard));
         let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for shard in damaged {
             if self.may_rebuild(cx, shard) {
                 self.rebuild(cx, snapshot_syncs, shard);
                 continue;
             }
-            self.rebuilding.heard.entry(shard).or_default();
+            self.rebuilding.reports.entry(shard).or_default();
             for owner in cx.topology.other_owners(shard) {
                 questions.entry(owner).or_default().push(ShardId(shard));
             }
@@ -110,8 +110,8 @@ impl Verification {
             return;
         }
         for ShardReport { shard, status, clock, .. } in reports {
-            if let Some(heard) = self.rebuilding.heard.get_mut(&shard.0) {
-                heard.insert(from, (*status, clock.clone()));
+            if let Some(of_shard) = self.rebuilding.reports.get_mut(&shard.0) {
+                of_shard.insert(from, (*status, clock.clone()));
             }
         }
     }
@@ -139,8 +139,8 @@ impl Verification {
             *status == ReplicaStatus::Ready
                 && (clock.covers(&here) || cx.is_mutated(Mutation::EmptiedWithoutCopy))
         };
-        let heard = self.rebuilding.heard.get(&shard);
-        heard.is_some_and(|heard| heard.values().any(has_all))
+        let reports = self.rebuilding.reports.get(&shard);
+        reports.is_some_and(|reports| reports.values().any(has_all))
     }
 
     fn rebuild(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs, shard: u16) {
@@ -154,7 +154,7 @@ impl Verification {
         if replica.empty(&mut cx.store).is_err() {
             return;
         }
-        self.rebuilding.heard.remove(&shard);
+        self.rebuilding.reports.remove(&shard);
         self.counts.rebuilt += 1;
         self.notify(Notice::Emptied { shard });
         snapshot_syncs.forget(shard);
