@@ -66,6 +66,7 @@ pub fn read_clock(reader: &mut Reader<'_>) -> Result<Clock, DecodeError> {
 
 coded_struct!(Millis { 0 });
 coded_struct!(NodeId { 0 });
+coded_struct!(crate::Incarnation { 0 });
 
 impl Coded for Actor {
     #[inline]

@@ -100,6 +100,22 @@ macro_rules! read_field {
     };
 }
 
+/// Lays newtypes of a `u64` out as 8 bytes, little-endian: hashes are seldom small.
+#[macro_export]
+macro_rules! coded_fixed {
+    ($($name:ty),+) => {$(
+        impl $crate::Coded for $name {
+            fn put(&self, out: &mut Vec<u8>) {
+                out.extend_from_slice(&self.0.to_le_bytes());
+            }
+
+            fn read(reader: &mut $crate::Reader<'_>) -> Result<Self, $crate::DecodeError> {
+                reader.u64().map(Self)
+            }
+        }
+    )+};
+}
+
 macro_rules! varints {
     ($($number:ty),+) => {$(
         impl Coded for $number {

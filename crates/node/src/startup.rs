@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use api::{Call, CallError, Outcome};
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
-use wire::{ControlMessage, Message, MintedIn, ShardId};
+use wire::{ControlMessage, MintedIn, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
@@ -85,8 +85,8 @@ impl Startup {
 
     pub(crate) fn request_history(&self, cx: &mut Context, peer: NodeId) {
         if cx.is_starting() && !self.heard.contains(&peer) {
-            let control = ControlMessage::HistoryRequest { incarnation: cx.config.incarnation.0 };
-            cx.send(peer, Message::Gossip(control.encode()));
+            let incarnation = cx.config.incarnation;
+            cx.send(peer, ControlMessage::HistoryRequest { incarnation }.into());
         }
     }
 
@@ -117,9 +117,9 @@ impl Startup {
             return Vec::new();
         }
         let unheard = self.unheard(cx);
-        let is_told = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
+        let is_answered = unheard.is_empty() && cx.clock.is_agreed() && !may_have_lost_cluster(cx);
         let is_due = cx.now >= self.next_ask;
-        if !(is_told || is_due && self.asks_left == 0) {
+        if !(is_answered || is_due && self.asks_left == 0) {
             if is_due {
                 self.next_ask = cx.now.plus(ASK_EVERY_MS);
                 self.asks_left -= 1;
@@ -155,11 +155,8 @@ pub(crate) fn on_history_request(
     };
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
-    let (incarnation, minted) = (cx.incarnation_of(from).0, known.filter_map(minted).collect());
-    cx.send(
-        from,
-        Message::Gossip(ControlMessage::HistoryResponse { incarnation, minted }.encode()),
-    );
+    let (incarnation, minted) = (cx.incarnation_of(from), known.filter_map(minted).collect());
+    cx.send(from, ControlMessage::HistoryResponse { incarnation, minted }.into());
 }
 
 /// Returns a notice if a peer has dots of this node that the local replica lacks.

@@ -2,18 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use thiserror::Error;
+use causality::NodeId;
 
-use crate::{MemberId, Placement, ShardCount, ShardId};
-
-/// Why two placements cannot be compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum PlanError {
-    /// Their shard counts differ.
-    #[error("{} shards cannot become {}", .0.get(), .1.get())]
-    ShardCountsDiffer(ShardCount, ShardCount),
-}
+use crate::{Placement, ShardId};
 
 /// What changes for one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,9 +12,9 @@ pub struct Move {
     /// The shard.
     pub shard: ShardId,
     /// Members that gain the shard.
-    pub gains: Vec<MemberId>,
+    pub gains: Vec<NodeId>,
     /// Members that lose the shard.
-    pub losses: Vec<MemberId>,
+    pub losses: Vec<NodeId>,
 }
 
 /// What changes for one member, counted in shards.
@@ -43,19 +34,18 @@ pub struct Tally {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     moves: Vec<Move>,
-    tallies: BTreeMap<MemberId, Tally>,
+    tallies: BTreeMap<NodeId, Tally>,
 }
 
 impl Plan {
     /// Compares two placements.
     ///
-    /// # Errors
+    /// # Panics
     ///
     /// They have different numbers of shards.
-    pub fn between(old: &Placement, new: &Placement) -> Result<Self, PlanError> {
-        if old.shards() != new.shards() {
-            return Err(PlanError::ShardCountsDiffer(old.shards(), new.shards()));
-        }
+    #[must_use]
+    pub fn between(old: &Placement, new: &Placement) -> Self {
+        assert_eq!(old.shards(), new.shards(), "the number of shards never changes");
         let mut plan = Self::default();
         for (id, before) in old.loads() {
             plan.tallies.entry(id).or_default().before = before;
@@ -64,7 +54,7 @@ impl Plan {
             plan.tallies.entry(id).or_default().after = after;
         }
         for shard in old.shards().shards() {
-            let missing_in = |other: &Placement, one: &Placement| -> Vec<MemberId> {
+            let missing_in = |other: &Placement, one: &Placement| -> Vec<NodeId> {
                 one.owners(shard).filter(|id| !other.is_owner(shard, *id)).collect()
             };
             let (gains, losses) = (missing_in(old, new), missing_in(new, old));
@@ -72,7 +62,7 @@ impl Plan {
                 plan.add(Move { shard, gains, losses });
             }
         }
-        Ok(plan)
+        plan
     }
 
     fn add(&mut self, one: Move) {
@@ -93,7 +83,7 @@ impl Plan {
 
     /// Returns what changes for each member of either placement.
     #[must_use]
-    pub const fn tallies(&self) -> &BTreeMap<MemberId, Tally> {
+    pub const fn tallies(&self) -> &BTreeMap<NodeId, Tally> {
         &self.tallies
     }
 
@@ -101,11 +91,5 @@ impl Plan {
     #[must_use]
     pub fn fetch_count(&self) -> u64 {
         self.tallies.values().map(|tally| u64::from(tally.gains)).sum()
-    }
-
-    /// Whether nothing moves.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.moves.is_empty()
     }
 }

@@ -10,14 +10,18 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 use std::fmt;
 
+use causality::NodeId;
+use codec::{Coded, DecodeError, Reader, coded_fixed};
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::{Incarnation, Member, MemberId, MemberState, PlacementVersion};
+use crate::{Member, MemberState, PlacementVersion};
 
 /// The hash of everything in a view but its epoch; the same on every machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ViewHash(pub u64);
+
+coded_fixed!(ViewHash);
 
 impl fmt::Display for ViewHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,37 +57,27 @@ pub enum Change {
 #[non_exhaustive]
 pub enum ViewError {
     /// The id belongs to a member, or belonged to one that was removed.
-    #[error("{0} is or was a member: ids are not used again, so choose another `node_id`")]
-    IdTaken(MemberId),
+    #[error("n{} is or was a member: ids are not used again, so choose another `node_id`", .0.0)]
+    IdTaken(NodeId),
     /// There is no such member, or no longer.
-    #[error("{0} is not a member")]
-    NotAMember(MemberId),
+    #[error("n{} is not a member", .0.0)]
+    NotAMember(NodeId),
     /// States only advance within an incarnation.
-    #[error("{id} is {now} and cannot become {wanted}")]
+    #[error("n{} is {now} and cannot become {wanted}", .id.0)]
     Backwards {
         /// The member.
-        id: MemberId,
+        id: NodeId,
         /// Its state.
         now: MemberState,
         /// What was asked for.
         wanted: MemberState,
-    },
-    /// A new incarnation of a node needs a higher incarnation than all before.
-    #[error("{id} is at incarnation {}: {} is not newer", now.0, wanted.0)]
-    OldIncarnation {
-        /// The member.
-        id: MemberId,
-        /// Its incarnation.
-        now: Incarnation,
-        /// What was asked for.
-        wanted: Incarnation,
     },
 }
 
 /// The members, and which function places shards on them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
-    members: BTreeMap<MemberId, Member>,
+    members: BTreeMap<NodeId, Member>,
     placement_version: PlacementVersion,
     epoch: Epoch,
 }
@@ -146,7 +140,7 @@ impl View {
     /// # Errors
     ///
     /// There is no such member, or it is further on.
-    pub fn advance(&mut self, id: MemberId, state: MemberState) -> Result<Change, ViewError> {
+    pub fn advance(&mut self, id: NodeId, state: MemberState) -> Result<Change, ViewError> {
         let member = self.members.get(&id).ok_or(ViewError::NotAMember(id))?;
         if state < member.state {
             return Err(ViewError::Backwards { id, now: member.state, wanted: state });
@@ -154,35 +148,9 @@ impl View {
         Ok(self.merge_member(Member { state, ..member.clone() }))
     }
 
-    /// Gives a member a new incarnation. It keeps its state: a member that was leaving when it
-    /// restarted is leaving still.
-    ///
-    /// # Errors
-    ///
-    /// There is no such member, it was removed, or the incarnation is not newer.
-    pub fn reincarnate(&mut self, id: MemberId, wanted: Incarnation) -> Result<(), ViewError> {
-        let member = self.get(id).filter(|member| !member.state.is_out());
-        let member = member.ok_or(ViewError::NotAMember(id))?;
-        if wanted <= member.incarnation {
-            return Err(ViewError::OldIncarnation { id, now: member.incarnation, wanted });
-        }
-        let _ = self.merge_member(Member { incarnation: wanted, ..member.clone() });
-        Ok(())
-    }
-
-    /// Moves on to a newer function of placement; an older one changes nothing.
-    pub fn advance_placement(&mut self, version: PlacementVersion) -> Change {
-        if version <= self.placement_version {
-            return Change::Nothing;
-        }
-        self.placement_version = version;
-        self.epoch = self.epoch.after(Change::Changed);
-        Change::Changed
-    }
-
     /// Returns what is known of a member, removed or not.
     #[must_use]
-    pub fn get(&self, id: MemberId) -> Option<&Member> {
+    pub fn get(&self, id: NodeId) -> Option<&Member> {
         self.members.get(&id)
     }
 
@@ -224,7 +192,7 @@ impl View {
         for member in self.members.values() {
             hasher.update(&member.id.0.to_le_bytes());
             hasher.update(&member.incarnation.0.to_le_bytes());
-            hasher.update(&[member.state.code()]);
+            hasher.update(&member.state.to_bytes());
             hasher.update(&member.weight.0.to_le_bytes());
             for label in [&member.datacenter, &member.rack] {
                 // With the length in front no two lists of members are the same bytes.
@@ -268,6 +236,23 @@ impl View {
     /// Whether only the epochs may differ.
     fn is_same_as(&self, other: &Self) -> bool {
         self.placement_version == other.placement_version && self.members == other.members
+    }
+}
+
+impl Coded for View {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.members().cloned().collect::<Vec<_>>().put(out);
+        self.placement_version.0.put(out);
+        self.epoch.0.put(out);
+    }
+
+    /// Members ascend, so that a view has one form only.
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let members = Vec::<Member>::read(reader)?;
+        if !members.is_sorted_by(|one, next| one.id < next.id) {
+            return Err(DecodeError::Inconsistent("members"));
+        }
+        Ok(Self::restore(members, PlacementVersion(u16::read(reader)?), Epoch(reader.varint()?)))
     }
 }
 

@@ -1,16 +1,12 @@
 //! Valid inputs for each body.
 
-use causality::{Context, ContextKey, ContextScope, Dot};
+use causality::{Context, ContextKey, ContextScope, Dot, Incarnation, NodeId};
 use cells::{Family, OwnedOp};
-use codec::{put_slice, put_varint};
+use codec::{Coded, put_slice, put_varint};
 use decoders::put_part;
 use fastrand::Rng;
-use gossip::{
-    ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, NodeId, Outbox, Output,
-};
-use placement::{
-    Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewHash, Weight,
-};
+use gossip::{ClusterHash, Event, Generation, Gossip, Identity, Message, Millis, Output};
+use placement::{Epoch, Member, MemberState, PlacementVersion, View, ViewHash, Weight};
 use storage::{EntryId, ScanControl, Store};
 use wire::{
     Contact, ControlMessage, Kind, MintedIn, ProtocolVersion, ReplicaStatus, Roster, ShardId,
@@ -127,7 +123,7 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
         let config = gossip::Config::new(ClusterHash(9));
         let mut machine = Gossip::new(Millis(0), config, me, u64::from(node)).unwrap();
         machine.set("view", &[node.to_le_bytes()[0]; 9]).unwrap();
-        machine.handle(Millis(0), Event::PeerAdded(NodeId(peer)), &mut Outbox::new());
+        machine.handle(Millis(0), Event::PeerAdded(NodeId(peer)), &mut Vec::new());
         machine
     };
     let mut machines = [machine(1, 2), machine(2, 1)];
@@ -135,12 +131,12 @@ fn wire_news(rng: &mut Rng) -> Vec<u8> {
     for turn in 0..40 {
         let now = Millis(turn * 700);
         for at in 0..2 {
-            let mut out = Outbox::new();
+            let mut out = Vec::new();
             machines[at].handle(now, Event::Woken, &mut out);
             let mut to = 1 - at;
             while let Some(message) = first_message(&mut out) {
                 said.push(message.clone());
-                out = Outbox::new();
+                out = Vec::new();
                 machines[to].handle(now, Event::Received(message), &mut out);
                 to = 1 - to;
             }
@@ -157,11 +153,11 @@ fn views(rng: &mut Rng) -> Vec<u8> {
     let control = match rng.u8(..7) {
         0 => ControlMessage::Roster(roster(rng)),
         1 => ControlMessage::ReportsRequest { view, shards: vec![shard; rng.usize(..5)] },
-        5 => ControlMessage::HistoryRequest { incarnation: rng.u32(..) },
+        5 => ControlMessage::HistoryRequest { incarnation: Incarnation(rng.u32(..)) },
         6 => {
             let minted = MintedIn { shard, clock: told(rng).replica.whole_clock() };
             ControlMessage::HistoryResponse {
-                incarnation: rng.u32(..),
+                incarnation: Incarnation(rng.u32(..)),
                 minted: vec![minted; rng.usize(..4)],
             }
         }
@@ -182,22 +178,23 @@ fn views(rng: &mut Rng) -> Vec<u8> {
 
 fn roster(rng: &mut Rng) -> Roster {
     let member = |id: u32| Member {
-        id: MemberId(id),
+        id: NodeId(id),
         incarnation: Incarnation(id / 2),
-        state: MemberState::from_code(1 + u8::try_from(id % 4).unwrap()).unwrap(),
+        state: MemberState::from_bytes(&[1 + u8::try_from(id % 4).unwrap()]).unwrap(),
         datacenter: "dc".into(),
         rack: format!("r{id}"),
         weight: Weight::default(),
     };
     let members: Vec<Member> = (1..rng.u32(2..6)).map(member).collect();
-    let contact = Contact { stamp: 1, incarnation: 3, redis: "a:1".into(), peers: "a:2".into() };
+    let contact =
+        Contact { stamp: 1, incarnation: Incarnation(3), redis: "a:1".into(), peers: "a:2".into() };
     let contacts = members.iter().map(|member| (member.id, contact.clone())).collect();
     Roster { view: View::restore(members, PlacementVersion::V1, Epoch(2)), contacts }
 }
 
 /// The first message of a turn; the rest are dropped.
-fn first_message(out: &mut Outbox) -> Option<Message> {
-    out.drain().find_map(|output| match output {
+fn first_message(out: &mut Vec<Output>) -> Option<Message> {
+    out.drain(..).find_map(|output| match output {
         Output::Send { message, .. } => Some(message),
         _ => None,
     })

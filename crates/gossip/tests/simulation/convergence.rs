@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use gossip::{Body, Config, Generation, Millis, NodeId, Output, Version};
+use causality::NodeId;
+use gossip::{Body, Config, Generation, Millis, Version};
 
 use crate::sim::{CLUSTER, Net, Sim};
 use crate::{is_large_run, seeds};
 
-/// Small bounds, so that every split, page and floor is exercised by a handful of nodes.
+/// Small bounds, so that every split and page is exercised by a handful of nodes.
 fn tight_config() -> Config {
     Config {
         key_count_max: 8,
@@ -15,7 +16,6 @@ fn tight_config() -> Config {
         value_bytes_max: 64,
         rumor_count_max: 4,
         message_bytes_max: 700,
-        deleted_keep: Millis(3_000),
         ..Config::new(CLUSTER)
     }
 }
@@ -30,13 +30,11 @@ impl Progress {
     fn check(&mut self, sim: &Sim, seed: u64) {
         for observer in sim.nodes() {
             let gossip = sim.gossip(observer);
-            for report in gossip.snapshot().nodes {
-                let Some(generation) = report.generation else { continue };
-                let key = (observer, gossip.identity().generation, report.node);
-                let position = (generation, report.version);
+            for report in gossip.peers().filter_map(|(_, digest)| digest) {
+                let key = (observer, gossip.identity().generation, report.identity.node);
+                let position = (report.identity.generation, report.version);
                 let before = self.seen.insert(key, position);
                 assert!(before <= Some(position), "seed {seed}: {key:?} went backwards");
-                assert!(report.floor <= report.version, "seed {seed}: {key:?} shows a torn map");
             }
         }
     }
@@ -47,11 +45,10 @@ fn random_step(sim: &mut Sim, generations: &mut BTreeMap<u32, u64>) {
     let node = nodes[sim.rng.usize(..nodes.len())];
     let key = format!("key{}", sim.rng.u8(..8));
     match sim.rng.u8(..20) {
-        0..8 => {
+        0..13 => {
             let value = vec![sim.rng.u8(..); sim.rng.usize(..64)];
             sim.set(node, &key, &value);
         }
-        8..13 => sim.delete(node, &key),
         13 => {
             let salt = sim.rng.u32(..);
             sim.cut(|node| u8::from((node ^ salt).count_ones().is_multiple_of(2)));
@@ -117,16 +114,16 @@ fn equal_state_costs_a_constant_number_of_bytes() {
             (0..keys).for_each(|key| sim.set(node, &format!("key{key}"), &[7; 500]));
         }
         let settled = sim.run_until(Millis(120_000), Millis(1_000), |sim| {
-            let is_quiet = |node: &u32| sim.gossip(*node).snapshot().rumor_count == 0;
+            let is_quiet = |node: &u32| sim.gossip(*node).rumor_count() == 0;
             sim.all_equal() && sim.all_alive() && sim.nodes().iter().all(is_quiet)
         });
         assert!(settled.is_some(), "{count} nodes never became quiet");
         sim.tap = Some(Vec::new());
         sim.run(Millis(10_000));
         let sent = sim.tap.take().unwrap();
-        let is_syn = |body: &Body| matches!(body, Body::Syn { .. });
+        let is_syn = |body: &Body| matches!(body, Body::Hash { .. } | Body::Syn { .. });
         let syns = sent.iter().filter(|message| is_syn(&message.body)).count();
-        assert_eq!(syns, 10 * 3 * count as usize, "three Syn per node and round");
+        assert_eq!(syns, 10 * 3 * count as usize, "three hashes per node and round");
         assert!(sent.iter().all(|m| !matches!(m.body, Body::SynAck { .. } | Body::Ack { .. })));
         sent.iter().map(gossip::Message::size_estimate).max().unwrap()
     };
@@ -170,46 +167,4 @@ fn a_large_state_reaches_a_joiner_in_bounded_messages() {
     let took = sim.run_until(Millis(120_000), Millis(1_000), Sim::all_equal);
     println!("joiner complete after {took:?} ms");
     assert!(took.is_some(), "the joiner starves");
-}
-
-fn total_resets(sim: &Sim) -> u64 {
-    sim.nodes().iter().map(|node| sim.gossip(*node).snapshot().counters.resets).sum()
-}
-
-#[test]
-fn tombstone_collection_does_not_reset_up_to_date_peers() {
-    // Long enough to propagate despite the loss, but shorter than the key reuse interval.
-    let config = Config { deleted_keep: Millis(5_000), ..tight_config() };
-    let mut sim = Sim::new(9, config);
-    sim.start_all(6);
-    sim.net.loss_percent = 5;
-    for turn in 0..300_u32 {
-        let key = format!("key{}", turn % 7);
-        sim.set(1, &key, &turn.to_be_bytes());
-        sim.run(Millis(500));
-        sim.delete(1, &key);
-        sim.run(Millis(500));
-    }
-    let floor = sim.gossip(2).snapshot().nodes[0].floor;
-    assert!(floor > Version(300), "tombstones were collected: {floor}");
-    assert_eq!(total_resets(&sim), 0);
-}
-
-#[test]
-fn a_peer_that_missed_collected_tombstones_resyncs_once() {
-    let mut sim = Sim::new(11, tight_config());
-    sim.start_all(5);
-    (0..8).for_each(|key| sim.set(1, &format!("key{key}"), &[key; 60]));
-    assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
-    sim.cut(|node| u8::from(node >= 4));
-    sim.run(Millis(1_000));
-    (0..5).for_each(|key| sim.delete(1, &format!("key{key}")));
-    sim.run(Millis(30_000));
-    sim.others.clear();
-    sim.heal();
-    assert!(sim.run_until(Millis(60_000), Millis(1_000), Sim::all_equal).is_some());
-    assert_equal_to_owners(&sim, 11);
-    assert_eq!(total_resets(&sim), 2, "nodes 4 and 5, once each");
-    let changes = sim.others.iter().filter(|(_, o)| matches!(o, Output::ValueChanged { .. }));
-    assert_eq!(changes.count(), 2 * 5, "five keys vanish on two nodes, the others stay put");
 }

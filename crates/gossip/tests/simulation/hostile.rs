@@ -1,9 +1,9 @@
 //! Hostile messages cause no panic and no unbounded growth.
 
+use causality::NodeId;
 use gossip::{
     Body, Claim, Config, Delta, Digest, Entry, Event, Generation, Gossip, Heartbeat, Identity,
-    Incarnation, Message, Millis, NodeId, Outbox, Output, Page, ProbeId, Rumor, Start, StateHash,
-    Version,
+    Incarnation, Message, Millis, Output, Page, ProbeId, Rumor, StateHash, Version,
 };
 
 use crate::seeds;
@@ -44,12 +44,12 @@ impl Fuzzer {
 
     fn digest(&mut self) -> Digest {
         let identity = self.identity();
-        Digest { identity, version: Version(self.number()), floor: Version(self.number()) }
+        Digest { identity, version: Version(self.number()) }
     }
 
     fn entry(&mut self) -> Entry {
         let key = "k".repeat(self.rng.usize(..80)) + &self.rng.u8(..).to_string();
-        let value = self.rng.bool().then(|| vec![1; self.rng.usize(..3_000)].into());
+        let value = vec![1; self.rng.usize(..2_200)].into();
         Entry { key: key.into(), version: Version(self.number()), value }
     }
 
@@ -63,10 +63,9 @@ impl Fuzzer {
         }
         Delta {
             identity: self.identity(),
-            start: if self.rng.bool() { Start::FullResync } else { Start::After(base) },
+            base,
             through: Version(self.number()),
             latest: Version(self.number()),
-            floor: Version(self.number()),
             entries,
         }
     }
@@ -88,11 +87,11 @@ impl Fuzzer {
     fn body(&mut self) -> Body {
         let hash = StateHash(self.number());
         match self.rng.u8(..11) {
-            0 => Body::Syn { hash, page: None },
+            0 => Body::Hash { hash },
             1 => {
                 let digests = self.list(100, Self::digest);
                 let page = Page { digests, first: self.node(), last: self.node() };
-                Body::Syn { hash, page: Some(page) }
+                Body::Syn { hash, page }
             }
             2 => {
                 let deltas = self.list(4, Self::delta);
@@ -135,14 +134,12 @@ impl Fuzzer {
 }
 
 fn assert_bounds(gossip: &Gossip, config: &Config, seed: u64) {
-    let snapshot = gossip.snapshot();
-    assert!(snapshot.nodes.len() <= config.node_count_max, "seed {seed}");
-    assert!(snapshot.rumor_count <= config.node_count_max + 1, "seed {seed}");
-    assert!(snapshot.health <= config.health_max, "seed {seed}");
-    for report in &snapshot.nodes {
-        assert!(report.key_count <= config.key_count_max, "seed {seed}");
-        assert!(report.floor <= report.version, "seed {seed}");
-        for (key, value) in gossip.values(report.node) {
+    assert!(gossip.peers().count() <= config.node_count_max, "seed {seed}");
+    assert!(gossip.rumor_count() <= config.node_count_max + 1, "seed {seed}");
+    assert!(gossip.health() <= 8, "seed {seed}");
+    for (node, _) in gossip.peers() {
+        assert!(gossip.values(node).count() <= config.key_count_max, "seed {seed}");
+        for (key, value) in gossip.values(node) {
             assert!(key.len() <= config.key_bytes_max, "seed {seed}");
             assert!(value.len() <= config.value_bytes_max, "seed {seed}");
         }
@@ -158,13 +155,13 @@ fn hostile_messages_neither_panic_nor_grow_anything() {
         gossip.set("mine", b"truth").unwrap();
         let mut fuzzer = Fuzzer { rng: fastrand::Rng::with_seed(seed), probes: Vec::new() };
         let mut now = Millis(0);
-        let mut out = Outbox::new();
+        let mut out = Vec::new();
         for _ in 0..2_000 {
             let jump = if fuzzer.rng.u8(..100) == 0 { fuzzer.rng.u64(..100_000) } else { 40 };
             now = now.plus(Millis(fuzzer.rng.u64(..=jump)));
             let event = fuzzer.event();
             gossip.handle(now, event, &mut out);
-            let outputs: Vec<Output> = out.drain().collect();
+            let outputs: Vec<Output> = std::mem::take(&mut out);
             assert!(outputs.len() < 2_000, "seed {seed}: {} outputs at once", outputs.len());
             for output in outputs {
                 let Output::Send { message, .. } = output else { continue };
@@ -185,11 +182,11 @@ fn hostile_messages_neither_panic_nor_grow_anything() {
 }
 
 #[test]
-fn foreign_and_oversized_messages_are_dropped_and_counted() {
+fn foreign_and_oversized_messages_are_dropped() {
     let me = Identity { node: NodeId(1), generation: Generation(1) };
     let sender = Identity { node: NodeId(2), generation: Generation(1) };
     let mut gossip = Gossip::new(Millis(0), Config::new(CLUSTER), me, 1).unwrap();
-    let mut out = Outbox::new();
+    let mut out = Vec::new();
     let message = |cluster, body| Message {
         cluster,
         sender,
@@ -200,14 +197,12 @@ fn foreign_and_oversized_messages_are_dropped_and_counted() {
     };
     let foreign = message(gossip::ClusterHash(8), Body::Notice);
     let identity = sender;
-    let digest = Digest { identity, version: Version(0), floor: Version(0) };
+    let digest = Digest { identity, version: Version(0) };
     let page = Page { digests: vec![digest; 40_000], first: NodeId(0), last: NodeId(u32::MAX) };
-    let oversized = message(CLUSTER, Body::Syn { hash: StateHash(0), page: Some(page) });
+    let oversized = message(CLUSTER, Body::Syn { hash: StateHash(0), page });
     for message in [foreign, oversized] {
         gossip.handle(Millis(0), Event::Received(message), &mut out);
         assert!(out.is_empty());
     }
-    let counters = gossip.snapshot().counters;
-    assert_eq!((counters.dropped_foreign, counters.dropped_oversized), (1, 1));
-    assert!(gossip.snapshot().nodes.is_empty(), "the sender is not recorded");
+    assert_eq!(gossip.peers().count(), 0, "the sender is not recorded");
 }

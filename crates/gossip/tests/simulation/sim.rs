@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use causality::NodeId;
 use gossip::{
-    ClusterHash, Config, Event, Generation, Gossip, Identity, Liveness, Message, Millis, NodeId,
-    Outbox, Output,
+    ClusterHash, Config, Event, Generation, Gossip, Identity, Liveness, Message, Millis, Output,
 };
 
 pub(crate) const CLUSTER: ClusterHash = ClusterHash(7);
@@ -190,19 +190,12 @@ impl Sim {
         machine.gossip.set(key, value).unwrap();
     }
 
-    pub(crate) fn delete(&mut self, node: u32, key: &str) {
-        let now = self.now;
-        let machine = self.machines.get_mut(&NodeId(node)).unwrap();
-        machine.gossip.delete(now, key);
-        self.reschedule(NodeId(node));
-    }
-
     pub(crate) fn handle(&mut self, node: NodeId, event: Event) {
-        let mut out = Outbox::new();
+        let mut out = Vec::new();
         let Some(machine) = self.machines.get_mut(&node) else { return };
         machine.gossip.handle(self.now, event, &mut out);
         self.reschedule(node);
-        for output in out.drain() {
+        for output in out {
             self.take(node, output);
         }
     }
@@ -273,7 +266,7 @@ impl Sim {
 
     fn take(&mut self, from: NodeId, output: Output) {
         if let Some(trace) = &mut self.trace {
-            format!("{} {from} {output:?}", self.now).hash(trace);
+            format!("{:?} {from:?} {output:?}", self.now).hash(trace);
         }
         match output {
             Output::Send { to, message } => self.send(from, to, &message),

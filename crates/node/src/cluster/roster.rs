@@ -3,11 +3,9 @@
 //! Invariant: merging is commutative, associative and idempotent; a merged view is saved before it
 //! is sent to any peer.
 
-use causality::{Millis, NodeId};
-use codec::{Reader, put_slice, put_varint};
-use placement::{
-    Change, Member, MemberId, MemberState, PlacementVersion, SLOT_COUNT, View, Weight,
-};
+use causality::{Incarnation, Millis, NodeId};
+use codec::{Coded, DecodeError};
+use placement::{Change, Member, MemberState, PlacementVersion, SLOT_COUNT, View, Weight};
 use storage::{Store, StoreError};
 use wire::{Contact, Roster, RosterHash};
 
@@ -43,26 +41,18 @@ impl SavedMembership {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        put_slice(&mut out, &self.roster.encode());
-        let base = Roster { view: self.base.clone(), contacts: Vec::new() };
-        put_slice(&mut out, &base.encode());
-        put_varint(&mut out, self.bootstrapping.len() as u64);
-        self.bootstrapping.iter().for_each(|shard| put_varint(&mut out, u64::from(*shard)));
+        let base = Roster { view: self.base.clone(), ..Roster::default() };
+        let mut out = (self.roster.to_bytes(), base.to_bytes()).to_bytes();
+        self.bootstrapping.put(&mut out);
         out
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, codec::DecodeError> {
-        let mut reader = Reader::new(bytes);
-        let roster = Roster::decode(reader.slice("roster", usize::MAX)?)?;
-        let base = Roster::decode(reader.slice("roster", usize::MAX)?)?.view;
-        let count = reader.count("shards", usize::from(SLOT_COUNT))?;
-        let shard = |_| {
-            let shard = reader.count("shard", usize::from(u16::MAX))?;
-            Ok(u16::try_from(shard).expect("it is within the limit"))
-        };
-        let bootstrapping = (0..count).map(shard).collect::<Result<_, codec::DecodeError>>()?;
-        reader.finish()?;
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let ((roster, base), bootstrapping) = <((Vec<u8>, Vec<u8>), Vec<u16>)>::from_bytes(bytes)?;
+        if bootstrapping.len() > usize::from(SLOT_COUNT) {
+            return Err(DecodeError::Limit("shards"));
+        }
+        let (roster, base) = (Roster::from_bytes(&roster)?, Roster::from_bytes(&base)?.view);
         Ok(Self { roster, base, bootstrapping })
     }
 }
@@ -82,15 +72,15 @@ pub(super) fn first(config: &Config) -> Result<Roster, String> {
 /// The roster of a new cluster: all configured members.
 fn founding(config: &Config) -> Roster {
     let members = config.members.iter().map(|member| Member {
-        id: MemberId(member.id.0),
-        incarnation: placement::Incarnation(0),
+        id: member.id,
+        incarnation: Incarnation(0),
         state: MemberState::Active,
         datacenter: member.datacenter.clone(),
         rack: member.rack.clone(),
         weight: Weight::default(),
     });
     let view = View::restore(members, PlacementVersion::V1, placement::Epoch(1));
-    Roster { view, contacts: Vec::new() }
+    Roster { view, ..Roster::default() }
 }
 
 /// Merges the newer entries of `other`.
@@ -105,55 +95,53 @@ pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
 }
 
 /// Keeps a contact if it is later than the known one.
-pub(super) fn put_contact(roster: &mut Roster, id: MemberId, contact: Contact) -> Change {
-    match roster.contacts.binary_search_by_key(&id, |(id, _)| *id) {
-        Ok(at) if roster.contacts[at].1 < contact => roster.contacts[at].1 = contact,
-        Ok(_) => return Change::Nothing,
-        Err(at) => roster.contacts.insert(at, (id, contact)),
+pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: Contact) -> Change {
+    if roster.contacts.get(&id).is_some_and(|known| *known >= contact) {
+        return Change::Nothing;
     }
+    roster.contacts.insert(id, contact);
     Change::Changed
 }
 
-/// Where a member is reached.
-pub(crate) fn contact(roster: &Roster, id: NodeId) -> Option<&Contact> {
-    let at = roster.contacts.binary_search_by_key(&MemberId(id.0), |(id, _)| *id).ok()?;
-    Some(&roster.contacts[at].1)
+/// The other members, the removed ones apart.
+pub(crate) fn other_members(roster: &Roster, me: NodeId) -> impl Iterator<Item = NodeId> {
+    let members = roster.view.members().filter(|member| !member.state.is_out());
+    members.map(|member| member.id).filter(move |id| *id != me)
+}
+
+/// The incarnation that a member has announced; 0 if it has announced none.
+pub(crate) fn incarnation_of(roster: &Roster, id: NodeId) -> Incarnation {
+    roster.contacts.get(&id).map(|contact| contact.incarnation).unwrap_or_default()
 }
 
 /// Adds the configured addresses. This node's own get a new stamp if they have changed; those of
 /// other nodes only fill gaps.
 pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) {
-    let incarnation = config.incarnation.0;
+    let incarnation = config.incarnation;
     let own = config.gossip.contacts.iter().find(|(id, ..)| *id == config.me);
     let (redis, peers) =
         own.map(|(_, redis, peers)| (redis.clone(), peers.clone())).unwrap_or_default();
-    let known = contact(roster, config.me);
+    let known = roster.contacts.get(&config.me);
     let is_known = known.is_some_and(|one| {
         (one.incarnation, &one.redis, &one.peers) == (incarnation, &redis, &peers)
     });
     if !is_known {
         let after = known.map_or(0, |known| known.stamp + 1);
         let contact = Contact { stamp: now.0.max(after), incarnation, redis, peers };
-        let _ = put_contact(roster, MemberId(config.me.0), contact);
+        let _ = put_contact(roster, config.me, contact);
     }
     for (id, redis, peers) in &config.gossip.contacts {
-        if contact(roster, *id).is_none() {
-            let contact =
-                Contact { stamp: 0, incarnation: 0, redis: redis.clone(), peers: peers.clone() };
-            let _ = put_contact(roster, MemberId(id.0), contact);
-        }
+        let (redis, peers) = (redis.clone(), peers.clone());
+        roster.contacts.entry(*id).or_insert(Contact { redis, peers, ..Contact::default() });
     }
 }
 
+/// Hashes a roster without its epoch, in which equal rosters may differ.
 pub(super) fn hash(roster: &Roster) -> RosterHash {
-    RosterHash(xxhash_rust::xxh3::xxh3_64(&without_epoch(roster).encode()))
-}
-
-/// Equal rosters may have different epochs.
-fn without_epoch(roster: &Roster) -> Roster {
     let members = roster.view.members().cloned();
     let view = View::restore(members, roster.view.placement_version(), placement::Epoch(0));
-    Roster { view, contacts: roster.contacts.clone() }
+    let bytes = Roster { view, contacts: roster.contacts.clone() }.to_bytes();
+    RosterHash(xxhash_rust::xxh3::xxh3_64(&bytes))
 }
 
 #[cfg(test)]
@@ -164,8 +152,8 @@ mod tests {
 
     fn member(id: u32, state: MemberState) -> Member {
         Member {
-            id: MemberId(id),
-            incarnation: placement::Incarnation(1),
+            id: NodeId(id),
+            incarnation: Incarnation(1),
             state,
             datacenter: "a".into(),
             rack: "r".into(),
@@ -177,11 +165,11 @@ mod tests {
         let mut roster = Roster::default();
         for id in 1..6 {
             if rng.bool() {
-                let state = MemberState::from_code(rng.u8(1..=5)).unwrap();
+                let state = MemberState::from_bytes(&[rng.u8(1..=5)]).unwrap();
                 let _ = roster.view.merge_member(member(id, state));
             }
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };
-            let _ = put_contact(&mut roster, MemberId(rng.u32(1..6)), contact);
+            let _ = put_contact(&mut roster, NodeId(rng.u32(1..6)), contact);
         }
         roster
     }

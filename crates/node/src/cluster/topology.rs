@@ -11,24 +11,24 @@ use std::sync::Arc;
 
 use causality::NodeId;
 use cells::types::History;
-use placement::{Change, MemberId, Placement, Replication, ShardCount, ShardId, Transition, View};
+use placement::{Change, Placement, ShardCount, ShardId, Transition, View};
 
 use super::levels::{Owner, OwnerStatus, Owners};
 use crate::config::Config;
 use earlier::{Earlier, ViewAcks, is_over};
 
 /// The most earlier views kept, more than should ever be unsettled; beyond it the oldest stay.
-const BEFORE_COUNT_MAX: usize = 16;
+const EARLIER_COUNT_MAX: usize = 16;
 
 /// The owners of every shard, seen from this node.
 #[derive(Debug)]
 pub(crate) struct Topology {
     me: NodeId,
     shards: ShardCount,
-    replication: Replication,
+    copies: u8,
     present: Transition,
     /// Earlier views that other nodes may still use.
-    before: Vec<Earlier>,
+    earlier: Vec<Earlier>,
     /// Long-absent nodes, which writes wait for only if they could form a quorum.
     long_absent: BTreeSet<NodeId>,
     /// The placement under which every owner was last bootstrapped.
@@ -64,18 +64,18 @@ struct Row {
 impl Topology {
     /// Computes the owners by a view.
     pub(crate) fn new(config: &Config, view: &View) -> Result<Self, String> {
-        let Config { me, shard_count, replication, coordination, .. } = *config;
+        let Config { me, shard_count, replication: copies, coordination, .. } = *config;
         let shards = ShardCount::new(u32::from(shard_count)).map_err(|error| error.to_string())?;
-        let replication = Replication::Same(replication);
-        let present = compute(view, &replication, shards)?;
-        let base = Arc::clone(present.old_table());
+        let present =
+            Transition::compute(view, copies, shards).map_err(|error| error.to_string())?;
+        let base = Arc::clone(&present.old);
         let mut topology = Self {
             base,
             me,
             shards,
-            replication,
+            copies,
             present,
-            before: Vec::new(),
+            earlier: Vec::new(),
             long_absent: BTreeSet::new(),
             gainers: BTreeSet::new(),
             datacenters: BTreeMap::new(),
@@ -91,16 +91,16 @@ impl Topology {
 
     /// Adopts another view. The previous one counts until its owners have adopted a later one.
     pub(crate) fn adopt_view(&mut self, view: &View) -> Result<(), String> {
-        let next = compute(view, &self.replication, self.shards)?;
+        let next = self.transition(view)?;
         let last = std::mem::replace(&mut self.present, next);
-        self.keep_before(last, view);
+        self.keep_earlier(last, view);
         Ok(())
     }
 
     /// Also counts the owners in an earlier view, which some nodes may still use.
     pub(crate) fn add_earlier_view(&mut self, earlier: &View, view: &View) -> Result<(), String> {
-        let earlier = compute(earlier, &self.replication, self.shards)?;
-        self.keep_before(earlier, view);
+        let earlier = self.transition(earlier)?;
+        self.keep_earlier(earlier, view);
         Ok(())
     }
 
@@ -109,8 +109,8 @@ impl Topology {
     /// as they may still serve reads.
     pub(crate) fn settle(&mut self, view: &View, heard: ViewAcks) -> Change {
         let change = self.change_when_settled();
-        let mut has_changed = !self.before.is_empty() && self.long_absent != heard.long_absent;
-        for earlier in &mut self.before {
+        let mut has_changed = !self.earlier.is_empty() && self.long_absent != heard.long_absent;
+        for earlier in &mut self.earlier {
             has_changed |= earlier.note(&heard.adopted);
         }
         self.long_absent = heard.long_absent;
@@ -123,8 +123,8 @@ impl Topology {
     /// Drops all earlier views. Returns whether that made a difference.
     pub(crate) fn forget_earlier(&mut self, view: &View) -> Change {
         let change = self.change_when_settled();
-        if !self.before.is_empty() {
-            self.before.clear();
+        if !self.earlier.is_empty() {
+            self.earlier.clear();
             self.fill(view);
         }
         change
@@ -132,7 +132,7 @@ impl Topology {
 
     /// Whether settling may change the owners, because an earlier view is still unsettled.
     fn change_when_settled(&self) -> Change {
-        match self.before.iter().any(|earlier| !earlier.is_settled) {
+        match self.earlier.iter().any(|earlier| !earlier.is_settled) {
             true => Change::Changed,
             false => Change::Nothing,
         }
@@ -146,14 +146,12 @@ impl Topology {
 
     /// Whether no earlier view can serve reads any more.
     pub(crate) const fn is_settled(&self) -> bool {
-        self.before.is_empty()
+        self.earlier.is_empty()
     }
 
     /// Returns the change that a view would bring about from what is owned today.
     pub(crate) fn change_to(&self, view: &View) -> Result<Transition, String> {
-        let next = compute(view, &self.replication, self.shards)?;
-        let (old, new) = (self.present.old_table().clone(), next.new_table().clone());
-        Transition::between(old, new).map_err(|error| error.to_string())
+        Ok(Transition { old: Arc::clone(&self.present.old), new: self.transition(view)?.new })
     }
 
     /// Whether other nodes can ever have written to this node's data.
@@ -215,10 +213,8 @@ impl Topology {
 
     /// The candidates for a shard's fallback nodes in a node's datacenter, best first.
     pub(crate) fn successors(&self, shard: u16, node: NodeId) -> Vec<NodeId> {
-        let table = self.present.old_table();
         let Some(datacenter) = self.datacenters.get(&node) else { return Vec::new() };
-        let successors = table.successors(ShardId(shard), datacenter);
-        successors.map(|member| NodeId(member.0)).collect()
+        self.present.old.successors(ShardId(shard), datacenter)
     }
 
     /// All owners, before or after.
@@ -258,31 +254,35 @@ impl Topology {
 
     /// The owners once the current membership change is complete.
     pub(crate) fn final_owners(&self, shard: u16) -> Vec<NodeId> {
-        nodes(self.present.new_table(), shard)
+        nodes(&self.present.new, shard)
     }
 
     /// Sets the base view: the last under which every owner was bootstrapped.
     pub(crate) fn set_base(&mut self, base: &View) -> Result<(), String> {
-        self.base = Arc::clone(compute(base, &self.replication, self.shards)?.old_table());
+        self.base = self.transition(base)?.old;
         Ok(())
     }
 
     /// The owners before the current change, and those in the base view.
     pub(crate) fn earlier_owners(&self, shard: u16) -> Vec<NodeId> {
-        let mut owners = nodes(self.present.old_table(), shard);
+        let mut owners = nodes(&self.present.old, shard);
         owners.extend(nodes(&self.base, shard));
         owners.sort_unstable();
         owners.dedup();
         owners
     }
 
+    fn transition(&self, view: &View) -> Result<Transition, String> {
+        Transition::compute(view, self.copies, self.shards).map_err(|error| error.to_string())
+    }
+
     fn row(&self, shard: u16) -> &Row {
         self.rows.get(usize::from(shard)).unwrap_or(&self.nowhere)
     }
 
-    fn keep_before(&mut self, last: Transition, view: &View) {
-        if self.before.len() < BEFORE_COUNT_MAX {
-            self.before.push(Earlier::new(last));
+    fn keep_earlier(&mut self, last: Transition, view: &View) {
+        if self.earlier.len() < EARLIER_COUNT_MAX {
+            self.earlier.push(Earlier::new(last));
         }
         self.fill(view);
     }
@@ -290,15 +290,15 @@ impl Topology {
     fn fill(&mut self, view: &View) {
         let plan = self.present.plan();
         let tallies = plan.tallies().iter().filter(|(_, tally)| tally.gains > 0);
-        self.gainers = tallies.map(|(id, _)| NodeId(id.0)).collect();
-        let datacenters = view.members().map(|one| (NodeId(one.id.0), one.datacenter.clone()));
+        self.gainers = tallies.map(|(id, _)| *id).collect();
+        let datacenters = view.members().map(|one| (one.id, one.datacenter.clone()));
         self.datacenters = datacenters.collect();
         // A view also lists former members.
         self.history = if view.members().count() == 1 { History::Own } else { History::Shared };
         let names: BTreeSet<&str> =
             view.members().map(|member| member.datacenter.as_str()).collect();
         let datacenter = |node: NodeId| {
-            let member = view.get(MemberId(node.0))?;
+            let member = view.get(node)?;
             names.iter().position(|name| *name == member.datacenter)
         };
         let mine = datacenter(self.me);
@@ -311,12 +311,12 @@ impl Topology {
                 status: OwnerStatus::Current,
             }
         };
-        let mut are_of_use = vec![false; self.before.len()];
-        let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_of_use));
+        let mut are_needed = vec![false; self.earlier.len()];
+        let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_needed));
         self.rows = rows.collect();
         self.rank_candidates();
-        let mut are_of_use = are_of_use.into_iter();
-        self.before.retain(|_| are_of_use.next() == Some(true));
+        let mut are_needed = are_needed.into_iter();
+        self.earlier.retain(|_| are_needed.next() == Some(true));
     }
 
     /// Orders the owners of each shard by preference as primary. Where all shards have the same
@@ -340,10 +340,10 @@ impl Topology {
         &self,
         shard: u16,
         owner: impl Fn(NodeId) -> Owner + Copy,
-        are_of_use: &mut [bool],
+        are_needed: &mut [bool],
     ) -> Row {
         let tables = |one: &Transition| {
-            [one.old_table(), one.new_table()].map(|table| {
+            [&one.old, &one.new].map(|table| {
                 let mut owners: Vec<Owner> = nodes(table, shard).into_iter().map(owner).collect();
                 owners.sort_by_key(|owner| owner.node);
                 owners
@@ -354,23 +354,23 @@ impl Topology {
         let mut sets = vec![Owners::from(&now[..])];
         add(&mut sets, after);
         // Of two views with the same owners the later one counts: fewer have moved on from it.
-        for (earlier, is_of_use) in self.before.iter().zip(are_of_use).rev() {
+        for (earlier, is_needed) in self.earlier.iter().zip(are_needed).rev() {
             for mut owners in tables(&earlier.transition) {
                 if !earlier.is_settled {
                     everyone.extend(nodes_in(&owners));
                     add(&mut sets, owners);
-                    *is_of_use = true;
+                    *is_needed = true;
                     continue;
                 }
                 for owner in &mut owners {
                     owner.status = earlier.status(owner.node);
                 }
-                *is_of_use |= !is_over(&owners, &now, &self.long_absent) && add(&mut sets, owners);
+                *is_needed |= !is_over(&owners, &now, &self.long_absent) && add(&mut sets, owners);
             }
         }
         everyone.sort_unstable();
         everyone.dedup();
-        let readers = nodes(self.present.old_table(), shard).into_iter().map(owner).collect();
+        let readers = nodes(&self.present.old, shard).into_iter().map(owner).collect();
         let all: Owners = everyone.iter().copied().map(owner).collect();
         let others = all.iter().filter(|owner| owner.node != self.me).copied().collect();
         Row { readers, sets, everyone, all, others, candidates: Vec::new() }
@@ -392,14 +392,5 @@ fn nodes_in(owners: &[Owner]) -> impl Iterator<Item = NodeId> {
 
 /// The owners of a shard by a table.
 fn nodes(table: &Placement, shard: u16) -> Vec<NodeId> {
-    table.owners(ShardId(shard)).map(|member| NodeId(member.0)).collect()
-}
-
-fn compute(
-    view: &View,
-    replication: &Replication,
-    shards: ShardCount,
-) -> Result<Transition, String> {
-    let version = view.placement_version();
-    Transition::compute(view, replication, shards, version).map_err(|error| error.to_string())
+    table.owners(ShardId(shard)).collect()
 }

@@ -10,8 +10,8 @@
 //! removed, when every new owner has bootstrapped. A node that seems down stays a member.
 
 use causality::{Actor, Incarnation, NodeId};
-use placement::{Change, Member, MemberId, MemberState, View, ViewHash};
-use wire::{ControlMessage, Message, Roster, RosterHash};
+use placement::{Change, Member, MemberState, View, ViewHash};
+use wire::{ControlMessage, Roster, RosterHash};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
@@ -37,7 +37,7 @@ const ROSTERS_SENT_MAX: u32 = 8;
 /// Announces this node's view to a peer. It must precede every message under that view.
 pub(crate) fn send_view(cx: &mut Context, peer: NodeId) {
     let (view, roster) = (cx.membership.view_hash, cx.membership.roster_hash);
-    cx.send(peer, Message::Gossip(ControlMessage::Views { view, roster }.encode()));
+    cx.send(peer, ControlMessage::Views { view, roster }.into());
 }
 
 /// Announces this node's view and roster hashes to every linked peer.
@@ -59,7 +59,7 @@ pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: R
 
 /// Merges a peer's roster, and sends this node's back if the peer's is older.
 pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
-    let me = MemberId(cx.config.me.0);
+    let me = cx.config.me;
     if !cx.has_member(from) && theirs.view.get(me).is_none() {
         // The rosters are of unrelated clusters.
         return;
@@ -88,15 +88,13 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
 /// Whether others know this node from an incarnation that it does not remember, as a member of a
 /// cluster that it does not know: its disk was lost, and it has founded a separate cluster.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
-    let incarnation =
-        roster::contact(theirs, cx.config.me).map_or(0, |contact| contact.incarnation);
-    let lived = Actor::new(cx.config.me, Incarnation(incarnation));
-    let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(lived).is_some());
-    let is_unknown = |member: &Member| {
-        member.state == MemberState::Active && !cx.has_member(NodeId(member.id.0))
-    };
-    incarnation > 0
-        && incarnation < cx.config.incarnation.0
+    let incarnation = roster::incarnation_of(theirs, cx.config.me);
+    let actor = Actor::new(cx.config.me, incarnation);
+    let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(actor).is_some());
+    let is_unknown =
+        |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
+    incarnation > Incarnation(0)
+        && incarnation < cx.config.incarnation
         && theirs.view.members().any(is_unknown)
         && !is_remembered()
 }
@@ -121,16 +119,14 @@ fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
         }
         cx.membership.rosters_sent += 1;
     }
-    let control = ControlMessage::Roster(cx.membership.roster.clone());
-    cx.send(peer, Message::Gossip(control.encode()));
+    cx.send(peer, ControlMessage::Roster(cx.membership.roster.clone()).into());
 }
 
 /// Adopts a roster. Peers are notified at once; where there are many, new addresses wait for the
 /// next round.
 pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let me = cx.config.me;
-    let known = roster::contact(&roster, me).map_or(0, |contact| contact.incarnation);
-    detect_newer_incarnation(cx, Incarnation(known));
+    detect_newer_incarnation(cx, roster::incarnation_of(&roster, me));
     roster::put_configured(&mut roster, cx.time(), &cx.config);
     let is_same_view = roster.view.hash() == cx.membership.view_hash;
     let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };
@@ -177,18 +173,17 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
 fn apply_view(cx: &mut Context) {
     let view = cx.membership.roster.view.clone();
     cx.topology.adopt_view(&view).expect("a view is only taken over when it can be computed");
-    let me = cx.config.me.0;
-    for member in view.members().filter(|member| member.id.0 != me) {
-        cx.peers.entry(NodeId(member.id.0)).or_default();
-        let id = gossip::NodeId(member.id.0);
+    let me = cx.config.me;
+    for member in view.members().filter(|member| member.id != me) {
+        cx.peers.entry(member.id).or_default();
         let event = match member.state {
-            state if state.is_out() => gossip::Event::PeerRemoved(id),
-            _ => gossip::Event::PeerAdded(id),
+            state if state.is_out() => gossip::Event::PeerRemoved(member.id),
+            _ => gossip::Event::PeerAdded(member.id),
         };
         gossip_event(cx, event);
     }
     let gone = view.members().filter(|member| member.state.is_out());
-    gone.for_each(|member| cx.emit(Effect::MemberRemoved(NodeId(member.id.0))));
+    gone.for_each(|member| cx.emit(Effect::MemberRemoved(member.id)));
     if cx.is_mutated(Mutation::ViewSettledEarly) {
         let _ = cx.topology.forget_earlier(&view);
     }
@@ -235,10 +230,10 @@ fn settle_owners(cx: &mut Context, view: &View) -> Change {
     if cx.peers.keys().any(knows_all) || cx.is_mutated(Mutation::UnreachableOwnerDropped) {
         return cx.topology.forget_earlier(view);
     }
-    let is_late = cx.now.minus(cx.membership.since.0).0 >= cx.rounds_ms(SETTLE_ROUNDS);
+    let is_late = cx.now.since(cx.membership.since) >= cx.rounds_ms(SETTLE_ROUNDS);
     let mut heard = ViewAcks::default();
     for member in view.members() {
-        let node = NodeId(member.id.0);
+        let node = member.id;
         if has_view(cx, node) || member.state == MemberState::GivenUp {
             heard.adopted.insert(node);
         } else if is_late || is_long_absent(cx, node) {
@@ -257,12 +252,12 @@ fn is_join_unannounced(cx: &Context) -> bool {
 /// Whether this node and every node that gains shards have bootstrapped.
 fn gainers_are_complete(cx: &Context) -> bool {
     let mine = cx.membership.view_hash;
-    let is_whole = |node: &NodeId| match *node == cx.config.me {
-        true => cx.transfers.is_whole(),
-        false => published(cx, *node).is_some_and(|one| one.is_whole && one.view == mine),
+    let is_bootstrapped = |node: &NodeId| match *node == cx.config.me {
+        true => cx.transfers.is_bootstrapped(),
+        false => published(cx, *node).is_some_and(|one| one.is_bootstrapped && one.view == mine),
     };
-    let is_rest_whole = cx.is_mutated(Mutation::ServedBeforeReady);
-    is_rest_whole || cx.topology.gainers().iter().chain([&cx.config.me]).all(is_whole)
+    let is_mutated = cx.is_mutated(Mutation::ServedBeforeReady);
+    is_mutated || cx.topology.gainers().iter().chain([&cx.config.me]).all(is_bootstrapped)
 }
 
 /// A known-wrong rule: see [`Mutation::DetectorRemoves`].
@@ -271,13 +266,13 @@ fn remove_by_detector(cx: &mut Context) {
         return;
     }
     let is_gone = |node: &NodeId| {
-        let seems = cx.membership.gossip.liveness(gossip::NodeId(node.0));
+        let seems = cx.membership.gossip.liveness(*node);
         seems == gossip::Liveness::Down
     };
     let gone: Vec<NodeId> = cx.peers.keys().copied().filter(is_gone).collect();
     let mut roster = cx.membership.roster.clone();
     for node in gone {
-        let _ = roster.view.advance(MemberId(node.0), MemberState::Removed);
+        let _ = roster.view.advance(node, MemberState::Removed);
     }
     if roster.view.hash() != cx.membership.view_hash {
         adopt_roster(cx, roster);

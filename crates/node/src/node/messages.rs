@@ -1,6 +1,6 @@
 //! Routes each message of a peer, and each change of a link, to the components that it concerns.
 
-use causality::{Incarnation, Instant, NodeId};
+use causality::{Instant, NodeId};
 use replica::SealedDetail;
 use storage::{LogPosition, Store};
 use wire::shard::OpsResponse;
@@ -16,6 +16,7 @@ use crate::coordinator::waits::on_applied_request;
 use crate::fetch::{Fetch, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_delay_ms;
+use crate::replication::relays::relay_to;
 use crate::startup::on_history_request;
 
 impl Node<dyn Store> {
@@ -34,13 +35,8 @@ impl Node<dyn Store> {
                 parts.into_iter().for_each(|part| self.receive(from, part.into()));
             }
             Message::Relay { shard, request, targets, ops } => {
-                replication.on_relay(
-                    cx,
-                    primaries,
-                    from,
-                    Batch { shard, request },
-                    (&targets, ops),
-                );
+                relay_to(cx, &targets, from, Batch { shard, request }, &ops);
+                replication.on_replicate(cx, primaries, from, Batch { shard, request }, &ops);
             }
             Message::Relayed { shard, request, origin, ops } => {
                 replication.on_replicate(cx, primaries, origin, Batch { shard, request }, &ops);
@@ -128,7 +124,7 @@ impl Node<dyn Store> {
         let Ok(control) = ControlMessage::decode(bytes) else { return };
         match control {
             ControlMessage::Rumours(message) => {
-                if message.sender.node.0 == from.0 {
+                if message.sender.node == from {
                     gossip_event(cx, gossip::Event::Received(message));
                 }
             }
@@ -148,10 +144,10 @@ impl Node<dyn Store> {
                 on_time_response(cx, from, reported);
             }
             ControlMessage::HistoryRequest { incarnation } => {
-                on_history_request(cx, &replication.waiting_ops, from, Incarnation(incarnation));
+                on_history_request(cx, &replication.waiting_ops, from, incarnation);
             }
             ControlMessage::HistoryResponse { incarnation, minted } => {
-                startup.on_history_response(cx, from, Incarnation(incarnation), &minted);
+                startup.on_history_response(cx, from, incarnation, &minted);
             }
             ControlMessage::AppliedRequest { request, clocks } => {
                 on_applied_request(cx, from, request, &clocks);
@@ -161,16 +157,15 @@ impl Node<dyn Store> {
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
             }
             ControlMessage::Relayed { from, to, control } => {
-                self.on_relayed_control(NodeId(from), NodeId(to), control);
+                self.on_relayed_control(from, to, control);
             }
         }
     }
 
     /// Handles a control message that another node has relayed, or relays it to its target.
-    fn on_relayed_control(&mut self, from: NodeId, to: NodeId, control: Box<[u8]>) {
+    fn on_relayed_control(&mut self, from: NodeId, to: NodeId, control: Vec<u8>) {
         if to != self.cx.config.me {
-            let passed = ControlMessage::Relayed { from: from.0, to: to.0, control };
-            self.cx.send(to, Message::Gossip(passed.encode()));
+            self.cx.send(to, ControlMessage::Relayed { from, to, control }.into());
             return;
         }
         // All other control messages are valid only on a direct link.
@@ -185,9 +180,9 @@ impl Node<dyn Store> {
         let Self { coordinator, replication, startup, cx, .. } = self;
         // The peer may be unknown. It has the cluster's secret, or there would be no link, and the
         // two nodes will exchange rosters.
-        let held = cx.peers.entry(peer).or_default();
-        held.is_linked = true;
-        (held.linked_since, held.last_heard) = (cx.now, cx.now);
+        let link = cx.peers.entry(peer).or_default();
+        link.is_linked = true;
+        (link.linked_since, link.last_heard) = (cx.now, cx.now);
         request_time(cx, peer);
         startup.request_history(cx, peer);
         send_view(cx, peer);
@@ -200,9 +195,9 @@ impl Node<dyn Store> {
 
     pub(super) fn link_down(&mut self, peer: NodeId) {
         let Self { coordinator, replication, anti_entropy, cx, .. } = self;
-        if let Some(held) = cx.peers.get_mut(&peer) {
-            held.is_linked = false;
-            held.view = None;
+        if let Some(link) = cx.peers.get_mut(&peer) {
+            link.is_linked = false;
+            link.view = None;
         }
         cx.clock.forget(peer);
         coordinator.primaries.forget_follower(cx.now, peer);

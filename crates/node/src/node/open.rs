@@ -9,7 +9,7 @@ use storage::{ByShard, Entry, Store};
 use super::Node;
 use crate::anti_entropy::AntiEntropy;
 use crate::cluster::bootstrap::resume_transfers;
-use crate::cluster::gossiping::known;
+use crate::cluster::gossiping::saved_membership;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::roster::SavedMembership;
@@ -37,12 +37,10 @@ impl<S: Store + 'static> Node<S> {
     /// [`OpenError`] names the setting or shard at fault.
     pub fn open(config: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
-        let kept =
+        let saved =
             SavedMembership::read(&mut store, config.shard_count).map_err(OpenError::Config)?;
-        let bootstrapping = kept.as_ref().map(|kept| kept.bootstrapping.clone());
-        let known = kept.map(|kept| (kept.roster, kept.base));
         let membership =
-            Membership::new((now, started), &config, known).map_err(OpenError::Config)?;
+            Membership::new(now, started, &config, saved.as_ref()).map_err(OpenError::Config)?;
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
         let me = Actor::new(config.me, config.incarnation);
         let mut replicas = ByShard::default();
@@ -50,12 +48,11 @@ impl<S: Store + 'static> Node<S> {
             replicas.insert(shard, open_shard(&mut store, shard, me)?);
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
-        let fallback = replay(&mut replicas, &mut store, (me, config.shard_count), at)?;
+        let fallback = replay(&mut replicas, &mut store, me, config.shard_count, at)?;
         drop_journal(&mut store, 2 * config.shard_count, &fallback)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
-        let identity = (config.me, config.incarnation, config.shard_count);
-        let (fallbacks, left_over) = Fallbacks::open(identity, owners, &mut store, &fallback, at)?;
+        let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
         let peers = membership.others(config.me);
         let peers = peers.into_iter().map(|peer| (peer, Peer::default())).collect();
         let unstable = replicas.shards().collect();
@@ -92,7 +89,7 @@ impl<S: Store + 'static> Node<S> {
             cx,
         };
         let cx = &mut node.cx;
-        resume_transfers(cx, bootstrapping);
+        resume_transfers(cx, saved.map(|saved| saved.bootstrapping));
         for (owner, op_ref) in left_over {
             node.replication.hints.hint(cx, owner, op_ref);
         }
@@ -112,7 +109,7 @@ impl Node<dyn Store> {
         for replica in self.cx.replicas.iter_mut().map(|(_, replica)| replica) {
             replica.save_state(&mut self.cx.store)?;
         }
-        known(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;
+        saved_membership(&self.cx).write(&mut self.cx.store, self.cx.config.shard_count)?;
         if self.cx.is_mutated(Mutation::FallbacksForgotten) {
             return Ok(());
         }
@@ -138,7 +135,8 @@ fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, O
 fn replay(
     replicas: &mut ByShard<Replica>,
     store: &mut dyn Store,
-    (me, shard_count): (Actor, u16),
+    me: Actor,
+    shard_count: u16,
     now: Millis,
 ) -> Result<Vec<Entry>, OpenError> {
     let (mut part, mut fallback) = (Vec::new(), Vec::new());

@@ -1,9 +1,7 @@
 //! Generators for uniform and random clusters.
 
-use placement::{
-    Incarnation, Member, MemberId, MemberState, Placement, PlacementVersion, Replication,
-    ShardCount, View, Weight,
-};
+use causality::{Incarnation, NodeId};
+use placement::{Member, MemberState, Placement, ShardCount, View, Weight};
 
 /// A test's seeds: its default number, or more with `STARLING_SEEDS`.
 pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
@@ -15,7 +13,7 @@ pub(crate) fn seeds(usual: u64) -> std::ops::Range<u64> {
 /// An active member of weight 100 in datacenter `dc0` and rack `r0`.
 pub(crate) fn member(id: u32) -> Member {
     Member {
-        id: MemberId(id),
+        id: NodeId(id),
         incarnation: Incarnation(1),
         state: MemberState::Active,
         datacenter: "dc0".to_owned(),
@@ -56,6 +54,5 @@ pub(crate) fn any(rng: &mut fastrand::Rng) -> View {
 
 /// Three copies in each datacenter, of the usual number of shards.
 pub(crate) fn place(view: &View) -> Placement {
-    let version = PlacementVersion::V1;
-    Placement::compute(view, &Replication::Same(3), ShardCount::default(), version).unwrap()
+    Placement::compute(view, 3, ShardCount::default()).unwrap()
 }

@@ -1,9 +1,8 @@
 //! View merges are commutative, associative and idempotent.
 
-use placement::{
-    Change, Epoch, Incarnation, Member, MemberId, MemberState, PlacementVersion, View, ViewError,
-    Weight,
-};
+use causality::{Incarnation, NodeId};
+use codec::Coded;
+use placement::{Change, Epoch, Member, MemberState, PlacementVersion, View, ViewError, Weight};
 
 use crate::cluster::{self, member};
 
@@ -11,9 +10,9 @@ use crate::cluster::{self, member};
 fn any_view(rng: &mut fastrand::Rng) -> View {
     let members: Vec<Member> = (0..rng.u32(0..8))
         .map(|_| Member {
-            id: MemberId(rng.u32(0..6)),
+            id: NodeId(rng.u32(0..6)),
             incarnation: Incarnation(rng.u32(0..3)),
-            state: MemberState::from_code(rng.u8(1..=5)).unwrap(),
+            state: MemberState::from_bytes(&[rng.u8(1..=5)]).unwrap(),
             datacenter: format!("dc{}", rng.u32(0..2)),
             rack: format!("r{}", rng.u32(0..2)),
             weight: Weight(rng.u32(0..3)),
@@ -60,7 +59,7 @@ fn hashes_are_equal_exactly_when_contents_are() {
             Epoch(99),
         );
         assert_eq!(again.hash(), a.hash(), "seed {seed}");
-        let _ = again.advance_placement(PlacementVersion(9));
+        let _ = again.merge(&View::restore([], PlacementVersion(9), Epoch(0)));
         assert_ne!(again.hash(), a.hash(), "seed {seed}");
     }
 }
@@ -87,12 +86,11 @@ fn every_change_is_reported_and_raises_the_epoch() {
             let before = view.clone();
             let other = any_view(&mut rng);
             let change = match rng.u8(0..3) {
-                0 => view.merge(&other),
-                1 => other
+                0 | 1 => view.merge(&other),
+                _ => other
                     .members()
                     .next()
                     .map_or(Change::Nothing, |first| view.merge_member(first.clone())),
-                _ => view.advance_placement(other.placement_version()),
             };
             let is_changed = content(&view) != content(&before);
             assert_eq!(change == Change::Changed, is_changed, "seed {seed}");
@@ -134,33 +132,25 @@ fn gossip_converges_on_one_view() {
 fn removed_members_stay_removed_and_their_ids_taken() {
     let mut view = View::default();
     view.admit(member(5)).unwrap();
-    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(MemberId(5))));
-    assert_eq!(view.advance(MemberId(5), MemberState::Removed), Ok(Change::Changed));
-    assert_eq!(view.advance(MemberId(5), MemberState::Removed), Ok(Change::Nothing));
-    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(MemberId(5))));
+    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(NodeId(5))));
+    assert_eq!(view.advance(NodeId(5), MemberState::Removed), Ok(Change::Changed));
+    assert_eq!(view.advance(NodeId(5), MemberState::Removed), Ok(Change::Nothing));
+    assert_eq!(view.admit(member(5)), Err(ViewError::IdTaken(NodeId(5))));
     let reborn = Member { incarnation: Incarnation(u32::MAX), ..member(5) };
     assert_eq!(view.merge_member(reborn), Change::Nothing);
-    assert_eq!(
-        view.reincarnate(MemberId(5), Incarnation(9)),
-        Err(ViewError::NotAMember(MemberId(5)))
-    );
-    assert_eq!(view.get(MemberId(5)).unwrap().state, MemberState::Removed);
+
+    assert_eq!(view.get(NodeId(5)).unwrap().state, MemberState::Removed);
 }
 
 #[test]
-fn states_advance_and_incarnations_grow() {
-    let id = MemberId(5);
+fn states_only_advance() {
+    let id = NodeId(5);
     let mut view = View::default();
     assert_eq!(view.advance(id, MemberState::Active), Err(ViewError::NotAMember(id)));
-    assert_eq!(view.reincarnate(id, Incarnation(2)), Err(ViewError::NotAMember(id)));
     view.admit(member(5)).unwrap();
     assert_eq!(view.advance(id, MemberState::Leaving), Ok(Change::Changed));
     let backwards = view.advance(id, MemberState::Active).unwrap_err();
     assert_eq!(backwards.to_string(), "n5 is leaving and cannot become active");
-    view.reincarnate(id, Incarnation(2)).unwrap();
-    assert_eq!(view.get(id).unwrap().state, MemberState::Leaving, "a restart keeps the state");
-    let old = view.reincarnate(id, Incarnation(2)).unwrap_err();
-    assert_eq!(old.to_string(), "n5 is at incarnation 2: 2 is not newer");
 }
 
 #[test]
