@@ -1,102 +1,301 @@
-//! Fault injection, one file per fault. Faults may overlap, even two of a kind on one node.
+//! How each fault is drawn, begins and ends. Faults may overlap, even two of a kind on one node.
+//!
+//! Do not change the order of draws: regression seeds depend on it.
 
-mod clog;
-mod crash;
-mod cut;
-mod date;
-mod double;
-mod flush;
-mod full;
-mod jump;
-mod members;
-mod pause;
-mod restore;
-mod rot;
-mod slow;
-mod tear;
-mod wipe;
-
-use std::fmt;
-use std::rc::Rc;
+use std::cell::{Cell, RefCell};
 
 use fastrand::Rng;
+use storage::Crash;
 
-use crate::plan::Outage;
+use crate::machine::Backup;
+use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::World;
 
-pub(crate) use crash::kill;
-pub(crate) use cut::cut_off;
-pub(crate) use jump::JUMP_MS_MAX;
+/// The faults that are enabled by default; `members`, `date` and `kill` are opt-in.
+pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
+    "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
+    "full", "flush",
+];
+
+/// How far a clock jumps at most.
+pub(crate) const JUMP_MS_MAX: u64 = 5_000;
+
+/// How far a wrong date is off at most.
+const DATE_OFF_MS_MAX: i64 = 24 * 3_600_000;
 
 /// A temporary fault. Its debug text is its line in the trace.
-pub(crate) trait Fault: fmt::Debug {
-    fn span_ms(&self) -> u64;
-
-    /// Starts the fault. An error fails the run, for example if a node cannot restart.
-    fn inject(&self, world: &mut World<'_>) -> Result<(), String>;
-
-    fn end(&self, world: &mut World<'_>) -> Result<(), String>;
+#[derive(Debug)]
+pub(crate) enum Fault {
+    /// Directed links are cut.
+    Cut { ways: Vec<(usize, usize)>, span_ms: u64 },
+    /// Everything sent over some directed links takes longer.
+    Slow { ways: Vec<(usize, usize)>, by_ms: i64, span_ms: u64 },
+    /// What one node sends to another is held, and arrives all at once in the end.
+    Clog { from: usize, to: usize, span_ms: u64 },
+    /// Processes are killed, or their machines lose power.
+    Crash { nodes: Vec<usize>, kind: Crash, span_ms: u64 },
+    /// A torn write: a process dies in the middle of a coming change of its disk.
+    Tear { node: usize, changes: u64 },
+    /// A process does nothing for a while, and what arrives waits for it.
+    Pause { node: usize, span_ms: u64 },
+    /// A second process is started on a directory that is in use.
+    Double { node: usize },
+    /// A wall clock is moved ahead or back by seconds.
+    Jump { node: usize, by_ms: i64, span_ms: u64 },
+    /// Wall clocks are hours off.
+    Date { nodes: Vec<usize>, by_ms: i64, span_ms: u64 },
+    /// A machine comes back with an empty disk.
+    Wipe { node: usize, span_ms: u64, is_under_way: Cell<bool> },
+    /// A backup is taken, and restored in the end.
+    Restore { node: usize, span_ms: u64, backup: RefCell<Option<Backup>> },
+    /// A byte of a stopped machine's disk changes.
+    Rot { node: usize, seed: u64, span_ms: u64 },
+    /// A disk is full after `room` more bytes.
+    Full { node: usize, room: u64, span_ms: u64 },
+    /// A disk's `fsync` returns an error.
+    Flush { node: usize, span_ms: u64 },
+    /// A node joins, leaves, is replaced or removed.
+    Members { change: Change, seed: u64 },
 }
 
-/// A named generator of faults.
-struct FaultKind {
-    name: &'static str,
-    draw: fn(&mut Rng, &Setup) -> Rc<dyn Fault>,
-}
+impl Fault {
+    /// Draws one of the faults that a setup allows; there must be one.
+    pub(crate) fn draw(rng: &mut Rng, setup: &Setup) -> Self {
+        let count = setup.node_count();
+        let node = |rng: &mut Rng| rng.usize(0..count);
+        let one_or_all = |rng: &mut Rng, odds: u8| match rng.u8(0..odds) {
+            0 => (0..count).collect(),
+            _ => vec![node(rng)],
+        };
+        // From a few milliseconds to the whole run.
+        let span = |rng: &mut Rng| match rng.u8(0..8) {
+            0 => rng.u64(1..50),
+            1 => setup.duration_ms,
+            _ => rng.u64(50..4_000),
+        };
+        match setup.faults[rng.usize(0..setup.faults.len())] {
+            "cut" => Self::Cut { ways: draw_cut(rng, setup), span_ms: span(rng) },
+            "slow" => {
+                let (from, is_one, only) = (node(rng), rng.bool(), node(rng));
+                let others = (0..count).filter(|to| *to != from && (!is_one || *to == only));
+                let ways = others.map(|to| (from, to)).collect();
+                Self::Slow { ways, by_ms: rng.i64(10..1_500), span_ms: span(rng) }
+            }
+            "clog" => Self::Clog { from: node(rng), to: node(rng), span_ms: span(rng) },
+            "crash" => Self::Crash {
+                nodes: one_or_all(rng, 10),
+                kind: [Crash::Process, Crash::Power, Crash::PowerLosesAll][rng.usize(0..3)],
+                span_ms: span(rng),
+            },
+            "kill" => {
+                Self::Crash { nodes: one_or_all(rng, 4), kind: Crash::Process, span_ms: span(rng) }
+            }
+            "tear" => Self::Tear { node: node(rng), changes: rng.u64(1..40) },
+            "pause" => Self::Pause { node: node(rng), span_ms: span(rng) },
+            "double" => Self::Double { node: node(rng) },
+            "jump" => {
+                let by_ms = rng.i64(-JUMP_MS_MAX.cast_signed()..=JUMP_MS_MAX.cast_signed());
+                Self::Jump { node: node(rng), by_ms, span_ms: span(rng) }
+            }
+            "date" => Self::Date {
+                nodes: one_or_all(rng, 4),
+                by_ms: rng.i64(-DATE_OFF_MS_MAX..=DATE_OFF_MS_MAX),
+                span_ms: span(rng),
+            },
+            "wipe" => {
+                Self::Wipe { node: node(rng), span_ms: span(rng), is_under_way: Cell::new(false) }
+            }
+            "restore" => {
+                Self::Restore { node: node(rng), span_ms: span(rng), backup: RefCell::new(None) }
+            }
+            "rot" => Self::Rot { node: node(rng), seed: rng.u64(..), span_ms: span(rng) },
+            "full" => Self::Full { node: node(rng), room: rng.u64(0..4_000), span_ms: span(rng) },
+            "flush" => Self::Flush { node: node(rng), span_ms: span(rng) },
+            "members" => {
+                use Change::{Join, Leave, Remove, Replace};
+                let change = [Join, Join, Leave, Replace, Remove][rng.usize(0..5)];
+                Self::Members { change, seed: rng.u64(..) }
+            }
+            name => panic!("unknown fault `{name}`"),
+        }
+    }
 
-/// The faults that are enabled by default.
-const DEFAULT_FAULTS: [FaultKind; 13] = [
-    FaultKind { name: "cut", draw: cut::draw },
-    FaultKind { name: "crash", draw: crash::draw },
-    FaultKind { name: "tear", draw: tear::draw },
-    FaultKind { name: "pause", draw: pause::draw },
-    FaultKind { name: "jump", draw: jump::draw },
-    FaultKind { name: "slow", draw: slow::draw },
-    FaultKind { name: "clog", draw: clog::draw },
-    FaultKind { name: "wipe", draw: wipe::draw },
-    FaultKind { name: "restore", draw: restore::draw },
-    FaultKind { name: "double", draw: double::draw },
-    FaultKind { name: "rot", draw: rot::draw },
-    FaultKind { name: "full", draw: full::draw },
-    FaultKind { name: "flush", draw: flush::draw },
-];
+    /// Cuts nodes off from all others, both ways.
+    pub(crate) fn cut_off(nodes: &[usize], setup: &Setup, span_ms: u64) -> Self {
+        Self::Cut { ways: both_ways(links_out_of(nodes, setup)), span_ms }
+    }
 
-/// Opt-in faults: membership changes, wall clocks that are hours off, and process kills without a
-/// reboot.
-const OPT_IN_FAULTS: [FaultKind; 3] = [
-    FaultKind { name: "members", draw: members::draw },
-    FaultKind { name: "date", draw: date::draw },
-    FaultKind { name: "kill", draw: crash::draw_kill },
-];
+    pub(crate) const fn span_ms(&self) -> u64 {
+        match *self {
+            Self::Cut { span_ms, .. }
+            | Self::Slow { span_ms, .. }
+            | Self::Clog { span_ms, .. }
+            | Self::Crash { span_ms, .. }
+            | Self::Pause { span_ms, .. }
+            | Self::Jump { span_ms, .. }
+            | Self::Date { span_ms, .. }
+            | Self::Wipe { span_ms, .. }
+            | Self::Restore { span_ms, .. }
+            | Self::Rot { span_ms, .. }
+            | Self::Full { span_ms, .. }
+            | Self::Flush { span_ms, .. } => span_ms,
+            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => 0,
+        }
+    }
 
-/// The names of the default faults.
-pub(crate) fn names() -> Vec<&'static str> {
-    DEFAULT_FAULTS.iter().map(|kind| kind.name).collect()
-}
+    /// Starts the fault.
+    pub(crate) fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
+        match *self {
+            Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.cut(from, to)),
+            Self::Slow { ref ways, by_ms, .. } => {
+                ways.iter().for_each(|way| world.network.slow(*way, by_ms));
+            }
+            Self::Clog { from, to, .. } => world.network.clog((from, to)),
+            Self::Crash { ref nodes, kind, .. } => {
+                nodes.iter().for_each(|node| world.keep_down(*node, kind));
+            }
+            Self::Tear { node, changes } => {
+                if world.machines[node].is_up() {
+                    world.machines[node].die_soon(changes);
+                }
+            }
+            Self::Pause { node, .. } => {
+                world.machines[node].paused += 1;
+                world.reschedule_wake(node);
+            }
+            Self::Double { node } => {
+                let machine = &mut world.machines[node];
+                if machine.is_up() && machine.starts_twice(world.setup) {
+                    return Err(format!("n{} was started twice", node + 1));
+                }
+            }
+            Self::Jump { node, by_ms, .. } => {
+                world.machines[node].clock.jump(by_ms);
+                world.reschedule_wake(node);
+            }
+            Self::Date { ref nodes, by_ms, .. } => {
+                nodes.iter().for_each(|node| world.machines[*node].clock.jump(by_ms));
+            }
+            Self::Wipe { node, ref is_under_way, .. } => {
+                if may_wipe(world, node) {
+                    is_under_way.set(true);
+                    world.keep_down(node, Crash::Process);
+                    world.machines[node].wipe();
+                    world.record_data_loss(node);
+                }
+            }
+            Self::Restore { node, ref backup, .. } => {
+                backup.replace(world.machines[node].backup());
+                world.crash(node, Crash::Process);
+                world.boot(node)?;
+            }
+            Self::Rot { node, seed, .. } => {
+                world.keep_down(node, Crash::Process);
+                world.machines[node].rot(&mut Rng::with_seed(seed));
+                world.record_data_loss(node);
+            }
+            Self::Full { node, room, .. } => world.machines[node].fill(room),
+            Self::Flush { node, .. } => world.machines[node].stop_flushing(),
+            Self::Members { change, seed } => {
+                world.begin_change(change, &mut Rng::with_seed(seed))?
+            }
+        }
+        Ok(())
+    }
 
-/// Draws one of the faults that a setup allows; there must be one.
-pub(crate) fn draw(rng: &mut Rng, setup: &Setup) -> Rc<dyn Fault> {
-    let name = setup.faults[rng.usize(0..setup.faults.len())];
-    let kind = DEFAULT_FAULTS.iter().chain(&OPT_IN_FAULTS).find(|kind| kind.name == name);
-    let kind = kind.unwrap_or_else(|| panic!("unknown fault `{name}`"));
-    (kind.draw)(rng, setup)
-}
-
-/// Draws a duration, from a few milliseconds to the whole run.
-fn span(rng: &mut Rng, setup: &Setup) -> u64 {
-    match rng.u8(0..8) {
-        0 => rng.u64(1..50),
-        1 => setup.duration_ms,
-        _ => rng.u64(50..4_000),
+    /// Ends the fault.
+    pub(crate) fn end(&self, world: &mut World<'_>) -> Result<(), String> {
+        match *self {
+            Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.heal(from, to)),
+            Self::Slow { ref ways, by_ms, .. } => {
+                ways.iter().for_each(|way| world.network.slow(*way, -by_ms));
+            }
+            Self::Clog { from, to, .. } => world.network.unclog(world.now, (from, to)),
+            Self::Crash { ref nodes, .. } => {
+                nodes.iter().try_for_each(|node| world.release(*node))?
+            }
+            Self::Pause { node, .. } => {
+                let machine = &mut world.machines[node];
+                machine.paused -= 1;
+                if machine.paused == 0 {
+                    for event in std::mem::take(&mut machine.waiting) {
+                        world.event(node, event);
+                    }
+                    world.reschedule_wake(node);
+                }
+            }
+            Self::Jump { node, .. } => {
+                world.machines[node].clock.jump(0);
+                world.reschedule_wake(node);
+            }
+            Self::Date { ref nodes, .. } => {
+                nodes.iter().for_each(|node| world.machines[*node].clock.jump(0));
+            }
+            Self::Wipe { node, ref is_under_way, .. } => {
+                if is_under_way.take() {
+                    world.release(node)?;
+                }
+            }
+            Self::Restore { node, ref backup, .. } => {
+                if let Some(backup) = backup.take() {
+                    world.crash(node, Crash::Process);
+                    world.machines[node].restore(backup);
+                    world.record_data_loss(node);
+                    world.boot(node)?;
+                }
+            }
+            Self::Rot { node, .. } => world.release(node)?,
+            Self::Full { node, .. } | Self::Flush { node, .. } => world.machines[node].heal(),
+            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => {}
+        }
+        Ok(())
     }
 }
 
-/// The machine indices of an outage's nodes.
-pub(crate) fn indices(outage: &Outage) -> Vec<usize> {
-    outage.nodes.iter().map(|number| *number as usize - 1).collect()
+impl World<'_> {
+    /// Crashes a machine, which does not start again before it is released.
+    fn keep_down(&mut self, at: usize, crash: Crash) {
+        self.machines[at].held += 1;
+        self.crash(at, crash);
+    }
+
+    fn release(&mut self, at: usize) -> Result<(), String> {
+        self.machines[at].held -= 1;
+        self.boot(at)
+    }
 }
 
-fn any_node(rng: &mut Rng, setup: &Setup) -> usize {
-    rng.usize(0..setup.node_count())
+/// A wipe is skipped if only wrong wall clocks would be left to restore cluster time from.
+fn may_wipe(world: &World<'_>, node: usize) -> bool {
+    let mut others = world.machines.iter().enumerate().filter(|(at, _)| *at != node);
+    others.any(|(_, machine)| machine.knows_time())
+        || !world.machines.iter().any(|machine| machine.clock.is_set_wrong())
+}
+
+/// Draws a cut around a node, around a datacenter, anywhere, or between two nodes; in one direction
+/// or in both.
+fn draw_cut(rng: &mut Rng, setup: &Setup) -> Vec<(usize, usize)> {
+    let nodes = 0..setup.node_count();
+    let around = |inside: Vec<usize>| links_out_of(&inside, setup);
+    let ways = match rng.u8(0..4) {
+        0 => around(vec![rng.usize(nodes)]),
+        1 => around(setup.nodes_of(rng.usize(0..setup.datacenters.len())).collect()),
+        2 => around(nodes.filter(|_| rng.bool()).collect()),
+        _ => {
+            let (from, to) = (rng.usize(nodes.clone()), rng.usize(nodes));
+            if from == to { Vec::new() } else { vec![(from, to)] }
+        }
+    };
+    if rng.u8(0..3) == 0 { ways } else { both_ways(ways) }
+}
+
+/// The links from some nodes to all others.
+fn links_out_of(nodes: &[usize], setup: &Setup) -> Vec<(usize, usize)> {
+    let others = (0..setup.node_count()).filter(|node| !nodes.contains(node));
+    nodes.iter().flat_map(|from| others.clone().map(|to| (*from, to))).collect()
+}
+
+fn both_ways(ways: Vec<(usize, usize)>) -> Vec<(usize, usize)> {
+    ways.into_iter().flat_map(|(from, to)| [(from, to), (to, from)]).collect()
 }

@@ -5,8 +5,8 @@
 //! production nodes over the durable store on simulated disks, and checkers verify the replies to
 //! clients. A plan that fails can be shrunk, traced, and run again.
 //!
-//! To add a fault: one file in `faults/` and one line in its list. To add a checker: one file in
-//! `check/` and one line in its list.
+//! To add a fault: a variant in `faults.rs`. To add a checker: a file in `check/`, and its call in
+//! `check.rs`.
 
 mod actions;
 mod applications;

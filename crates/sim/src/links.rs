@@ -19,13 +19,13 @@ pub(crate) type Believed = BTreeSet<(usize, usize)>;
 impl World<'_> {
     /// Cuts a link in one direction.
     pub(crate) fn cut(&mut self, from: usize, to: usize) {
-        self.network.cut(self.link(from, to));
+        self.network.cut((from, to));
         self.notice_later(from, to);
     }
 
     /// Removes one cut.
     pub(crate) fn heal(&mut self, from: usize, to: usize) {
-        self.network.heal(self.link(from, to));
+        self.network.heal((from, to));
         self.after(CONNECT_MS, Due::Connect(from, to));
     }
 
@@ -39,7 +39,7 @@ impl World<'_> {
 
     /// The ends of a link find out that it is broken, if it still is.
     pub(crate) fn notice(&mut self, left: usize, right: usize) {
-        if self.is_whole(left, right) {
+        if self.can_connect(left, right) {
             self.connect(left, right);
         } else {
             self.break_link(left, right);
@@ -47,7 +47,7 @@ impl World<'_> {
     }
 
     fn break_link(&mut self, left: usize, right: usize) {
-        self.network.reset(self.machines[left].id, self.machines[right].id);
+        self.network.reset(left, right);
         for (at, other) in [(left, right), (right, left)] {
             if self.believed.remove(&(at, other)) {
                 let other = self.machines[other].id;
@@ -59,11 +59,11 @@ impl World<'_> {
     /// Connects two nodes, resetting a half-open link first.
     pub(crate) fn connect(&mut self, left: usize, right: usize) {
         let ends = [(left, right), (right, left)];
-        if self.is_whole(left, right) && !self.know_each_other(left, right) {
+        if self.can_connect(left, right) && !self.know_each_other(left, right) {
             self.after(RECONNECT_MS, Due::Connect(left, right));
             return;
         }
-        if !self.is_whole(left, right) || ends.iter().all(|end| self.believed.contains(end)) {
+        if !self.can_connect(left, right) || ends.iter().all(|end| self.believed.contains(end)) {
             return;
         }
         self.break_link(left, right);
@@ -74,9 +74,8 @@ impl World<'_> {
         }
     }
 
-    fn is_whole(&self, left: usize, right: usize) -> bool {
-        let is_cut = |from, to| self.network.is_cut(self.link(from, to));
+    fn can_connect(&self, left: usize, right: usize) -> bool {
         let is_up = |at: usize| self.machines[at].is_up();
-        is_up(left) && is_up(right) && !is_cut(left, right) && !is_cut(right, left)
+        is_up(left) && is_up(right) && !self.network.is_cut(left, right)
     }
 }

@@ -136,8 +136,8 @@ impl Meter {
     }
 
     /// A node sends a message.
-    pub(crate) fn sent(&mut self, now: Millis, at: usize, link: Link, message: &Message) {
-        message.ops().for_each(|(shard, op)| self.minted(now, at, (shard.0, op.dot)));
+    pub(crate) fn sent(&mut self, now: Millis, link: Link, message: &Message) {
+        message.ops().for_each(|(shard, op)| self.minted(now, link.0, (shard.0, op.dot)));
         let encoder = self
             .encoders
             .entry(link)

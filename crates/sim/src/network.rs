@@ -4,26 +4,21 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Millis, NodeId};
+use causality::Millis;
 use fastrand::Rng;
 use wire::Message;
 
 use crate::setup::{Delay, Noise};
 
-/// One direction of a link: (sender, receiver).
-pub(crate) type Link = (NodeId, NodeId);
+/// One direction of a link: the indices of sender and receiver.
+pub(crate) type Link = (usize, usize);
 
 /// A message in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrival {
-    pub(crate) from: NodeId,
-    pub(crate) to: NodeId,
+    pub(crate) from: usize,
+    pub(crate) to: usize,
     pub(crate) message: Message,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NetworkCounts {
-    pub(crate) lost: u64,
 }
 
 #[derive(Debug)]
@@ -39,7 +34,7 @@ pub(crate) struct Network {
     clogs: BTreeMap<Link, u32>,
     held: Vec<Arrival>,
     number: u64,
-    pub(crate) stats: NetworkCounts,
+    pub(crate) lost_count: u64,
 }
 
 impl Network {
@@ -55,14 +50,14 @@ impl Network {
             clogs: BTreeMap::new(),
             held: Vec::new(),
             number: 0,
-            stats: NetworkCounts::default(),
+            lost_count: 0,
         }
     }
 
     pub(crate) fn send(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
         let link = (arrival.from, arrival.to);
         if self.cuts.contains_key(&link) || self.is_drawn(self.noise.lost_permille) {
-            self.stats.lost += 1;
+            self.lost_count += 1;
             return;
         }
         if self.clogs.contains_key(&link) {
@@ -119,8 +114,9 @@ impl Network {
         count_down(&mut self.cuts, link);
     }
 
-    pub(crate) fn is_cut(&self, link: Link) -> bool {
-        self.cuts.contains_key(&link)
+    /// Whether the link between two nodes is cut in either direction.
+    pub(crate) fn is_cut(&self, left: usize, right: usize) -> bool {
+        self.cuts.contains_key(&(left, right)) || self.cuts.contains_key(&(right, left))
     }
 
     /// Holds everything that is sent from now on.
@@ -149,7 +145,7 @@ impl Network {
     }
 
     /// Drops the messages in flight between two nodes that reconnect.
-    pub(crate) fn reset(&mut self, left: NodeId, right: NodeId) {
+    pub(crate) fn reset(&mut self, left: usize, right: usize) {
         let ways = [(left, right), (right, left)];
         if !self.held.is_empty() || ways.iter().any(|link| self.in_flight_counts.contains_key(link))
         {
@@ -158,7 +154,7 @@ impl Network {
     }
 
     /// A node is gone: what it sent and what was sent to it is lost.
-    pub(crate) fn forget(&mut self, node: NodeId) {
+    pub(crate) fn forget(&mut self, node: usize) {
         self.lose(|(from, to)| from == node || to == node);
     }
 
@@ -167,7 +163,7 @@ impl Network {
         self.in_flight_counts.retain(|link, _| !is_lost(*link));
         self.in_flight.retain(|_, arrival| !is_lost((arrival.from, arrival.to)));
         self.held.retain(|arrival| !is_lost((arrival.from, arrival.to)));
-        self.stats.lost += (before - self.in_flight.len() - self.held.len()) as u64;
+        self.lost_count += (before - self.in_flight.len() - self.held.len()) as u64;
     }
 }
 

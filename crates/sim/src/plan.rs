@@ -4,7 +4,9 @@
 
 use std::rc::Rc;
 
-use crate::faults::{self, Fault};
+use storage::Crash;
+
+use crate::faults::Fault;
 use crate::setup::Setup;
 
 /// A scheduled action.
@@ -20,7 +22,7 @@ pub(crate) enum Act {
     /// A client sends a command drawn from the seed.
     Ask { client: u32, seed: u64 },
     /// A fault starts.
-    Inject(Rc<dyn Fault>),
+    Inject(Rc<Fault>),
 }
 
 /// Nodes that are cut off or down for a while.
@@ -32,6 +34,13 @@ pub struct Outage {
     pub to_ms: u64,
     /// The numbers of the nodes, from 1.
     pub nodes: Vec<u32>,
+}
+
+impl Outage {
+    /// The machine indices of its nodes.
+    fn indices(&self) -> Vec<usize> {
+        self.nodes.iter().map(|number| *number as usize - 1).collect()
+    }
 }
 
 /// The schedule of a whole run.
@@ -84,8 +93,7 @@ impl Plan {
 
     /// Cuts nodes off from all others for a while.
     pub fn cut(&mut self, outage: &Outage) {
-        let nodes = faults::indices(outage);
-        let fault = faults::cut_off(&nodes, &self.setup, outage.to_ms - outage.from_ms);
+        let fault = Fault::cut_off(&outage.indices(), &self.setup, outage.to_ms - outage.from_ms);
         self.inject(outage.from_ms, fault);
     }
 
@@ -97,13 +105,12 @@ impl Plan {
 
     /// Lets nodes be down for a while.
     pub fn crash(&mut self, outage: &Outage) {
-        let nodes = faults::indices(outage);
-        let fault = faults::kill(nodes, outage.to_ms - outage.from_ms);
-        self.inject(outage.from_ms, fault);
+        let (nodes, span_ms) = (outage.indices(), outage.to_ms - outage.from_ms);
+        self.inject(outage.from_ms, Fault::Crash { nodes, kind: Crash::Process, span_ms });
     }
 
-    fn inject(&mut self, at_ms: u64, fault: Rc<dyn Fault>) {
-        self.steps.push(Step { at_ms, act: Act::Inject(fault) });
+    fn inject(&mut self, at_ms: u64, fault: Fault) {
+        self.steps.push(Step { at_ms, act: Act::Inject(Rc::new(fault)) });
         self.steps.sort_by_key(|step| step.at_ms);
     }
 
@@ -134,7 +141,7 @@ fn fault_steps(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
         return Vec::new();
     };
     let moments = moments(rng, every_ms, setup.duration_ms);
-    let inject = |at_ms| Step { at_ms, act: Act::Inject(faults::draw(rng, setup)) };
+    let inject = |at_ms| Step { at_ms, act: Act::Inject(Rc::new(Fault::draw(rng, setup))) };
     moments.into_iter().map(inject).collect()
 }
 

@@ -7,7 +7,7 @@ use node::{CoordinationConfig, QuorumMode};
 use storage::FlushPolicy;
 
 use crate::actions::Mix;
-use crate::faults;
+use crate::faults::DEFAULT_FAULTS;
 use crate::setup::{Delay, Noise, Setup};
 
 /// A generator of setups.
@@ -90,7 +90,7 @@ fn narrow(rng: &mut Rng) -> Setup {
         ),
         request_timeout_ms: *pick(rng, &[200, 400, 1_000]),
         exchange_interval_ms: *pick(rng, &[200, 1_000, 1_000, 3_000]),
-        faults: swarm(rng, &faults::names()),
+        faults: swarm(rng, &DEFAULT_FAULTS),
         mix: Mix::swarm(rng),
         levels: levels(rng),
         timeout_ms: 120_000,
@@ -133,7 +133,7 @@ fn coordination(rng: &mut Rng) -> CoordinationConfig {
 fn small(rng: &mut Rng) -> Setup {
     Setup {
         sessions: *pick(rng, &[0, 4]),
-        faults: swarm(rng, &faults::names()),
+        faults: swarm(rng, &DEFAULT_FAULTS),
         skew_ms: *pick(rng, &[0, 200]),
         shards: *pick(rng, &[1, 4]),
         mix: Mix::swarm(rng),
@@ -143,8 +143,8 @@ fn small(rng: &mut Rng) -> Setup {
 
 /// As small, with clocks that are right: the order of writes is the order of their times.
 fn true_clocks(rng: &mut Rng) -> Setup {
-    let faults: Vec<_> = faults::names().into_iter().filter(|name| *name != "jump").collect();
-    Setup { faults, ..Setup { skew_ms: 0, drift_ppm: 0, ..small(rng) } }
+    let faults = DEFAULT_FAULTS.into_iter().filter(|name| *name != "jump").collect();
+    Setup { faults, skew_ms: 0, drift_ppm: 0, ..small(rng) }
 }
 
 /// Members come and go, while links and processes fail. Flushed data survives except on machines
@@ -160,7 +160,7 @@ fn members(rng: &mut Rng) -> Setup {
     let mut faults = swarm(rng, &others);
     // About half of the faults are membership changes.
     faults.extend(std::iter::repeat_n("members", faults.len()));
-    let setup = Setup {
+    Setup {
         datacenters,
         replication,
         shards: 8,
@@ -177,9 +177,9 @@ fn members(rng: &mut Rng) -> Setup {
         mix: Mix::swarm(rng).widened(rng),
         levels: levels(rng),
         timeout_ms: 300_000,
+        flush: FlushPolicy::Always,
         ..Setup::default()
-    };
-    Setup { flush: FlushPolicy::Always, ..setup }
+    }
 }
 
 /// Members come and go while disks are lost or restored, dates are wrong, and fallback nodes take

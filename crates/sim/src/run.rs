@@ -118,7 +118,7 @@ fn follow(
     }
     let outcome = live(&mut world, plan);
     if let (Some(measures), Some(meter)) = (measures, world.meter.take()) {
-        *measures = meter.finish(world.network.stats.lost);
+        *measures = meter.finish(world.network.lost_count);
     }
     outcome
 }

@@ -8,6 +8,7 @@ use node::CoordinationConfig;
 use storage::FlushPolicy;
 
 use crate::actions::Mix;
+use crate::faults::{DEFAULT_FAULTS, JUMP_MS_MAX};
 use crate::world::START;
 
 /// The tolerated difference in cluster time when wall clocks are wrong.
@@ -191,7 +192,7 @@ impl Setup {
     pub(crate) fn clock_error_ms(&self, now: Millis) -> u64 {
         let since_ms = now.0 - START.0;
         let drift = since_ms.saturating_mul(u64::from(self.drift_ppm)) / 1_000_000;
-        let jump = if self.faults.contains(&"jump") { crate::faults::JUMP_MS_MAX } else { 0 };
+        let jump = if self.faults.contains(&"jump") { JUMP_MS_MAX } else { 0 };
         let date = if self.faults.contains(&"date") { AGREED_WITHIN_MS } else { 0 };
         self.skew_ms + drift + jump + date + 1
     }
@@ -217,7 +218,7 @@ impl Default for Setup {
             flush: FlushPolicy::Always,
             request_timeout_ms: 400,
             exchange_interval_ms: 1_000,
-            faults: crate::faults::names(),
+            faults: DEFAULT_FAULTS.into(),
             mix: Mix::default(),
             scripts: false,
             applications: false,

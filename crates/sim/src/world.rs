@@ -19,7 +19,7 @@ use crate::history::History;
 use crate::links::Believed;
 use crate::machine::{Machine, StartError};
 use crate::measures::Meter;
-use crate::network::{Arrival, Link, Network};
+use crate::network::{Arrival, Network};
 use crate::observed::Observed;
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
@@ -41,7 +41,7 @@ const SURVEY_MS: u64 = 1_000;
 #[derive(Clone, Debug)]
 pub(crate) enum Due {
     /// A fault is over.
-    End(Rc<dyn Fault>),
+    End(Rc<Fault>),
     /// The ends of a link find out that it is broken.
     Notice(usize, usize),
     /// Two nodes try to connect.
@@ -277,10 +277,6 @@ impl<'a> World<'a> {
         self.wake_of.push(None);
     }
 
-    pub(crate) fn link(&self, from: usize, to: usize) -> Link {
-        (self.machines[from].id, self.machines[to].id)
-    }
-
     pub(crate) fn index(&self, id: NodeId) -> usize {
         id.0 as usize - 1
     }
@@ -303,9 +299,8 @@ impl<'a> World<'a> {
             return self.now_due(due);
         }
         if let Some(Arrival { from, to, message }) = self.network.next_arrival(self.now) {
-            let at = self.index(to);
-            self.observe(&Observed::Arrived { from: self.index(from), at, message: &message });
-            self.event(at, Event::Received { from, message });
+            self.observe(&Observed::Arrived { from, at: to, message: &message });
+            self.event(to, Event::Received { from: self.machines[from].id, message });
             return Ok(());
         }
         if let Some((_, at)) = self.wakes.first().copied() {
@@ -374,16 +369,16 @@ impl<'a> World<'a> {
     }
 
     fn deliver(&mut self, at: usize, out: Outbox) {
-        let from = self.machines[at].id;
-        for (to, message) in out.sends {
+        for (id, message) in out.sends {
+            let to = self.index(id);
             self.observe(&Observed::Sent { at, message: &message });
             if let Some(meter) = &mut self.meter {
-                meter.sent(self.now, at, (from, to), &message);
+                meter.sent(self.now, (at, to), &message);
             }
-            self.trace.sum(&[u64::from(to.0), message.kind() as u64]);
-            let is_near = self.datacenters[at] == self.datacenters[self.index(to)];
+            self.trace.sum(&[u64::from(id.0), message.kind() as u64]);
+            let is_near = self.datacenters[at] == self.datacenters[to];
             let delay = if is_near { &self.setup.near } else { &self.setup.far };
-            self.network.send(self.now, delay, Arrival { from, to, message });
+            self.network.send(self.now, delay, Arrival { from: at, to, message });
         }
         for (request, outcome) in out.replies {
             let is_sloppy = out.sloppy.contains(&request);
@@ -414,7 +409,7 @@ impl<'a> World<'a> {
         let who = self.name(at);
         self.trace.log(self.now, &who, || format!("crashed: {crash:?}"));
         self.reschedule_wake(at);
-        self.network.forget(self.machines[at].id);
+        self.network.forget(at);
         self.applications.disconnect(at);
         let gone = self.open.iter().filter(|(_, open)| open.at == at);
         let gone: Vec<RequestId> = gone.map(|(request, _)| *request).collect();
@@ -428,9 +423,7 @@ impl<'a> World<'a> {
             match crash {
                 Crash::Process => {
                     self.notice(at, other);
-                    let is_cut = self.network.is_cut(self.link(at, other))
-                        || self.network.is_cut(self.link(other, at));
-                    if self.setup.coordination.has_primaries && !is_cut {
+                    if self.setup.coordination.has_primaries && !self.network.is_cut(at, other) {
                         let gone = self.machines[at].id;
                         self.event(other, Event::Gone(gone));
                     }
