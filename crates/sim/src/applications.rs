@@ -13,7 +13,6 @@ use node::{Event, RequestId};
 use redis::{Blocked, ClientId, Pending, Session, Step};
 use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer};
 
-use crate::check::CheckResult;
 use crate::surface;
 use crate::world::World;
 use jobs::Job;
@@ -98,7 +97,7 @@ impl World<'_> {
     }
 
     /// Lets readers read what is left, and checks that nothing is missing then.
-    pub(crate) fn end_applications(&mut self) -> CheckResult {
+    pub(crate) fn end_applications(&mut self) {
         self.applications.connections.clear();
         self.applications.promises.is_over = true;
         let machines = 0..self.machines.len();
@@ -106,17 +105,18 @@ impl World<'_> {
         for at in members.into_iter().cycle().take(LAST_READS_COUNT as usize) {
             let left = self.applications.promises.left(self.setup);
             if left.is_empty() || self.violation.is_some() {
-                return Ok(());
+                return;
             }
             for (client, job, _) in left {
                 if !self.applications.connections.contains_key(&client) {
                     self.begin_job(client, at, job);
                 }
             }
-            self.run_for(500).map_err(|text| self.violation(CHECKER, text))?;
+            self.run_for(500);
         }
-        let left = self.applications.promises.left(self.setup).pop();
-        left.map_or(Ok(()), |(_, _, text)| Err(self.violation(CHECKER, text)))
+        if let Some((_, _, text)) = self.applications.promises.left(self.setup).pop() {
+            self.fail(CHECKER, text);
+        }
     }
 
     fn begin_job(&mut self, client: u32, at: usize, job: Job) {
@@ -193,10 +193,11 @@ impl World<'_> {
         // Message loss never stops, so recovery needs only its last reply to succeed.
         let mut needed =
             replies.iter().skip(if job == Job::Recover { commands.len() - 1 } else { 0 });
-        if replies.len() == commands.len() && !needed.any(is_error) {
-            let checked = self.applications.promises.check((client, job), &words, self.setup);
-            let found = checked.err().map(|text| self.violation(CHECKER, text));
-            self.violation = self.violation.take().or(found);
+        if replies.len() == commands.len()
+            && !needed.any(is_error)
+            && let Err(text) = self.applications.promises.check(client, job, &words, self.setup)
+        {
+            self.fail(CHECKER, text);
         }
     }
 }

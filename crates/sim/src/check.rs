@@ -130,8 +130,8 @@ fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<Shown, Violati
     let mut outcome = None;
     for _ in 0..TRIES {
         let asked = world.now;
-        let looked = world.look(at, actions::look(place));
-        outcome = looked.map_err(|text| world.violation("final reads", text))?;
+        outcome = world.look(at, actions::look(place));
+        world.verdict()?;
         let seen = outcome.as_ref().and_then(|outcome| actions::seen(place, outcome));
         if let (Some(seen), Some(outcome)) = (seen, &outcome) {
             let (outcome, answered) = (outcome.clone(), world.now);
@@ -143,6 +143,11 @@ fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<Shown, Violati
 }
 
 impl World<'_> {
+    /// Returns the first violation so far.
+    pub(crate) fn verdict(&self) -> CheckResult {
+        self.violation.clone().map_or(Ok(()), Err)
+    }
+
     pub(crate) fn violation(&self, checker: &'static str, text: String) -> Violation {
         Violation { checker, at_ms: self.now.0 - crate::world::START.0, text }
     }

@@ -71,7 +71,7 @@ impl World<'_> {
     }
 
     /// Runs a checker's call and waits for the outcome.
-    pub(crate) fn look(&mut self, at: usize, call: Call) -> Result<Option<Outcome>, String> {
+    pub(crate) fn look(&mut self, at: usize, call: Call) -> Option<Outcome> {
         self.checked = None;
         let request = RequestId(CHECK_BIT | self.event_count);
         self.event(at, Event::Called { request, call });
@@ -79,9 +79,9 @@ impl World<'_> {
             if self.checked.is_some() {
                 break;
             }
-            self.run_for(10)?;
+            self.run_for(10);
         }
-        Ok(self.checked.take())
+        self.checked.take()
     }
 
     pub(crate) fn reply(&mut self, request: RequestId, outcome: Outcome, is_sloppy: bool) {

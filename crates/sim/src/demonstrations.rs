@@ -52,7 +52,7 @@ struct Demonstration<'a> {
 
 impl<'a> Demonstration<'a> {
     fn new(setup: &'a Setup) -> Self {
-        let world = World::start(1, setup, Trace::new(START, None)).expect("it starts");
+        let world = World::start(1, setup, Trace::new(START, None));
         let process = world.machines[0].process.as_ref().expect("it is up");
         let owners: Vec<usize> = process.owners()[0].iter().map(|id| world.index(*id)).collect();
         let asked = (0..4).find(|at| !owners.contains(at)).expect("three of four own it");
@@ -63,7 +63,7 @@ impl<'a> Demonstration<'a> {
     }
 
     fn run(&mut self, span_ms: u64) {
-        self.world.run_for(span_ms).expect("nodes start");
+        self.world.run_for(span_ms);
         assert_eq!(self.world.violation, None);
     }
 
@@ -84,7 +84,7 @@ impl<'a> Demonstration<'a> {
 
     fn ask(&mut self, at: usize, action: &Action, levels: (Level, Level)) -> Outcome {
         let call = actions::command(action, levels, None);
-        self.world.look(at, call).expect("nodes start").expect("every call is answered")
+        self.world.look(at, call).expect("every call is answered")
     }
 
     /// Counts the live owners that have the write.
@@ -99,7 +99,7 @@ impl<'a> Demonstration<'a> {
     /// Brings all nodes back, lets them converge, and reads the result.
     fn heal(&mut self) -> Outcome {
         for at in self.owners.clone() {
-            self.world.boot(at).expect("it starts");
+            self.world.boot(at);
         }
         for _ in 0..200 {
             self.run(500);

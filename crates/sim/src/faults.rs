@@ -10,7 +10,7 @@ use storage::Crash;
 use crate::machine::Backup;
 use crate::operator::Change;
 use crate::setup::Setup;
-use crate::world::World;
+use crate::world::{STARTUP, World};
 
 /// The faults that are enabled by default; `members`, `date` and `kill` are opt-in.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
@@ -145,7 +145,7 @@ impl Fault {
     }
 
     /// Starts the fault.
-    pub(crate) fn inject(&self, world: &mut World<'_>) -> Result<(), String> {
+    pub(crate) fn inject(&self, world: &mut World<'_>) {
         match *self {
             Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.cut(from, to)),
             Self::Slow { ref ways, by_ms, .. } => {
@@ -167,7 +167,7 @@ impl Fault {
             Self::Double { node } => {
                 let machine = &mut world.machines[node];
                 if machine.is_up() && machine.starts_twice(world.setup) {
-                    return Err(format!("n{} was started twice", node + 1));
+                    world.fail(STARTUP, format!("n{} was started twice", node + 1));
                 }
             }
             Self::Jump { node, by_ms, .. } => {
@@ -188,7 +188,7 @@ impl Fault {
             Self::Restore { node, ref backup, .. } => {
                 backup.replace(world.machines[node].backup());
                 world.crash(node, Crash::Process);
-                world.boot(node)?;
+                world.boot(node);
             }
             Self::Rot { node, seed, .. } => {
                 world.keep_down(node, Crash::Process);
@@ -198,23 +198,20 @@ impl Fault {
             Self::Full { node, room, .. } => world.machines[node].fill(room),
             Self::Flush { node, .. } => world.machines[node].stop_flushing(),
             Self::Members { change, seed } => {
-                world.begin_change(change, &mut Rng::with_seed(seed))?
+                world.begin_change(change, &mut Rng::with_seed(seed));
             }
         }
-        Ok(())
     }
 
     /// Ends the fault.
-    pub(crate) fn end(&self, world: &mut World<'_>) -> Result<(), String> {
+    pub(crate) fn end(&self, world: &mut World<'_>) {
         match *self {
             Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.heal(from, to)),
             Self::Slow { ref ways, by_ms, .. } => {
                 ways.iter().for_each(|way| world.network.slow(*way, -by_ms));
             }
             Self::Clog { from, to, .. } => world.network.unclog(world.now, (from, to)),
-            Self::Crash { ref nodes, .. } => {
-                nodes.iter().try_for_each(|node| world.release(*node))?
-            }
+            Self::Crash { ref nodes, .. } => nodes.iter().for_each(|node| world.release(*node)),
             Self::Pause { node, .. } => {
                 let machine = &mut world.machines[node];
                 machine.paused -= 1;
@@ -234,7 +231,7 @@ impl Fault {
             }
             Self::Wipe { node, ref is_under_way, .. } => {
                 if is_under_way.take() {
-                    world.release(node)?;
+                    world.release(node);
                 }
             }
             Self::Restore { node, ref backup, .. } => {
@@ -242,14 +239,13 @@ impl Fault {
                     world.crash(node, Crash::Process);
                     world.machines[node].restore(backup);
                     world.record_data_loss(node);
-                    world.boot(node)?;
+                    world.boot(node);
                 }
             }
-            Self::Rot { node, .. } => world.release(node)?,
+            Self::Rot { node, .. } => world.release(node),
             Self::Full { node, .. } | Self::Flush { node, .. } => world.machines[node].heal(),
             Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => {}
         }
-        Ok(())
     }
 }
 
@@ -260,9 +256,9 @@ impl World<'_> {
         self.crash(at, crash);
     }
 
-    fn release(&mut self, at: usize) -> Result<(), String> {
+    fn release(&mut self, at: usize) {
         self.machines[at].held -= 1;
-        self.boot(at)
+        self.boot(at);
     }
 }
 

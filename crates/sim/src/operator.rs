@@ -14,7 +14,7 @@ use wire::Roster;
 
 use crate::clock::Clock;
 use crate::machine::{Machine, SimStore};
-use crate::world::{Due, RESTART_MS, START, World};
+use crate::world::{Due, START, World};
 
 /// The delay before a refused change is retried.
 const AGAIN_MS: u64 = 500;
@@ -44,44 +44,37 @@ pub(crate) struct Orders {
 
 impl World<'_> {
     /// Begins a change, if the world allows it now.
-    pub(crate) fn begin_change(&mut self, change: Change, rng: &mut Rng) -> Result<(), String> {
+    pub(crate) fn begin_change(&mut self, change: Change, rng: &mut Rng) {
         let mut present = self.present();
         present.retain(|at| !self.orders.dismissed.contains(&self.machines[*at].id));
-        let Some(at) = rng.choice(present.iter()).copied() else { return Ok(()) };
-        let left = self.count_beside(at);
+        let Some(at) = rng.choice(present.iter()).copied() else { return };
+        let is_spare = self.count_beside(at) >= usize::from(self.setup.replication);
+        let is_replaced = change == Change::Replace;
         match change {
-            Change::Join => {
-                let datacenter = self.datacenter(at);
-                self.admit(at, datacenter, None, rng.u64(..1 << 60))
-            }
-            Change::Leave if left >= usize::from(self.setup.replication) => {
+            Change::Join => self.admit(at, self.datacenter(at), None, rng.u64(..1 << 60)),
+            Change::Leave if is_spare => {
                 let by = present[rng.usize(0..present.len())];
                 let id = self.machines[at].id;
                 if self.order(by, &MemberChange::Leave(id)).is_some() {
                     self.orders.dismissed.insert(id);
                 }
-                Ok(())
             }
-            Change::Replace | Change::Remove if self.may_lose(at) => {
-                let is_replaced = change == Change::Replace;
-                if !is_replaced && left < usize::from(self.setup.replication) {
-                    return Ok(());
-                }
+            Change::Replace | Change::Remove if self.may_lose(at) && (is_replaced || is_spare) => {
                 self.lose(at);
                 self.orders.lost = Some((at, is_replaced));
-                self.remove_lost_member()
+                self.remove_lost_member();
             }
-            _ => Ok(()),
+            _ => {}
         }
     }
 
     /// Removes or replaces the lost machine's member, retrying until a node accepts the change.
-    pub(crate) fn remove_lost_member(&mut self) -> Result<(), String> {
-        let Some((lost, is_replaced)) = self.orders.lost else { return Ok(()) };
+    pub(crate) fn remove_lost_member(&mut self) {
+        let Some((lost, is_replaced)) = self.orders.lost else { return };
         let (id, present) = (self.machines[lost].id, self.present());
         if self.is_forgotten(id) {
             self.orders.lost = None;
-            return Ok(());
+            return;
         }
         for by in present {
             let process = self.machines[by].process.as_ref();
@@ -92,17 +85,16 @@ impl World<'_> {
                 self.orders.dismissed.insert(id);
             } else if is_replaced && state != Some(MemberState::Joining) {
                 let seed = u64::from(id.0) << 40;
-                self.admit(by, self.datacenter(lost), Some(id), seed)?;
+                self.admit(by, self.datacenter(lost), Some(id), seed);
             } else {
                 self.remove(by, id, Loss::Refused);
             }
             if self.orders.dismissed.contains(&id) {
                 self.orders.lost = None;
-                return Ok(());
+                return;
             }
         }
         self.after(AGAIN_MS, Due::RemoveLostMember);
-        Ok(())
     }
 
     /// Whether all nodes are up and none knows a member: those that admitted it lost their disks
@@ -146,9 +138,7 @@ impl World<'_> {
             if !is_accepted {
                 // The remaining rows are unreadable, so wipe the disk.
                 self.crash(at, Crash::Process);
-                self.machines[at].wipe();
-                self.record_data_loss(at);
-                self.after(RESTART_MS, Due::Restart(at));
+                self.replace_disk(at);
             }
         }
     }
@@ -268,21 +258,15 @@ impl World<'_> {
     }
 
     /// Lets a node in, perhaps in the place of another, and starts its machine.
-    fn admit(
-        &mut self,
-        by: usize,
-        datacenter: usize,
-        replaces: Option<NodeId>,
-        seed: u64,
-    ) -> Result<(), String> {
+    fn admit(&mut self, by: usize, datacenter: usize, replaces: Option<NodeId>, seed: u64) {
         let number = u32::try_from(self.machines.len() + 1).unwrap_or(u32::MAX);
         let (id, place) = (NodeId(number), format!("dc{datacenter}"));
-        let Some(roster) = self.order(by, &admission(id, &place, replaces)) else { return Ok(()) };
+        let Some(roster) = self.order(by, &admission(id, &place, replaces)) else { return };
         self.orders.dismissed.extend(replaces);
         let clock = Clock::new(START, 0, 0);
         let machine = Machine::admitted((id, place), roster, seed | u64::from(number), clock);
         self.add_machine(machine, datacenter);
-        self.boot(self.machines.len() - 1)
+        self.boot(self.machines.len() - 1);
     }
 
     /// Orders a removal. A node that has only begun to join may be gone at once.

@@ -110,9 +110,7 @@ fn follow(
     trace: Trace<'_>,
     measures: Option<&mut Measures>,
 ) -> Result<Report, Violation> {
-    let setup = &plan.setup;
-    let stuck = |text| Violation { checker: "startup", at_ms: 0, text };
-    let mut world = World::start(plan.seed, setup, trace).map_err(stuck)?;
+    let mut world = World::start(plan.seed, &plan.setup, trace);
     if measures.is_some() {
         world.measure();
     }
@@ -127,14 +125,12 @@ fn follow(
 fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     let setup = &plan.setup;
     for step in &plan.steps {
-        let at = START.plus(step.at_ms);
-        let outcome = world.run_until(at).and_then(|()| world.act(step));
-        outcome.map_err(|text| world.violation("startup", text))?;
-        broken(world)?;
+        world.run_until(START.plus(step.at_ms));
+        world.act(step);
+        world.verdict()?;
     }
-    let outcome = world.run_until(START.plus(setup.duration_ms));
-    outcome.map_err(|text| world.violation("startup", text))?;
-    broken(world)?;
+    world.run_until(START.plus(setup.duration_ms));
+    world.verdict()?;
     world.collect_status();
     let converged_after_ms = calm(world)?;
     // Latent corruption can ruin a disk this late, once for each corrupted disk.
@@ -143,9 +139,9 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     let (done_count, begun_count) = world.applications.counts();
     if setup.applications {
-        world.end_applications()?;
+        world.end_applications();
     }
-    broken(world)?;
+    world.verdict()?;
     Ok(Report {
         promised_count: world.history.promised_count() + done_count,
         attempted_count: world.history.records().len() + begun_count,
@@ -157,21 +153,15 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     })
 }
 
-fn broken(world: &mut World<'_>) -> Result<(), Violation> {
-    world.violation.take().map_or(Ok(()), Err)
-}
-
 /// Ends all faults and waits until the nodes are equal.
 fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
-    let outcome = world.end_all_faults();
-    outcome.map_err(|text| world.violation("startup", text))?;
+    world.end_all_faults();
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;
     let mut left = None;
     while world.now.0 - start.0 < timeout_ms {
-        let outcome = world.run_for(250);
-        outcome.map_err(|text| world.violation("startup", text))?;
-        broken(world)?;
+        world.run_for(250);
+        world.verdict()?;
         // Pending calls must finish first.
         left = match world.is_asked() {
             true => Some("a command got no reply".into()),

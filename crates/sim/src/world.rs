@@ -34,6 +34,9 @@ pub(crate) const START: Millis = Millis(1_700_000_000_000);
 /// How long a process that died is down.
 pub(crate) const RESTART_MS: u64 = 300;
 
+/// The name of the violation when a process starts that must not, or fails to start.
+pub(crate) const STARTUP: &str = "startup";
+
 /// The interval between convergence checks.
 const SURVEY_MS: u64 = 1_000;
 
@@ -89,7 +92,7 @@ pub(crate) struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    pub(crate) fn start(seed: u64, setup: &'a Setup, trace: Trace<'a>) -> Result<Self, String> {
+    pub(crate) fn start(seed: u64, setup: &'a Setup, trace: Trace<'a>) -> Self {
         let mut rng = Rng::with_seed(seed.rotate_left(32) ^ 0x0301_d0f7_4e00_0000);
         let (members, datacenters) = members(setup);
         let machines = members.iter().map(|member| {
@@ -128,81 +131,82 @@ impl<'a> World<'a> {
             equal_since: None,
         };
         for at in 0..world.machines.len() {
-            world.boot(at)?;
+            world.boot(at);
         }
         world.after(SURVEY_MS, Due::Survey);
-        Ok(world)
+        world
     }
 
     /// Advances time, stopping events at the first violation.
-    pub(crate) fn run_for(&mut self, span_ms: u64) -> Result<(), String> {
-        self.run_until(self.now.plus(span_ms))
+    pub(crate) fn run_for(&mut self, span_ms: u64) {
+        self.run_until(self.now.plus(span_ms));
     }
 
-    pub(crate) fn run_until(&mut self, end: Millis) -> Result<(), String> {
+    pub(crate) fn run_until(&mut self, end: Millis) {
         while self.violation.is_none()
             && let Some(due) = self.next_due()
             && due <= end
         {
             self.now = due.max(self.now);
             self.history.set_now(self.now);
-            self.step()?;
+            self.step();
         }
         self.now = end.max(self.now);
         self.history.set_now(self.now);
-        Ok(())
     }
 
     /// Does one step of a plan.
-    pub(crate) fn act(&mut self, step: &Step) -> Result<(), String> {
+    pub(crate) fn act(&mut self, step: &Step) {
         match &step.act {
-            Act::Ask { client, seed } => {
-                self.ask(*client, &mut Rng::with_seed(*seed));
-                Ok(())
-            }
+            Act::Ask { client, seed } => self.ask(*client, &mut Rng::with_seed(*seed)),
             Act::Inject(fault) => {
                 let span_ms = fault.span_ms();
                 self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
-                fault.inject(self)?;
+                fault.inject(self);
                 if let Some(meter) = &mut self.meter {
                     let from_ms = self.now.0 - START.0;
                     let words = format!("{fault:?}");
                     meter.measures.faults.push((from_ms, from_ms + span_ms, words));
                 }
                 self.after(span_ms, Due::End(Rc::clone(fault)));
-                Ok(())
             }
         }
     }
 
     /// Starts a machine's process and links it with the others.
-    pub(crate) fn boot(&mut self, at: usize) -> Result<(), String> {
+    pub(crate) fn boot(&mut self, at: usize) {
         let machine = &self.machines[at];
         if machine.is_up() || machine.held > 0 || machine.is_lost {
-            return Ok(());
+            return;
         }
         let who = self.name(at);
         self.trace.log(self.now, &who, || "starts".into());
         match self.machines[at].start(self.now, self.setup) {
-            Ok(()) => {}
-            Err(StartError::Broken(what)) => return Err(format!("n{}: {what}", at + 1)),
-            Err(StartError::Refused) => {
-                self.after(RESTART_MS, Due::Restart(at));
-                return Ok(());
+            Ok(()) => {
+                self.reschedule_wake(at);
+                for other in (0..self.machines.len()).filter(|other| *other != at) {
+                    self.connect(at, other);
+                }
             }
+            Err(StartError::Broken(what)) => self.fail(STARTUP, format!("n{}: {what}", at + 1)),
+            Err(StartError::Refused) => self.after(RESTART_MS, Due::Restart(at)),
             Err(StartError::Damaged) => {
                 self.trace.log(self.now, &who, || "is damaged and gets an empty disk".into());
-                self.machines[at].wipe();
-                self.record_data_loss(at);
-                self.after(RESTART_MS, Due::Restart(at));
-                return Ok(());
+                self.replace_disk(at);
             }
         }
-        self.reschedule_wake(at);
-        for other in (0..self.machines.len()).filter(|other| *other != at) {
-            self.connect(at, other);
-        }
-        Ok(())
+    }
+
+    /// Gives a machine that is down an empty disk, and restarts it.
+    pub(crate) fn replace_disk(&mut self, at: usize) {
+        self.machines[at].wipe();
+        self.record_data_loss(at);
+        self.after(RESTART_MS, Due::Restart(at));
+    }
+
+    /// Records a violation, unless there is one already. No event is handled after it.
+    pub(crate) fn fail(&mut self, checker: &'static str, text: String) {
+        self.violation = self.violation.take().or(Some(self.violation(checker, text)));
     }
 
     /// Ends a machine's process; the fault that keeps it down restarts it.
@@ -237,20 +241,19 @@ impl<'a> World<'a> {
     }
 
     /// Ends all active faults and restarts every node.
-    pub(crate) fn end_all_faults(&mut self) -> Result<(), String> {
+    pub(crate) fn end_all_faults(&mut self) {
         let is_end = |due: &Due| matches!(due, Due::End(_));
         let ends = self.agenda.iter().filter(|(_, due)| is_end(due));
         let ends: Vec<_> = ends.map(|(at, due)| (*at, due.clone())).collect();
         for (at, due) in ends {
             self.agenda.remove(&at);
-            self.now_due(due)?;
+            self.now_due(due);
         }
         for at in 0..self.machines.len() {
             // The restart cancels any torn write that is still armed.
             self.crash(at, Crash::Process);
-            self.boot(at)?;
+            self.boot(at);
         }
-        Ok(())
     }
 
     /// Reschedules a machine's next wake-up.
@@ -291,41 +294,36 @@ impl<'a> World<'a> {
         [agenda, wake, self.network.next_due()].into_iter().flatten().min()
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    fn step(&mut self) {
         if let Some(first) = self.agenda.first_entry()
             && first.key().0 <= self.now
         {
             let due = first.remove();
-            return self.now_due(due);
-        }
-        if let Some(Arrival { from, to, message }) = self.network.next_arrival(self.now) {
+            self.now_due(due);
+        } else if let Some(Arrival { from, to, message }) = self.network.next_arrival(self.now) {
             self.observe(&Observed::Arrived { from, at: to, message: &message });
             self.event(to, Event::Received { from: self.machines[from].id, message });
-            return Ok(());
-        }
-        if let Some((_, at)) = self.wakes.first().copied() {
+        } else if let Some((_, at)) = self.wakes.first().copied() {
             self.event(at, Event::Woken);
         }
-        Ok(())
     }
 
-    fn now_due(&mut self, due: Due) -> Result<(), String> {
+    fn now_due(&mut self, due: Due) {
         match due {
             Due::End(fault) => {
                 self.trace.log(self.now, "fault", || format!("{fault:?} is over"));
-                fault.end(self)?;
+                fault.end(self);
             }
             Due::Notice(left, right) => self.notice(left, right),
             Due::Connect(left, right) => self.connect(left, right),
-            Due::Restart(at) => self.boot(at)?,
-            Due::RemoveLostMember => self.remove_lost_member()?,
+            Due::Restart(at) => self.boot(at),
+            Due::RemoveLostMember => self.remove_lost_member(),
             Due::Sample => self.sample(),
             Due::Survey => {
                 self.survey();
                 self.after(SURVEY_MS.max(self.setup.exchange_interval_ms), Due::Survey);
             }
         }
-        Ok(())
     }
 
     /// Lets a node handle an event, now or when it is no longer paused.

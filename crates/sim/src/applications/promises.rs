@@ -56,7 +56,8 @@ impl Promises {
     /// Checks the replies to a job that had no error.
     pub(super) fn check(
         &mut self,
-        (client, job): (u32, Job),
+        client: u32,
+        job: Job,
         replies: &[Vec<String>],
         setup: &Setup,
     ) -> Result<(), String> {
