@@ -100,9 +100,7 @@ impl World<'_> {
     pub(crate) fn end_applications(&mut self) {
         self.applications.connections.clear();
         self.applications.promises.is_over = true;
-        let machines = 0..self.machines.len();
-        let members: Vec<usize> = machines.filter(|at| self.is_member(*at)).collect();
-        for at in members.into_iter().cycle().take(LAST_READS_COUNT as usize) {
+        for at in self.members().into_iter().cycle().take(LAST_READS_COUNT as usize) {
             let left = self.applications.promises.left(self.setup);
             if left.is_empty() || self.violation.is_some() {
                 return;

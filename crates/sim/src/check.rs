@@ -14,18 +14,18 @@ mod removal;
 mod resurrected;
 mod same;
 mod sessions;
-mod settled;
 mod shows;
 mod staleness;
 mod transfers;
 
 use api::Outcome;
 use causality::Millis;
+use wire::Message;
 
 use crate::actions::{self, Place, Seen};
-use crate::observed::Observed;
+use crate::history::{Record, RecordId};
 use crate::run::Violation;
-use crate::world::World;
+use crate::world::{START, World};
 
 pub(crate) use converged::{digest, is_settled, unsettled_reason};
 pub(crate) use staleness::behind_ms;
@@ -36,97 +36,140 @@ const TRIES: u32 = 20;
 /// The maximum number of nodes at which each place is read at the end.
 const READERS: usize = 32;
 
-pub(crate) type CheckResult = Result<(), Violation>;
+/// The names of the checkers that run both during a run and at its end.
+const REMOVAL: &str = "deletes cover earlier writes";
+const RESURRECTED: &str = "no resurrection";
+const TRANSFERS: &str = "safe shard transfers";
 
-/// Checks one guarantee.
-trait Checker {
-    /// The name used in reports.
-    fn name(&self) -> &'static str;
+type CheckResult = Result<(), Violation>;
 
-    /// Checks an event during the run.
-    fn observe(&mut self, _: &World<'_>, _: &Observed<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Checks a read made after the cluster has converged.
-    fn end(&mut self, _: &World<'_>, _: &Shown) -> Result<(), String> {
-        Ok(())
-    }
+/// What checkers observe during a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Observed<'a> {
+    /// A node has handled an event.
+    Turned { at: usize },
+    /// A node sends a message.
+    Sent { at: usize, message: &'a Message },
+    /// A node receives a message.
+    Arrived { from: usize, at: usize, message: &'a Message },
+    /// A client got its answer.
+    Answered { record: RecordId },
+    /// All owners have what is promised on their disks.
+    Settled,
+    /// A node's disk may have lost acknowledged writes.
+    DataLost { at: usize },
 }
 
 /// A read of one place at one node after the cluster has converged.
-pub(crate) struct Shown {
-    pub(crate) at: usize,
-    pub(crate) place: Place,
-    pub(crate) seen: Seen,
-    pub(crate) outcome: Outcome,
-    /// When it was asked.
-    pub(crate) asked: Millis,
-    /// When it was answered.
-    pub(crate) answered: Millis,
+struct FinalRead {
+    at: usize,
+    place: Place,
+    seen: Seen,
+    outcome: Outcome,
+    asked: Millis,
+    answered: Millis,
 }
 
+/// The state of the checkers that have any.
 #[derive(Default)]
 pub(crate) struct Checkers {
-    list: Vec<Box<dyn Checker>>,
+    turn_count: usize,
+    /// A disk has lost data, and the owners have not been equal since.
+    has_lost_data: bool,
+    dots: names::UniqueDots,
+    sessions: sessions::Sessions,
+    monotonic: monotonic::Monotonic,
+    transfers: transfers::Transfers,
 }
 
 impl Checkers {
-    pub(crate) fn new() -> Self {
-        let list: Vec<Box<dyn Checker>> = vec![
-            Box::new(equal::Equal::default()),
-            Box::new(names::UniqueDots::default()),
-            Box::new(levels::Levels),
-            Box::new(sessions::Sessions::default()),
-            Box::new(staleness::Stale),
-            Box::new(removal::Removal),
-            Box::new(monotonic::Monotonic::default()),
-            Box::new(ledger::Ledger::default()),
-            Box::new(transfers::Transfers::default()),
-            Box::new(quotas::Quotas::default()),
-            Box::new(lost::Lost),
-            Box::new(resurrected::Resurrected),
-            Box::new(same::Same::default()),
-            Box::new(fallback_actors::FallbackActors),
-            Box::new(settled::Settled),
-            Box::new(order::Order),
-        ];
-        Self { list }
-    }
-
-    pub(crate) fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> CheckResult {
-        self.list.iter_mut().try_for_each(|checker| {
-            let found = checker.observe(world, observed);
-            found.map_err(|text| world.violation(checker.name(), text))
-        })
-    }
-
-    /// Reads every place at every node, and runs all checkers. Returns false if a disk is lost
-    /// meanwhile: the cluster is then no longer converged.
-    pub(crate) fn end(&mut self, world: &mut World<'_>) -> Result<bool, Violation> {
-        let data_loss_count = world.data_loss_count;
-        let places: Vec<Place> = world.history.places().collect();
-        let members: Vec<usize> =
-            (0..world.machines.len()).filter(|at| world.is_member(*at)).collect();
-        let every = members.len().div_ceil(READERS).max(1);
-        for at in members {
-            for place in places.iter().skip(at % every).step_by(every) {
-                let shown = look(world, at, *place)?;
-                if world.data_loss_count != data_loss_count {
-                    return Ok(false);
-                }
-                self.list.iter_mut().try_for_each(|checker| {
-                    let found = checker.end(world, &shown);
-                    found.map_err(|text| world.violation(checker.name(), text))
-                })?;
+    pub(crate) fn observe(&mut self, world: &World<'_>, observed: Observed<'_>) -> CheckResult {
+        match observed {
+            Observed::Turned { at } => self.turned(world, at)?,
+            Observed::Sent { at, message } => self.monotonic.sent(world, at, message),
+            Observed::Arrived { from, at, message } => {
+                world.judge("unique dots", self.dots.arrived([from, at], message))?;
+            }
+            Observed::Answered { record } => self.answered(world, world.history.record(record))?,
+            Observed::Settled => self.has_lost_data = false,
+            Observed::DataLost { at } => {
+                self.has_lost_data = true;
+                self.dots.data_lost(at);
+                self.monotonic.data_lost(at);
+                self.transfers.data_lost(world, at);
             }
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// Checks that look at all nodes run only every so many turns, more rarely in a large cluster.
+    fn turned(&mut self, world: &World<'_>, at: usize) -> CheckResult {
+        self.turn_count += 1;
+        let is_due = |every: usize| self.turn_count.is_multiple_of(every);
+        let pair_count = world.machines.len().pow(2);
+        if is_due((pair_count / 4).max(32)) {
+            world.judge("equal clocks, equal state", equal::check(world))?;
+        }
+        self.monotonic.turned(world, at);
+        if world.setup.has_changes() {
+            world.judge(TRANSFERS, self.transfers.turned(world, at))?;
+        } else if is_due(pair_count.max(64)) && !self.has_lost_data {
+            world.judge("ledger accuracy", ledger::check(world))?;
+        }
+        if is_due(8) {
+            world.judge("quotas", quotas::check(world, at))?;
+        }
+        Ok(())
+    }
+
+    fn answered(&mut self, world: &World<'_>, record: &Record) -> CheckResult {
+        self.sessions.note(world, record);
+        if record.succeeded_at().is_none() {
+            return Ok(());
+        }
+        if !record.action.is_read() {
+            return world.judge(REMOVAL, removal::check_write(world, record));
+        }
+        world.judge("consistency levels", levels::check(world, record))?;
+        world.judge("session guarantees", self.sessions.check(world, record))?;
+        world.judge("bounded staleness", staleness::check(world, record))?;
+        world.judge(REMOVAL, removal::check_read(world, record))?;
+        world.judge("monotonic reads", self.monotonic.check(world, record))?;
+        world.judge(RESURRECTED, resurrected::check_read(world, record))?;
+        world.judge("per-key ordering", order::check(world, record))
     }
 }
 
+/// Reads every place at every node, and checks the results. Returns false if a disk is lost
+/// meanwhile: the cluster is then no longer converged.
+pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
+    let data_loss_count = world.data_loss_count;
+    let places: Vec<Place> = world.history.places().collect();
+    let members = world.members();
+    let every = members.len().div_ceil(READERS).max(1);
+    let mut same = same::Same::default();
+    if world.setup.has_changes() {
+        world.judge(TRANSFERS, transfers::check_ownership(world))?;
+    }
+    for at in members {
+        for place in places.iter().skip(at % every).step_by(every) {
+            let read = look(world, at, *place)?;
+            if world.data_loss_count != data_loss_count {
+                return Ok(false);
+            }
+            world.judge(REMOVAL, removal::check_final(world, &read))?;
+            world.judge("no lost writes", lost::check(world, &read))?;
+            world.judge(RESURRECTED, resurrected::check_final(world, &read))?;
+            world.judge("equal final reads", same.check(&read))?;
+            world.judge("fallback cleanup", fallback_actors::check(world, at))?;
+            world.judge("no pending calls", quotas::check_none_pending(world, at))?;
+        }
+    }
+    Ok(true)
+}
+
 /// Reads a place, retrying if messages are lost.
-fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<Shown, Violation> {
+fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<FinalRead, Violation> {
     let mut outcome = None;
     for _ in 0..TRIES {
         let asked = world.now;
@@ -135,7 +178,7 @@ fn look(world: &mut World<'_>, at: usize, place: Place) -> Result<Shown, Violati
         let seen = outcome.as_ref().and_then(|outcome| actions::seen(place, outcome));
         if let (Some(seen), Some(outcome)) = (seen, &outcome) {
             let (outcome, answered) = (outcome.clone(), world.now);
-            return Ok(Shown { at, place, seen, outcome, asked, answered });
+            return Ok(FinalRead { at, place, seen, outcome, asked, answered });
         }
     }
     let text = format!("final read of {place} at n{}: {outcome:?}", at + 1);
@@ -148,7 +191,12 @@ impl World<'_> {
         self.violation.clone().map_or(Ok(()), Err)
     }
 
+    /// Turns what a checker has found into a violation.
+    fn judge(&self, checker: &'static str, found: Result<(), String>) -> CheckResult {
+        found.map_err(|text| self.violation(checker, text))
+    }
+
     pub(crate) fn violation(&self, checker: &'static str, text: String) -> Violation {
-        Violation { checker, at_ms: self.now.0 - crate::world::START.0, text }
+        Violation { checker, at_ms: self.now.0 - START.0, text }
     }
 }

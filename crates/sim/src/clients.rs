@@ -6,9 +6,8 @@ use node::{Event, RequestId};
 
 use crate::actions;
 use crate::applications::APPLICATION_BIT;
-use crate::check;
+use crate::check::{self, Observed};
 use crate::history::RecordId;
-use crate::observed::Observed;
 use crate::world::World;
 
 /// Requests of the checkers have the bit 62 set; those of clients do not.
@@ -105,7 +104,7 @@ impl World<'_> {
         if let Some(meter) = &mut self.meter {
             meter.answered(record, behind_ms);
         }
-        self.observe(&Observed::Answered { record: open.record });
+        self.observe(Observed::Answered { record: open.record });
     }
 
     /// Returns whether a command is still to be answered.

@@ -11,7 +11,7 @@ use api::{Level, Outcome, SessionId, Staleness};
 use causality::Millis;
 use fastrand::Rng;
 
-use crate::actions::{self, Action, Kind, Place};
+use crate::actions::{self, Action, Kind, Place, Seen};
 use crate::setup::Setup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +32,8 @@ pub(crate) struct Record {
     pub(crate) is_sloppy: bool,
     /// When and what was answered.
     pub(crate) answer: Option<(Millis, Outcome)>,
+    /// What a read has returned; `None` if it failed, or if its reply is malformed.
+    pub(crate) seen: Option<Seen>,
     /// The minimum number of owners that have it; 0 unless it was acknowledged.
     copies: u32,
     /// Nodes that have lost theirs since.
@@ -147,6 +149,7 @@ impl History {
             asked: self.now,
             is_sloppy: false,
             answer: None,
+            seen: None,
             copies: 0,
             lost_by: Vec::new(),
             settled: Vec::new(),
@@ -175,6 +178,9 @@ impl History {
             }
             _ => setup.copies(record.levels.1),
         };
+        if record.action.is_read() {
+            record.seen = actions::seen(record.action.place(), &outcome);
+        }
         record.answer = Some((now, outcome));
     }
 
@@ -225,6 +231,22 @@ impl History {
     /// What was done with a place, in the order of asking.
     pub(crate) fn of(&self, place: Place) -> impl Iterator<Item = &Record> + '_ {
         self.by_place.get(&place).into_iter().flatten().map(|id| self.record(*id))
+    }
+
+    /// Every insert into a place, with its item.
+    pub(crate) fn puts(&self, place: Place) -> impl Iterator<Item = (&Record, u64)> + '_ {
+        self.of(place).filter_map(|record| match record.action {
+            Action::Put { item, .. } => Some((record, item)),
+            _ => None,
+        })
+    }
+
+    /// Every write of a register, with its number.
+    pub(crate) fn writes(&self, place: Place) -> impl Iterator<Item = (&Record, u64)> + '_ {
+        self.of(place).filter_map(|record| match record.action {
+            Action::Write { number, .. } => Some((record, number)),
+            _ => None,
+        })
     }
 
     /// Returns whether a client tried to remove an inserted item.
@@ -282,12 +304,7 @@ impl History {
 
     /// Some item that was put into a place.
     pub(crate) fn item_in(&self, place: Place, rng: &mut Rng) -> Option<u64> {
-        let item = |record: &Record| match record.action {
-            Action::Put { item, .. } => Some(item),
-            _ => None,
-        };
-        let items: Vec<u64> = self.of(place).filter_map(item).collect();
-        (!items.is_empty()).then(|| items[rng.usize(0..items.len())])
+        rng.choice(self.puts(place).map(|(_, item)| item).collect::<Vec<_>>())
     }
 
     /// One of the most recent single-item keys, at random.

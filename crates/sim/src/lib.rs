@@ -23,7 +23,6 @@ mod machine;
 mod measures;
 mod mutation;
 mod network;
-mod observed;
 mod operator;
 mod page;
 mod plan;

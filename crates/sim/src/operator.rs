@@ -189,10 +189,10 @@ impl World<'_> {
         None
     }
 
-    /// Returns whether a machine's node takes part, as far as it knows.
-    pub(crate) fn is_member(&self, at: usize) -> bool {
-        let process = self.machines[at].process.as_ref();
-        process.is_some_and(|process| !process.own_state().is_out())
+    /// The running nodes that take part, as far as they know.
+    pub(crate) fn members(&self) -> Vec<usize> {
+        let members = self.processes().filter(|process| !process.own_state().is_out());
+        members.map(|process| self.index(process.id())).collect()
     }
 
     /// Returns whether one of two nodes knows the other, so that they link.

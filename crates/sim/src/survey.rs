@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::FlushPolicy;
 
+use crate::check::{self, Observed};
 use crate::measures::Meter;
-use crate::observed::Observed;
 use crate::world::{Due, START, World};
 
 /// The number of samples during the workload.
@@ -44,7 +44,7 @@ impl World<'_> {
 
     /// Notes when all owners are equal, sound, and have flushed.
     pub(crate) fn survey(&mut self) {
-        if !crate::check::is_settled(self) {
+        if !check::is_settled(self) {
             return;
         }
         let count = self.history.records().len();
@@ -59,7 +59,7 @@ impl World<'_> {
         if is_flushed {
             self.history.settle(known, self.setup);
             self.equal_since = None;
-            self.observe(&Observed::Settled);
+            self.observe(Observed::Settled);
         }
     }
 }

@@ -6,21 +6,20 @@ use std::rc::Rc;
 use api::Outcome;
 use causality::{Millis, NodeId};
 use fastrand::Rng;
-use node::{Event, MemberConfig, Outbox, RequestId};
+use node::{Event, MemberConfig, Node, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
-use crate::check::Checkers;
+use crate::check::{self, Checkers, Observed};
 use crate::clients::Open;
 use crate::clock::Clock;
 use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
 use crate::links::Believed;
-use crate::machine::{Machine, StartError};
+use crate::machine::{Machine, SimStore, StartError};
 use crate::measures::Meter;
 use crate::network::{Arrival, Network};
-use crate::observed::Observed;
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
 use crate::run::Violation;
@@ -78,7 +77,8 @@ pub(crate) struct World<'a> {
     pub(crate) with_data_loss: BTreeSet<NodeId>,
     pub(crate) data_loss_count: usize,
     datacenters: Vec<usize>,
-    checkers: Checkers,
+    /// `None` while they are at work, and during the final reads.
+    checkers: Option<Checkers>,
     pub(crate) orders: Orders,
     pub(crate) open: BTreeMap<RequestId, Open>,
     pub(crate) busy: BTreeSet<u32>,
@@ -120,7 +120,7 @@ impl<'a> World<'a> {
             with_data_loss: BTreeSet::new(),
             data_loss_count: 0,
             datacenters,
-            checkers: Checkers::new(),
+            checkers: Some(Checkers::default()),
             orders: Orders::default(),
             open: BTreeMap::new(),
             busy: BTreeSet::new(),
@@ -231,7 +231,7 @@ impl<'a> World<'a> {
         self.data_loss_count += 1;
         self.equal_since = None;
         self.sessions.reset_all();
-        self.observe(&Observed::DataLost { at });
+        self.observe(Observed::DataLost { at });
     }
 
     /// Schedules an event.
@@ -280,6 +280,11 @@ impl<'a> World<'a> {
         self.wake_of.push(None);
     }
 
+    /// The running nodes.
+    pub(crate) fn processes(&self) -> impl Iterator<Item = &Node<SimStore>> {
+        self.machines.iter().filter_map(|machine| machine.process.as_ref())
+    }
+
     pub(crate) fn index(&self, id: NodeId) -> usize {
         id.0 as usize - 1
     }
@@ -301,7 +306,7 @@ impl<'a> World<'a> {
             let due = first.remove();
             self.now_due(due);
         } else if let Some(Arrival { from, to, message }) = self.network.next_arrival(self.now) {
-            self.observe(&Observed::Arrived { from, at: to, message: &message });
+            self.observe(Observed::Arrived { from, at: to, message: &message });
             self.event(to, Event::Received { from: self.machines[from].id, message });
         } else if let Some((_, at)) = self.wakes.first().copied() {
             self.event(at, Event::Woken);
@@ -369,7 +374,7 @@ impl<'a> World<'a> {
     fn deliver(&mut self, at: usize, out: Outbox) {
         for (id, message) in out.sends {
             let to = self.index(id);
-            self.observe(&Observed::Sent { at, message: &message });
+            self.observe(Observed::Sent { at, message: &message });
             if let Some(meter) = &mut self.meter {
                 meter.sent(self.now, (at, to), &message);
             }
@@ -382,22 +387,22 @@ impl<'a> World<'a> {
             let is_sloppy = out.sloppy.contains(&request);
             self.reply(request, outcome, is_sloppy);
         }
-        self.observe(&Observed::Turned { at });
+        self.observe(Observed::Turned { at });
     }
 
-    pub(crate) fn observe(&mut self, observed: &Observed<'_>) {
-        if self.violation.is_some() {
-            return;
+    pub(crate) fn observe(&mut self, observed: Observed<'_>) {
+        if self.violation.is_none()
+            && let Some(mut checkers) = self.checkers.take()
+        {
+            self.violation = checkers.observe(self, observed).err();
+            self.checkers = Some(checkers);
         }
-        let mut checkers = std::mem::take(&mut self.checkers);
-        self.violation = checkers.observe(self, observed).err();
-        self.checkers = checkers;
     }
 
     /// Checks what must hold in the end; false if a lost disk has interrupted that.
     pub(crate) fn check_end(&mut self) -> Result<bool, Violation> {
-        let mut checkers = std::mem::take(&mut self.checkers);
-        let outcome = checkers.end(self);
+        let checkers = self.checkers.take();
+        let outcome = check::final_reads(self);
         self.checkers = checkers;
         outcome
     }

@@ -7,34 +7,9 @@ use std::collections::BTreeMap;
 use causality::Millis;
 use node::ReplicaHealth;
 
-use super::Checker;
-use crate::observed::Observed;
 use crate::world::World;
 
-/// The minimum number of turns between checks; it grows with the cluster.
-const EVERY: usize = 32;
-
-#[derive(Default)]
-pub(super) struct Equal {
-    turns: usize,
-}
-
-impl Checker for Equal {
-    fn name(&self) -> &'static str {
-        "equal clocks, equal state"
-    }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        if !matches!(observed, Observed::Turned { .. }) {
-            return Ok(());
-        }
-        self.turns += 1;
-        let every = EVERY.max(world.machines.len().pow(2) / 4);
-        if self.turns.is_multiple_of(every) { look(world) } else { Ok(()) }
-    }
-}
-
-fn look(world: &World<'_>) -> Result<(), String> {
+pub(super) fn check(world: &World<'_>) -> Result<(), String> {
     let mut held: BTreeMap<(u16, Millis), Vec<(usize, wire::shard::Summary)>> = BTreeMap::new();
     for (at, machine) in world.machines.iter().enumerate() {
         let Some(process) = &machine.process else { continue };

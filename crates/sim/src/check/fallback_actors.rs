@@ -5,20 +5,11 @@
 
 use causality::Actor;
 
-use super::{Checker, Shown};
 use crate::machine::Machine;
 use crate::world::World;
 
-pub(super) struct FallbackActors;
-
-impl Checker for FallbackActors {
-    fn name(&self) -> &'static str {
-        "fallback cleanup"
-    }
-
-    fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
-        traces_at(world, &world.machines[shown.at]).map_or(Ok(()), Err)
-    }
+pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
+    traces_at(world, &world.machines[at]).map_or(Ok(()), Err)
 }
 
 /// Describes a remaining fallback replica or actor, if any.
@@ -44,7 +35,6 @@ fn traces_at(world: &World<'_>, machine: &Machine) -> Option<String> {
 
 /// Whether some node holds the shard and has never lost anything.
 fn is_remembered(world: &World<'_>, shard: u16) -> bool {
-    let sound = world.machines.iter().filter(|machine| !world.with_data_loss.contains(&machine.id));
-    let mut processes = sound.filter_map(|machine| machine.process.as_ref());
-    processes.any(|process| process.open_clocks().into_iter().any(|(held, _)| held == shard))
+    let mut sound = world.processes().filter(|node| !world.with_data_loss.contains(&node.id()));
+    sound.any(|node| node.open_clocks().into_iter().any(|(held, _)| held == shard))
 }

@@ -4,49 +4,15 @@
 
 use causality::{Clock, NodeId};
 
-use super::Checker;
 use crate::machine::SimStore;
-use crate::observed::Observed;
 use crate::world::World;
 
-/// The minimum number of turns between checks; it grows with the cluster.
-const EVERY: usize = 64;
-
-#[derive(Default)]
-pub(super) struct Ledger {
-    turns: usize,
-    has_lost_data: bool,
-}
-
-impl Checker for Ledger {
-    fn name(&self) -> &'static str {
-        "ledger accuracy"
-    }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        match observed {
-            Observed::DataLost { .. } => self.has_lost_data = true,
-            Observed::Settled => self.has_lost_data = false,
-            Observed::Turned { .. } => self.turns += 1,
-            _ => {}
-        }
-        let every = EVERY.max(world.machines.len().pow(2));
-        let is_due =
-            matches!(observed, Observed::Turned { .. }) && self.turns.is_multiple_of(every);
-        if is_due && !self.has_lost_data && !world.setup.has_changes() {
-            look(world)
-        } else {
-            Ok(())
-        }
-    }
-}
-
 /// A node, and its clocks by rising shard.
-type Held<'a> = (&'a node::Node<SimStore>, Vec<(u16, Clock)>);
+type NodeClocks<'a> = (&'a node::Node<SimStore>, Vec<(u16, Clock)>);
 
-fn look(world: &World<'_>) -> Result<(), String> {
-    let up = world.machines.iter().filter_map(|machine| machine.process.as_ref());
-    let up: Vec<Held<'_>> = up.map(|process| (process, process.open_clocks())).collect();
+pub(super) fn check(world: &World<'_>) -> Result<(), String> {
+    let up: Vec<NodeClocks<'_>> =
+        world.processes().map(|process| (process, process.open_clocks())).collect();
     for mine in &up {
         let me = mine.0.id();
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
@@ -64,7 +30,7 @@ fn look(world: &World<'_>) -> Result<(), String> {
 }
 
 /// How many of a node's own operations a peer lacks of the shards that both own.
-fn lacking((process, mine): &Held<'_>, (peer, theirs): &Held<'_>) -> u64 {
+fn lacking((process, mine): &NodeClocks<'_>, (peer, theirs): &NodeClocks<'_>) -> u64 {
     let me: NodeId = process.id();
     let mut count = 0;
     for (shard, clock) in mine {
@@ -84,8 +50,7 @@ fn lacking((process, mine): &Held<'_>, (peer, theirs): &Held<'_>) -> u64 {
 
 /// Writes that a node has not reported; `None` when all are.
 pub(super) fn unreported(world: &World<'_>) -> Option<String> {
-    let mut processes = world.machines.iter().filter_map(|machine| machine.process.as_ref());
-    let open = processes.find(|process| process.open_writes() > 0)?;
+    let open = world.processes().find(|process| process.open_writes() > 0)?;
     let behind = world.machines.iter().map(|machine| (machine.id, open.writes_behind(machine.id)));
     let behind = behind.filter(|(_, count)| *count > 0);
     let behind: Vec<String> = behind.map(|(peer, count)| format!("n{}: {count}", peer.0)).collect();

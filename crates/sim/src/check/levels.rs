@@ -3,32 +3,23 @@
 
 use api::Level;
 
-use super::{Checker, shows};
+use super::shows;
 use crate::history::Record;
-use crate::observed::Observed;
 use crate::world::World;
 
-pub(super) struct Levels;
-
-impl Checker for Levels {
-    fn name(&self) -> &'static str {
-        "consistency levels"
+pub(super) fn check(world: &World<'_>, read: &Record) -> Result<(), String> {
+    if read.is_sloppy {
+        return Ok(());
     }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let Some(read) = observed.read(world).filter(|read| !read.is_sloppy) else { return Ok(()) };
-        shows::check(world, read, |write| overlaps(world, (read, read.levels.0), write))
-    }
+    shows::check(world, read, |write| overlaps(world, read, write))
 }
 
-/// Returns whether the owners read at `level` must include one that has the write.
-pub(super) fn overlaps(
-    world: &World<'_>,
-    (asker, level): (&Record, Level),
-    write: &Record,
-) -> bool {
+/// Returns whether the owners that a call reads must include one that has the write. A write reads
+/// as many owners as it writes to.
+pub(super) fn overlaps(world: &World<'_>, asker: &Record, write: &Record) -> bool {
+    let level = if asker.action.is_read() { asker.levels.0 } else { asker.levels.1 };
     let setup = world.setup;
-    if !write.is_at_owners(asker.asked) || are_apart(world, (asker, level), write) {
+    if !write.is_at_owners(asker.asked) || are_apart(world, asker, level, write) {
         return false;
     }
     let is_local = matches!(level, Level::LocalOne | Level::LocalQuorum);
@@ -51,7 +42,7 @@ pub(super) fn overlaps(
 
 /// Returns whether two nodes have different views and a level relies on a single owner. Nothing is
 /// guaranteed in that case.
-fn are_apart(world: &World<'_>, (asker, level): (&Record, Level), write: &Record) -> bool {
+fn are_apart(world: &World<'_>, asker: &Record, level: Level, write: &Record) -> bool {
     let view = |at: usize| world.machines[at].process.as_ref().map(|node| node.view_hash());
     let is_single = |level| matches!(level, Level::Any | Level::One | Level::LocalOne);
     world.setup.replication > 1

@@ -8,9 +8,9 @@ use api::SessionId;
 use causality::Millis;
 use wire::Message;
 
-use super::Checker;
-use crate::actions::{self, Action, Place, Seen};
-use crate::observed::Observed;
+use super::shows;
+use crate::actions::{Action, Place, Seen};
+use crate::history::Record;
 use crate::world::World;
 
 /// What was shown last, and when.
@@ -31,55 +31,42 @@ pub(super) struct Monotonic {
     fetched: BTreeMap<usize, Millis>,
 }
 
-impl Checker for Monotonic {
-    fn name(&self) -> &'static str {
-        "monotonic reads"
+impl Monotonic {
+    pub(super) fn data_lost(&mut self, at: usize) {
+        self.shown.retain(|(viewer, _), _| matches!(viewer, Viewer::Node(node) if *node != at));
     }
 
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let record = match observed {
-            Observed::DataLost { at } => {
-                self.shown
-                    .retain(|(viewer, _), _| matches!(viewer, Viewer::Node(node) if node != at));
-                return Ok(());
-            }
-            Observed::Turned { at } if is_fetching(world, *at) => {
-                self.forget(*at);
-                self.fetched.insert(*at, world.now);
-                return Ok(());
-            }
-            Observed::Sent { at, message: Message::Forward { .. } } => {
-                self.fetched.insert(*at, world.now);
-                return Ok(());
-            }
-            observed => observed.read(world),
-        };
+    pub(super) fn turned(&mut self, world: &World<'_>, at: usize) {
+        if is_fetching(world, at) {
+            self.shown.retain(|(viewer, _), _| *viewer != Viewer::Node(at));
+            self.fetched.insert(at, world.now);
+        }
+    }
+
+    pub(super) fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) {
+        if matches!(message, Message::Forward { .. }) {
+            self.fetched.insert(at, world.now);
+        }
+    }
+
+    pub(super) fn check(&mut self, world: &World<'_>, read: &Record) -> Result<(), String> {
         // Sloppy reads give no guarantee.
-        let Some(record) = record.filter(|record| !record.is_sloppy) else { return Ok(()) };
-        let Some((_, outcome)) = &record.answer else { return Ok(()) };
-        let place = record.action.place();
-        let Some(Seen::Items(items)) = actions::seen(place, outcome) else { return Ok(()) };
-        let has_fetched = self.fetched.get(&record.node).is_none_or(|at| *at < record.asked);
-        let is_whole = has_fetched && !is_fetching(world, record.node);
-        let shows_own = world.setup.owns_all() && is_whole;
-        let node = shows_own.then_some(Viewer::Node(record.node));
-        for viewer in node.into_iter().chain(record.session.map(Viewer::Session)) {
-            let (items, key) = (items.clone(), (viewer, place));
-            if let Some((before, at)) = self.shown.get(&key)
-                && *at < record.asked
+        let (Some(Seen::Items(items)), false) = (&read.seen, read.is_sloppy) else { return Ok(()) };
+        let place = read.action.place();
+        let has_fetched = self.fetched.get(&read.node).is_none_or(|at| *at < read.asked);
+        let shows_own = world.setup.owns_all() && has_fetched && !is_fetching(world, read.node);
+        let node = shows_own.then_some(Viewer::Node(read.node));
+        for viewer in node.into_iter().chain(read.session.map(Viewer::Session)) {
+            if let Some((before, at)) = self.shown.get(&(viewer, place))
+                && *at < read.asked
+                && let Some(item) =
+                    before.difference(items).find(|item| !may_go(world, place, **item))
             {
-                let gone: Vec<u64> = before.difference(&items).copied().collect();
-                check_gone(world, key, &gone)?;
+                return Err(format!("{viewer:?} saw {item} of {place} and no longer does"));
             }
-            self.shown.insert(key, (items, world.now));
+            self.shown.insert((viewer, place), (items.clone(), world.now));
         }
         Ok(())
-    }
-}
-
-impl Monotonic {
-    fn forget(&mut self, at: usize) {
-        self.shown.retain(|(viewer, _), _| *viewer != Viewer::Node(at));
     }
 }
 
@@ -91,21 +78,12 @@ fn is_fetching(world: &World<'_>, at: usize) -> bool {
     })
 }
 
-/// Checks that each missing item may have been removed or may have expired.
-fn check_gone(world: &World<'_>, at: (Viewer, Place), gone: &[u64]) -> Result<(), String> {
-    let lasts_until = world.now.plus(world.setup.clock_error_ms(world.now));
-    for item in gone {
-        let may_go = world.history.of(at.1).any(|record| match record.action {
-            Action::Remove { item: taken, .. } => taken == *item,
-            Action::Clear { .. } => true,
-            Action::Put { item: put, .. } if put == *item => {
-                world.history.expiry_bounds(record).0.is_some_and(|end| end <= lasts_until)
-            }
-            _ => false,
-        });
-        if !may_go {
-            return Err(format!("{:?} saw {item} of {} and no longer does", at.0, at.1));
-        }
-    }
-    Ok(())
+/// Returns whether an item may have been removed or may have expired.
+fn may_go(world: &World<'_>, place: Place, item: u64) -> bool {
+    world.history.of(place).any(|record| match record.action {
+        Action::Remove { item: removed, .. } => removed == item,
+        Action::Clear { .. } => true,
+        Action::Put { item: put, .. } => put == item && shows::may_expire(world, record, world.now),
+        _ => false,
+    })
 }

@@ -8,10 +8,6 @@ use cells::{OwnedBody, OwnedCellAddress};
 use wire::shard::OpsResponse;
 use wire::{Message, ShardId};
 
-use super::Checker;
-use crate::observed::Observed;
-use crate::world::World;
-
 /// The fields that all copies of an operation share, even after it is superseded.
 type OpHeader = (HybridTime, OwnedCellAddress, Vec<Dot>);
 
@@ -28,11 +24,38 @@ pub(super) struct UniqueDots {
 }
 
 impl UniqueDots {
+    pub(super) fn data_lost(&mut self, at: usize) {
+        self.known.retain(|_, known| {
+            known.holders.remove(&at);
+            !known.holders.is_empty()
+        });
+    }
+
+    /// Checks the operations in a message, which its sender and its receiver now hold.
+    pub(super) fn arrived(&mut self, holders: [usize; 2], message: &Message) -> Result<(), String> {
+        for (shard, op) in message.ops() {
+            let header = (op.time, op.cell.clone(), op.removed.to_vec());
+            self.check(shard, op.dot, header, &op.body, holders)?;
+        }
+        if let Message::OpsResponse { shard, response, .. } = message
+            && let OpsResponse::Groups { groups, .. } = response
+        {
+            for group in groups {
+                for op in &group.members {
+                    let header = (op.time, group.cell.clone(), op.removed.to_vec());
+                    self.check(*shard, op.dot, header, &op.body, holders)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn check(
         &mut self,
         shard: ShardId,
         dot: Dot,
-        (header, body): (OpHeader, &OwnedBody),
+        header: OpHeader,
+        body: &OwnedBody,
         holders: [usize; 2],
     ) -> Result<(), String> {
         let Some(known) = self.known.get_mut(&(shard, dot)) else {
@@ -50,43 +73,5 @@ impl UniqueDots {
         }
         let (one, other) = ((&known.header, &known.body), (header, body));
         Err(format!("{dot} of shard {} is both {one:?} and {other:?}", shard.0))
-    }
-}
-
-impl Checker for UniqueDots {
-    fn name(&self) -> &'static str {
-        "unique dots"
-    }
-
-    fn observe(&mut self, _: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let (holders, message) = match observed {
-            Observed::Arrived { from, at, message } => ([*from, *at], message),
-            Observed::DataLost { at } => {
-                self.known.retain(|_, known| {
-                    known.holders.remove(at);
-                    !known.holders.is_empty()
-                });
-                return Ok(());
-            }
-            _ => return Ok(()),
-        };
-        for (shard, op) in message.ops() {
-            let header = (op.time, op.cell.clone(), op.removed.to_vec());
-            self.check(shard, op.dot, (header, &op.body), holders)?;
-        }
-        match message {
-            Message::OpsResponse {
-                shard, response: OpsResponse::Groups { groups, .. }, ..
-            } => {
-                let mut members = groups
-                    .iter()
-                    .flat_map(|group| group.members.iter().map(move |one| (group, one)));
-                members.try_for_each(|(group, one)| {
-                    let header = (one.time, group.cell.clone(), one.removed.to_vec());
-                    self.check(*shard, one.dot, (header, &one.body), holders)
-                })
-            }
-            _ => Ok(()),
-        }
     }
 }

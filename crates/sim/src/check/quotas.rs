@@ -1,56 +1,36 @@
-//! Quotas: pending calls, hints and fallback replicas stay within their limits.
+//! Quotas: pending calls, hints and fallback replicas stay within their limits, and no call is
+//! pending at the end.
 
-use super::Checker;
-use crate::observed::Observed;
 use crate::world::World;
 
 /// What one turn may add after a bound was last checked: one command's operations.
 const SLACK_BYTES: u64 = 4 << 10;
 
-/// The number of turns between checks.
-const EVERY: u32 = 8;
-
-#[derive(Default)]
-pub(super) struct Quotas {
-    turns: u32,
+pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
+    let Some(process) = &world.machines[at].process else { return Ok(()) };
+    let (limits, status, node) = (&world.setup.coordination, process.status(), at + 1);
+    let (waiting, most) = (status.waiting_count, limits.calls_max);
+    if waiting > most {
+        return Err(format!("{waiting} pending calls at n{node}, limit {most}"));
+    }
+    // What no owner holds is never dropped: it is bounded by what fallback replicas may keep.
+    let owners = u64::from(world.setup.owner_count());
+    let kept_max = limits.hint_bytes_max + SLACK_BYTES;
+    let (fallback_bytes, hint_bytes) = (status.handoff.fallback_bytes, status.handoff.hint_bytes);
+    if fallback_bytes > kept_max {
+        return Err(format!("{fallback_bytes} fallback bytes at n{node}, limit {kept_max}"));
+    }
+    let peers = world.machines.len() as u64;
+    let hinted_max = limits.hint_bytes_max * peers + kept_max * owners;
+    if hint_bytes > hinted_max {
+        return Err(format!("{hint_bytes} bytes of hints at n{node}, limit {hinted_max}"));
+    }
+    Ok(())
 }
 
-impl Checker for Quotas {
-    fn name(&self) -> &'static str {
-        "quotas"
-    }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let Observed::Turned { at } = observed else { return Ok(()) };
-        self.turns += 1;
-        let (Some(process), true) =
-            (&world.machines[*at].process, self.turns.is_multiple_of(EVERY))
-        else {
-            return Ok(());
-        };
-        let (limits, status, node) = (&world.setup.coordination, process.status(), at + 1);
-        let (waiting, most) = (status.waiting_count, limits.calls_max);
-        if waiting > most {
-            return Err(format!("{waiting} pending calls at n{node}, limit {most}"));
-        }
-        // What no owner holds is never dropped: it is bounded by what fallback replicas may keep.
-        let owners = u64::from(world.setup.owner_count());
-        let kept_max = limits.hint_bytes_max + SLACK_BYTES;
-        let kept = status.handoff;
-        if kept.fallback_bytes > kept_max {
-            return Err(format!(
-                "{} fallback bytes at n{node}, limit {kept_max}",
-                kept.fallback_bytes
-            ));
-        }
-        let peers = world.machines.len() as u64;
-        let hinted_max = limits.hint_bytes_max * peers + kept_max * owners;
-        if kept.hint_bytes > hinted_max {
-            return Err(format!(
-                "{} bytes of hints at n{node}, limit {hinted_max}",
-                kept.hint_bytes
-            ));
-        }
-        Ok(())
+pub(super) fn check_none_pending(world: &World<'_>, at: usize) -> Result<(), String> {
+    match world.machines[at].process.as_ref().map(|node| node.status().waiting_count) {
+        Some(count @ 1..) => Err(format!("n{} still waits: {count}", at + 1)),
+        _ => Ok(()),
     }
 }

@@ -5,44 +5,44 @@
 use std::collections::BTreeSet;
 
 use super::levels::overlaps;
-use super::{Checker, Shown};
+use super::{FinalRead, shows};
 use crate::actions::{self, Action, Place, Seen};
 use crate::history::Record;
-use crate::observed::Observed;
 use crate::world::World;
 
-pub(super) struct Removal;
-
-impl Checker for Removal {
-    fn name(&self) -> &'static str {
-        "deletes cover earlier writes"
+/// A removal finds an item that must exist, unless another client may have removed it.
+pub(super) fn check_write(world: &World<'_>, removal: &Record) -> Result<(), String> {
+    let is_removal = matches!(removal.action, Action::Remove { .. } | Action::Clear { .. });
+    let (Some((answered, outcome)), true) = (&removal.answer, is_removal) else { return Ok(()) };
+    if !actions::found_nothing(outcome) {
+        return Ok(());
     }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let Observed::Answered { record } = observed else { return Ok(()) };
-        let record = world.history.record(*record);
-        let (Some(_), Some((_, outcome))) = (record.succeeded_at(), &record.answer) else {
-            return Ok(());
+    let place = removal.action.place();
+    for (put, item) in world.history.puts(place) {
+        let may_remove = |record: &Record| match record.action {
+            Action::Remove { item: removed, .. } => removed == item,
+            Action::Clear { .. } => !record.is_before(put),
+            _ => false,
         };
-        match record.action {
-            Action::Remove { .. } | Action::Clear { .. } if actions::found_nothing(outcome) => {
-                check_found_nothing(world, record)
-            }
-            Action::Read { place } => match actions::seen(place, outcome) {
-                Some(Seen::Items(items)) => check_cleared(world, place, &items, |clear| {
-                    let is_seen = overlaps(world, (record, record.levels.0), clear);
-                    !record.is_sloppy && clear.is_before(record) && is_seen
-                }),
-                _ => Ok(()),
-            },
-            _ => Ok(()),
+        let mut others = world.history.of(place).filter(|other| !std::ptr::eq(*other, removal));
+        let is_missed = may_remove(removal) && sees(world, removal, put);
+        if is_missed && !shows::may_expire(world, put, *answered) && !others.any(may_remove) {
+            let (action, node) = (&removal.action, removal.node + 1);
+            return Err(format!("`{action}` at n{node} missed {item}, inserted earlier"));
         }
     }
+    Ok(())
+}
 
-    fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
-        let Seen::Items(items) = &shown.seen else { return Ok(()) };
-        check_cleared(world, shown.place, items, |_| true)
-    }
+pub(super) fn check_read(world: &World<'_>, read: &Record) -> Result<(), String> {
+    let (Some(Seen::Items(items)), false) = (&read.seen, read.is_sloppy) else { return Ok(()) };
+    let must_see = |clear: &Record| clear.is_before(read) && overlaps(world, read, clear);
+    check_cleared(world, read.action.place(), items, must_see)
+}
+
+pub(super) fn check_final(world: &World<'_>, read: &FinalRead) -> Result<(), String> {
+    let Seen::Items(items) = &read.seen else { return Ok(()) };
+    check_cleared(world, read.place, items, |_| true)
 }
 
 /// Returns whether a read-modify-write must see an earlier write.
@@ -51,39 +51,13 @@ fn sees(world: &World<'_>, actor: &Record, write: &Record) -> bool {
     write.is_promised()
         && write.is_before(actor)
         && !actor.is_sloppy
-        && (is_own || overlaps(world, (actor, actor.levels.1), write))
+        && (is_own || overlaps(world, actor, write))
 }
 
 /// Returns whether a removed item stays removed: a concurrent change of its expiry rewrites it.
-pub(super) fn is_final(world: &World<'_>, take: &Record) -> bool {
-    let Action::Remove { place: Place::Key(..), item } = take.action else { return true };
-    world.history.extensions(item).all(|extension| sees(world, take, extension))
-}
-
-/// A removal finds an item that must exist, unless another client may have removed it.
-fn check_found_nothing(world: &World<'_>, removal: &Record) -> Result<(), String> {
-    let place = removal.action.place();
-    let answered = removal.succeeded_at().unwrap_or(removal.asked);
-    let lasts_until = answered.plus(world.setup.clock_error_ms(world.now));
-    for put in world.history.of(place) {
-        let Action::Put { item, .. } = put.action else { continue };
-        let is_meant = match removal.action {
-            Action::Remove { item: taken, .. } => taken == item,
-            _ => true,
-        };
-        let others = world.history.of(place).filter(|other| !std::ptr::eq(*other, removal));
-        let mut removals = others.filter(|other| match other.action {
-            Action::Remove { item: taken, .. } => taken == item,
-            Action::Clear { .. } => !other.is_before(put),
-            _ => false,
-        });
-        let lasts = world.history.expiry_bounds(put).0.is_none_or(|end| end > lasts_until);
-        if is_meant && lasts && sees(world, removal, put) && removals.next().is_none() {
-            let (action, node) = (&removal.action, removal.node + 1);
-            return Err(format!("`{action}` at n{node} missed {item}, inserted earlier"));
-        }
-    }
-    Ok(())
+pub(super) fn is_final(world: &World<'_>, removal: &Record) -> bool {
+    let Action::Remove { place: Place::Key(..), item } = removal.action else { return true };
+    world.history.extensions(item).all(|extension| sees(world, removal, extension))
 }
 
 /// What was there when a place was emptied is not there afterwards.
@@ -95,8 +69,7 @@ fn check_cleared(
 ) -> Result<(), String> {
     let clears = world.history.clears_of(place).filter(|clear| clear.is_promised());
     for clear in clears.filter(|clear| counts(clear)) {
-        for put in world.history.of(place) {
-            let Action::Put { item, .. } = put.action else { continue };
+        for (put, item) in world.history.puts(place) {
             if items.contains(&item) && sees(world, clear, put) {
                 return Err(format!("{item} is in {place}, which was cleared after the insert"));
             }

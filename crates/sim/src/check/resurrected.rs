@@ -6,84 +6,55 @@ use std::collections::BTreeSet;
 use causality::Millis;
 
 use super::levels::overlaps;
-use super::{Checker, Shown, removal};
-use crate::actions::{self, Action, Kind, Place, Seen};
+use super::{FinalRead, removal};
+use crate::actions::{Action, Kind, Place, Seen};
 use crate::history::Record;
-use crate::observed::Observed;
 use crate::world::World;
 
-pub(super) struct Resurrected;
-
-impl Checker for Resurrected {
-    fn name(&self) -> &'static str {
-        "no resurrection"
-    }
-
-    /// An item that was never inserted, or has expired, is never shown.
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let Some(record) = observed.read(world) else { return Ok(()) };
-        let Some((_, outcome)) = &record.answer else { return Ok(()) };
-        let place = record.action.place();
-        match actions::seen(place, outcome) {
-            Some(Seen::Items(items)) => check_items(world, record, &items),
-            _ => Ok(()),
-        }
-    }
-
-    fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
-        let Seen::Items(items) = &shown.seen else { return Ok(()) };
-        let over_before = shown.asked.minus(world.setup.clock_error_ms(world.now));
-        for record in world.history.of(shown.place) {
-            let over = match record.action {
-                Action::Remove { item, .. }
-                    if record.is_promised() && removal::is_final(world, record) =>
-                {
-                    Some(item)
-                }
-                Action::Put { item, .. } if is_over(world, record, over_before) => Some(item),
-                _ => None,
-            };
-            if let Some(item) = over.filter(|item| items.contains(item)) {
-                let Shown { at, place, .. } = shown;
-                return Err(format!("{item} is in {place} at n{} again", at + 1));
-            }
-        }
-        check_known(world, shown.place, items)
-    }
-}
-
-fn check_items(world: &World<'_>, read: &Record, items: &BTreeSet<u64>) -> Result<(), String> {
+/// An item that was never inserted, or has expired, is never shown.
+pub(super) fn check_read(world: &World<'_>, read: &Record) -> Result<(), String> {
+    let Some(Seen::Items(items)) = &read.seen else { return Ok(()) };
     let place = read.action.place();
-    let over_before = read.asked.minus(world.setup.clock_error_ms(world.now));
-    for record in world.history.of(place) {
-        // Strings carry their expiry; that of another key may not have arrived yet.
-        let ends_alone = matches!(place, Place::Key(Kind::String, _));
-        let is_heard = |item| {
-            let given = world.history.extensions(item).chain([record]);
-            given.into_iter().all(|write| overlaps(world, (read, read.levels.0), write))
-        };
-        if let Action::Put { item, .. } = record.action
-            && is_over(world, record, over_before)
-            && items.contains(&item)
-            && (ends_alone || is_heard(item))
+    // Strings carry their expiry; that of another key may not have arrived yet.
+    let is_string = matches!(place, Place::Key(Kind::String, _));
+    for (put, item) in world.history.puts(place) {
+        let mut expiries = world.history.extensions(item).chain([put]);
+        if items.contains(&item)
+            && has_expired(world, put, read.asked)
+            && (is_string || expiries.all(|write| overlaps(world, read, write)))
         {
             return Err(format!("n{} returns expired {item} of {place}", read.node + 1));
         }
     }
-    check_known(world, place, items)
+    check_inserted(world, place, items)
 }
 
-fn is_over(world: &World<'_>, put: &Record, before: Millis) -> bool {
-    world.history.expiry_bounds(put).1.is_some_and(|end| end < before)
+pub(super) fn check_final(world: &World<'_>, read: &FinalRead) -> Result<(), String> {
+    let Seen::Items(items) = &read.seen else { return Ok(()) };
+    for record in world.history.of(read.place) {
+        let (item, is_gone) = match record.action {
+            Action::Remove { item, .. } => {
+                (item, record.is_promised() && removal::is_final(world, record))
+            }
+            Action::Put { item, .. } => (item, has_expired(world, record, read.asked)),
+            _ => continue,
+        };
+        if is_gone && items.contains(&item) {
+            return Err(format!("{item} is in {} at n{} again", read.place, read.at + 1));
+        }
+    }
+    check_inserted(world, read.place, items)
 }
 
-fn check_known(world: &World<'_>, place: Place, items: &BTreeSet<u64>) -> Result<(), String> {
-    let put = world.history.of(place).filter_map(|record| match record.action {
-        Action::Put { item, .. } => Some(item),
-        _ => None,
-    });
-    let put: BTreeSet<u64> = put.collect();
-    match items.difference(&put).next() {
+/// Returns whether an item has expired by a true time, whatever the nodes' clocks show.
+fn has_expired(world: &World<'_>, put: &Record, by: Millis) -> bool {
+    let surely_past = by.minus(world.setup.clock_error_ms(world.now));
+    world.history.expiry_bounds(put).1.is_some_and(|end| end < surely_past)
+}
+
+fn check_inserted(world: &World<'_>, place: Place, items: &BTreeSet<u64>) -> Result<(), String> {
+    let inserted: BTreeSet<u64> = world.history.puts(place).map(|(_, item)| item).collect();
+    match items.difference(&inserted).next() {
         None => Ok(()),
         Some(item) => Err(format!("{item} of {place} was never inserted")),
     }

@@ -4,27 +4,17 @@ use std::collections::BTreeMap;
 
 use api::Outcome;
 
-use super::{Checker, Shown};
+use super::FinalRead;
 use crate::actions::{Place, Seen};
-use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct Same {
     first: BTreeMap<Place, (usize, Seen, Outcome)>,
-    /// The final reads start over when this changes.
-    data_loss_count: usize,
 }
 
-impl Checker for Same {
-    fn name(&self) -> &'static str {
-        "equal final reads"
-    }
-
-    fn end(&mut self, world: &World<'_>, shown: &Shown) -> Result<(), String> {
-        if self.data_loss_count != world.data_loss_count {
-            *self = Self { first: BTreeMap::new(), data_loss_count: world.data_loss_count };
-        }
-        let Shown { at, place, seen, outcome, .. } = shown;
+impl Same {
+    pub(super) fn check(&mut self, read: &FinalRead) -> Result<(), String> {
+        let FinalRead { at, place, seen, outcome, .. } = read;
         // These keys may expire between two reads.
         if matches!(place, Place::Key(..)) {
             return Ok(());

@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::SessionId;
 use node::QuorumMode;
 
-use super::{Checker, shows};
-use crate::actions::{self, Action, Place, Seen};
+use super::shows;
+use crate::actions::{Action, Place, Seen};
 use crate::history::Record;
-use crate::observed::Observed;
 use crate::world::World;
 
 #[derive(Default)]
@@ -20,63 +19,38 @@ pub(super) struct Sessions {
     replaced: BTreeMap<(Place, u64), BTreeSet<u64>>,
 }
 
-impl Checker for Sessions {
-    fn name(&self) -> &'static str {
-        "session guarantees"
-    }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let Observed::Answered { record } = observed else { return Ok(()) };
-        let record = world.history.record(*record);
-        if let Some(session) = record.session {
-            let is_strict = world.setup.coordination.quorum == QuorumMode::Strict;
-            self.note(session, record, is_strict);
-        }
-        let Some(read) = observed.read(world) else { return Ok(()) };
-        if read.session.is_some() {
-            shows::check(world, read, |write| write.session == read.session)?;
-        }
-        self.check_replaced(read)
-    }
-}
-
 impl Sessions {
     /// A session is sequential, so each write replaces all that it has seen. A write taken by a
     /// fallback node replaces nothing.
-    fn note(&mut self, session: SessionId, record: &Record, is_strict: bool) {
+    pub(super) fn note(&mut self, world: &World<'_>, record: &Record) {
+        let Some(session) = record.session else { return };
         let place = record.action.place();
         let known = self.known.entry((session, place)).or_default();
-        let is_done = record.succeeded_at().is_some();
-        let is_at_owners = record.is_at_owners(record.asked) && (is_strict || is_done);
-        if let (Action::Write { number, .. }, true) = (&record.action, is_at_owners) {
-            self.replaced.insert((place, *number), known.clone());
-        }
-        let Some((_, outcome)) = &record.answer else { return };
-        match (&record.action, record.succeeded_at().and_then(|_| actions::seen(place, outcome))) {
-            (Action::Write { number, .. }, _) if record.succeeded_at().is_some() => {
-                known.insert(*number);
+        if let Action::Write { number, .. } = record.action {
+            let is_done = record.succeeded_at().is_some();
+            let is_strict = world.setup.coordination.quorum == QuorumMode::Strict;
+            if record.is_at_owners(record.asked) && (is_strict || is_done) {
+                self.replaced.insert((place, number), known.clone());
             }
-            (Action::Read { .. } | Action::ReadSiblings { .. }, Some(Seen::Numbers(seen))) => {
-                known.extend(seen);
-            }
-            _ => {}
+            known.extend(is_done.then_some(number));
+        } else if let Some(Seen::Numbers(seen)) = &record.seen {
+            known.extend(seen);
         }
     }
 
-    /// No replica shows a number beside one that was written by a client that knew it. A fallback
-    /// node may: it keeps what it was sent, and perhaps not the write between the two.
-    fn check_replaced(&self, read: &Record) -> Result<(), String> {
-        if read.is_sloppy {
-            return Ok(());
+    pub(super) fn check(&self, world: &World<'_>, read: &Record) -> Result<(), String> {
+        if read.session.is_some() {
+            shows::check(world, read, |write| write.session == read.session)?;
         }
-        let (place, Some((_, outcome))) = (read.action.place(), &read.answer) else {
+        // No replica shows a number beside one that was written by a client that knew it. A
+        // fallback node may: it keeps what it was sent, and perhaps not the write between the two.
+        let (Some(Seen::Numbers(seen)), false) = (&read.seen, read.is_sloppy) else {
             return Ok(());
         };
-        let Some(Seen::Numbers(seen)) = actions::seen(place, outcome) else { return Ok(()) };
-        for number in &seen {
+        let (place, node) = (read.action.place(), read.node + 1);
+        for number in seen {
             let replaced = self.replaced.get(&(place, *number));
-            if let Some(old) = replaced.and_then(|replaced| replaced.intersection(&seen).next()) {
-                let node = read.node + 1;
+            if let Some(old) = replaced.and_then(|replaced| replaced.intersection(seen).next()) {
                 return Err(format!(
                     "{place} shows {old} at n{node} beside {number}, its successor"
                 ));

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use causality::Millis;
+
 use super::removal;
-use crate::actions::{self, Action, Seen};
+use crate::actions::{Action, Seen};
 use crate::history::Record;
 use crate::world::World;
 
@@ -16,12 +18,23 @@ pub(super) fn check(
     let place = read.action.place();
     let Some((_, outcome)) = &read.answer else { return Ok(()) };
     let must_see = |write: &Record| write.is_promised() && write.is_before(read) && must_see(write);
-    match actions::seen(place, outcome) {
-        Some(Seen::Sum(sum)) => check_sum(world, read, must_see, sum),
-        Some(Seen::Items(items)) => check_items(world, read, must_see, &items),
-        Some(Seen::Numbers(numbers)) => check_numbers(world, read, must_see, &numbers),
+    match &read.seen {
+        Some(Seen::Sum(sum)) => check_sum(world, read, must_see, *sum),
+        Some(Seen::Items(items)) => check_items(world, read, must_see, items),
+        Some(Seen::Numbers(numbers)) => check_numbers(world, read, must_see, numbers),
         None => Err(format!("{place} shows {outcome:?}")),
     }
+}
+
+/// Returns whether an item must still be there at a true time: no client may have removed it.
+pub(super) fn must_remain(world: &World<'_>, put: &Record, at: Millis) -> bool {
+    !may_expire(world, put, at) && !world.history.may_be_removed(put)
+}
+
+/// Returns whether an item may have expired by a true time, on some node's clock.
+pub(super) fn may_expire(world: &World<'_>, put: &Record, by: Millis) -> bool {
+    let latest_clock = by.plus(world.setup.clock_error_ms(world.now));
+    world.history.expiry_bounds(put).0.is_some_and(|end| end <= latest_clock)
 }
 
 fn check_sum(
@@ -46,15 +59,14 @@ fn check_items(
 ) -> Result<(), String> {
     let (place, node) = (read.action.place(), read.node + 1);
     let answered = read.succeeded_at().unwrap_or(read.asked);
-    let lasts_until = answered.plus(world.setup.clock_error_ms(world.now));
     for record in world.history.of(place) {
         match record.action {
-            Action::Put { item, .. } if !items.contains(&item) && must_see(record) => {
-                let lasts =
-                    world.history.expiry_bounds(record).0.is_none_or(|end| end > lasts_until);
-                if lasts && !world.history.may_be_removed(record) {
-                    return Err(format!("{item} of {place} is missing at n{node}"));
-                }
+            Action::Put { item, .. }
+                if !items.contains(&item)
+                    && must_see(record)
+                    && must_remain(world, record, answered) =>
+            {
+                return Err(format!("{item} of {place} is missing at n{node}"));
             }
             Action::Remove { item, .. }
                 if items.contains(&item)
@@ -78,18 +90,14 @@ fn check_numbers(
     seen: &BTreeSet<u64>,
 ) -> Result<(), String> {
     let place = read.action.place();
-    let is_wide = matches!(read.action, Action::ReadSiblings { .. });
-    if !is_wide && world.setup.clock_error_ms(world.now) > 1 {
+    let has_siblings = matches!(read.action, Action::ReadSiblings { .. });
+    if !has_siblings && world.setup.clock_error_ms(world.now) > 1 {
         return Ok(());
     }
-    let is_write = |record: &&Record| matches!(record.action, Action::Write { .. });
-    let writes: Vec<&Record> = world.history.of(place).filter(is_write).collect();
-    for write in writes.iter().filter(|write| must_see(write)) {
-        let is_it_or_later = |other: &&&Record| {
-            let Action::Write { number, .. } = other.action else { return false };
-            seen.contains(&number) && !other.is_before(write)
-        };
-        if writes.iter().find(is_it_or_later).is_none() {
+    let shown = world.history.writes(place).filter(|(_, number)| seen.contains(number));
+    let shown: Vec<&Record> = shown.map(|(write, _)| write).collect();
+    for (write, _) in world.history.writes(place) {
+        if shown.iter().all(|shown| shown.is_before(write)) && must_see(write) {
             let wrote = &write.action;
             return Err(format!("{place} shows {seen:?} at n{}, after `{wrote}`", read.node + 1));
         }

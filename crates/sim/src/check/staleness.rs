@@ -3,9 +3,8 @@
 
 use api::Staleness;
 
-use super::{Checker, shows};
+use super::shows;
 use crate::history::Record;
-use crate::observed::Observed;
 use crate::world::{START, World};
 
 /// The age of the oldest acknowledged write that a read misses; 0 for a write or a fresh read.
@@ -18,36 +17,27 @@ pub(crate) fn behind_ms(world: &World<'_>, read: &Record) -> u64 {
     if !read.action.is_read() || !lacks_older(0) {
         return 0;
     }
-    let (mut lacking, mut whole) = (0, read.asked.0 - START.0);
-    while whole - lacking > 1 {
-        let middle = lacking.midpoint(whole);
+    let (mut stale, mut fresh) = (0, read.asked.0 - START.0);
+    while fresh - stale > 1 {
+        let middle = stale.midpoint(fresh);
         if lacks_older(middle) {
-            lacking = middle;
+            stale = middle;
         } else {
-            whole = middle;
+            fresh = middle;
         }
     }
-    whole
+    fresh
 }
 
-pub(super) struct Stale;
-
-impl Checker for Stale {
-    fn name(&self) -> &'static str {
-        "bounded staleness"
-    }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        let Some(read) = observed.read(world) else { return Ok(()) };
-        let (Some(Staleness(bound_ms)), false) = (read.staleness, read.is_sloppy) else {
-            return Ok(());
-        };
-        // The two clocks may be wrong in different directions.
-        let recent = read.asked.minus(bound_ms + 2 * world.setup.clock_error_ms(world.now));
-        shows::check(world, read, |write| {
-            write.is_at_owners(recent) && write.succeeded_at().is_some_and(|at| at < recent)
-        })
-    }
+pub(super) fn check(world: &World<'_>, read: &Record) -> Result<(), String> {
+    let (Some(Staleness(bound_ms)), false) = (read.staleness, read.is_sloppy) else {
+        return Ok(());
+    };
+    // The two clocks may be wrong in different directions.
+    let recent = read.asked.minus(bound_ms + 2 * world.setup.clock_error_ms(world.now));
+    shows::check(world, read, |write| {
+        write.is_at_owners(recent) && write.succeeded_at().is_some_and(|at| at < recent)
+    })
 }
 
 #[cfg(test)]

@@ -7,10 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Clock, NodeId};
 use placement::{MemberState, Placement, Replication, ShardCount, ShardId, View, ViewHash};
 
-use super::{Checker, Shown};
 use crate::describe;
 use crate::machine::SimStore;
-use crate::observed::Observed;
 use crate::world::World;
 
 #[derive(Default)]
@@ -21,78 +19,59 @@ pub(super) struct Transfers {
     former_clocks: BTreeMap<(usize, u16), Clock>,
     /// Each node's view at the end of its last turn.
     views: BTreeMap<usize, (ViewHash, View)>,
-    is_checked: bool,
-}
-
-impl Checker for Transfers {
-    fn name(&self) -> &'static str {
-        "safe shard transfers"
-    }
-
-    fn observe(&mut self, world: &World<'_>, observed: &Observed<'_>) -> Result<(), String> {
-        if !world.setup.has_changes() {
-            return Ok(());
-        }
-        match observed {
-            // A permanently lost machine keeps its entry: peers may act on its earlier reports.
-            Observed::DataLost { at } if !world.machines[*at].is_lost => {
-                // Until it is back, no peer can know that it has less now.
-                let lost = self.held.remove(at).unwrap_or_default().into_iter();
-                self.former_clocks.extend(lost.map(|(shard, clock)| ((*at, shard), clock)));
-                Ok(())
-            }
-            Observed::Turned { at } => {
-                let Some(process) = &world.machines[*at].process else { return Ok(()) };
-                check_removals(world, process)?;
-                let before = self.held.remove(at).unwrap_or_default();
-                let now = process.shard_summaries().into_iter();
-                // A node that regains a shard is responsible for it once it has fetched it; until
-                // then, the nodes it handed the shard to are.
-                let now = now.filter(|(shard, _)| {
-                    let is_back = self.former_clocks.contains_key(&(*at, *shard));
-                    before.contains_key(shard) || !is_back || !process.is_fetching(*shard)
-                });
-                let now: BTreeMap<u16, Clock> =
-                    now.map(|(shard, summary)| (shard, summary.clock)).collect();
-                self.former_clocks.retain(|(by, shard), _| by != at || !now.contains_key(shard));
-                let given_up = before.into_iter().filter(|(shard, _)| !now.contains_key(shard));
-                for (shard, clock) in given_up {
-                    self.check_given_up(world, *at, process, (shard, &clock))?;
-                    self.former_clocks.insert((*at, shard), clock);
-                }
-                self.held.insert(*at, now);
-                let hash = process.view_hash();
-                if self.views.get(at).is_none_or(|(known, _)| *known != hash) {
-                    self.views.insert(*at, (hash, process.roster().view));
-                }
-                Ok(())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn end(&mut self, world: &World<'_>, _: &Shown) -> Result<(), String> {
-        if !world.setup.has_changes() || std::mem::replace(&mut self.is_checked, true) {
-            return Ok(());
-        }
-        check_ownership(world)
-    }
 }
 
 impl Transfers {
+    pub(super) fn data_lost(&mut self, world: &World<'_>, at: usize) {
+        // A permanently lost machine keeps its entry: peers may act on its earlier reports.
+        if !world.machines[at].is_lost {
+            // Until it is back, no peer can know that it has less now.
+            let lost = self.held.remove(&at).unwrap_or_default().into_iter();
+            self.former_clocks.extend(lost.map(|(shard, clock)| ((at, shard), clock)));
+        }
+    }
+
+    pub(super) fn turned(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
+        let Some(process) = &world.machines[at].process else { return Ok(()) };
+        check_removals(world, process)?;
+        let before = self.held.remove(&at).unwrap_or_default();
+        let now = process.shard_summaries().into_iter();
+        // A node that regains a shard is responsible for it once it has fetched it; until
+        // then, the nodes it handed the shard to are.
+        let now = now.filter(|(shard, _)| {
+            let is_back = self.former_clocks.contains_key(&(at, *shard));
+            before.contains_key(shard) || !is_back || !process.is_fetching(*shard)
+        });
+        let now: BTreeMap<u16, Clock> =
+            now.map(|(shard, summary)| (shard, summary.clock)).collect();
+        self.former_clocks.retain(|(by, shard), _| *by != at || !now.contains_key(shard));
+        let dropped = before.into_iter().filter(|(shard, _)| !now.contains_key(shard));
+        for (shard, clock) in dropped {
+            self.check_dropped(world, at, process, shard, &clock)?;
+            self.former_clocks.insert((at, shard), clock);
+        }
+        self.held.insert(at, now);
+        let hash = process.view_hash();
+        if self.views.get(&at).is_none_or(|(known, _)| *known != hash) {
+            self.views.insert(at, (hash, process.roster().view));
+        }
+        Ok(())
+    }
+
     /// Checks that every future owner, in the dropping node's view, has the dropped data. If the
     /// view changed in this turn, the previous one is accepted too.
-    fn check_given_up(
+    fn check_dropped(
         &self,
         world: &World<'_>,
         at: usize,
         process: &node::Node<SimStore>,
-        given_up: (u16, &Clock),
+        shard: u16,
+        clock: &Clock,
     ) -> Result<(), String> {
-        let judged = self.check_owners(world, process, &process.roster().view, given_up);
+        let judged = self.check_owners(world, process, &process.roster().view, shard, clock);
         match self.views.get(&at) {
             Some((_, before)) if judged.is_err() => {
-                self.check_owners(world, process, before, given_up).or(judged)
+                self.check_owners(world, process, before, shard, clock).or(judged)
             }
             _ => judged,
         }
@@ -103,7 +82,8 @@ impl Transfers {
         world: &World<'_>,
         process: &node::Node<SimStore>,
         view: &View,
-        (shard, clock): (u16, &Clock),
+        shard: u16,
+        clock: &Clock,
     ) -> Result<(), String> {
         let from = process.id().0;
         for owner in owners(world, &view.settled(), shard)? {
@@ -159,7 +139,7 @@ fn owner_count(world: &World<'_>, process: &node::Node<SimStore>) -> usize {
     members.values().map(|count| (*count).min(usize::from(world.setup.replication))).sum()
 }
 
-fn check_ownership(world: &World<'_>) -> Result<(), String> {
+pub(super) fn check_ownership(world: &World<'_>) -> Result<(), String> {
     let mut agreed: Option<Vec<Vec<NodeId>>> = None;
     for machine in &world.machines {
         let Some(process) = &machine.process else { continue };
