@@ -10,7 +10,7 @@ use std::fmt;
 
 use causality::Millis;
 
-pub(crate) use command::{as_a_whole, command, found_nothing, look, seen};
+pub(crate) use command::{command, first_failure, found_nothing, look, seen};
 pub(crate) use draw::draw;
 pub(crate) use script::{outcome_of, scripted};
 
@@ -96,20 +96,20 @@ pub struct Mix {
     places: u8,
 }
 
-/// The places of each kind; the numbers are replaced when one is drawn.
-const KINDS: [Place; 12] = [
-    Place::Counter(0),
-    Place::FieldCounter(0),
-    Place::Register(0),
-    Place::FieldRegister(0),
-    Place::Set(0),
-    Place::Map(0),
-    Place::Key(Kind::String, 0),
-    Place::Zset(0),
-    Place::ScoreCounter(0),
-    Place::Score(0),
-    Place::List(0),
-    Place::Pair(0),
+/// The kinds of places; each makes the place with a number. That of a key is drawn later.
+const KINDS: [fn(u8) -> Place; 12] = [
+    Place::Counter,
+    Place::FieldCounter,
+    Place::Register,
+    Place::FieldRegister,
+    Place::Set,
+    Place::Map,
+    |_| Place::Key(Kind::String, 0),
+    Place::Zset,
+    Place::ScoreCounter,
+    Place::Score,
+    Place::List,
+    Place::Pair,
 ];
 
 /// The kinds that existed when the first regression seeds were recorded. They are drawn separately,

@@ -149,11 +149,8 @@ impl World<'_> {
                     let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
                     let machine = &self.machines[at];
                     let Some(node) = &machine.process else { break };
-                    let (now, view) = surface::seen_by(
-                        (machine.id, node),
-                        machine.clock.monotonic(self.now),
-                        self.setup,
-                    );
+                    let (now, view) =
+                        surface::seen_by(node, machine.clock.monotonic(self.now), self.setup);
                     step = Some(redis::begin(&mut one.session, &args, now, &view, &mut writer));
                 }
                 Some(Step::Calls { calls, pending }) => {
@@ -185,9 +182,8 @@ impl World<'_> {
         else {
             return;
         };
-        let who = self.name(at);
         let words: Vec<Vec<String>> = replies.iter().map(promises::words).collect();
-        self.trace.log(self.now, &who, || format!("client {client}: {commands:?} -> {words:?}"));
+        self.log(at, || format!("client {client}: {commands:?} -> {words:?}"));
         // Message loss never stops, so recovery needs only its last reply to succeed.
         let mut needed =
             replies.iter().skip(if job == Job::Recover { commands.len() - 1 } else { 0 });

@@ -17,7 +17,7 @@ const CHECK_BIT: u64 = 1 << 62;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Open {
     record: RecordId,
-    pub(crate) client: u32,
+    client: u32,
     pub(crate) at: usize,
     is_script: bool,
 }
@@ -32,7 +32,7 @@ impl World<'_> {
         if self.setup.applications {
             return self.run_application(client, at, rng);
         }
-        if !self.busy.insert(client) {
+        if self.open.values().any(|open| open.client == client) {
             return;
         }
         let levels = self.setup.levels[rng.usize(0..self.setup.levels.len())];
@@ -46,18 +46,17 @@ impl World<'_> {
         // Clients send a TTL, so the expiry is relative to the node's clock.
         let ahead_ms = self.machines[at].time_ahead_ms(self.now);
         let call = actions::command(&action.later(ahead_ms), levels, staleness);
-        let plain = Call { session, ..call };
+        let direct = Call { session, ..call };
         // A script that may touch everything needs one primary for all.
         let is_alone = self.setup.fault_every_ms.is_some() || !self.setup.has_one_primary();
         // And it reads what its datacenter has.
         let is_near = levels == (Level::LocalOne, Level::LocalQuorum);
         let script = (self.setup.scripts && is_near && number.is_multiple_of(3))
-            .then(|| actions::scripted(&plain, is_alone, self.setup.shards))
+            .then(|| actions::scripted(&direct, is_alone, self.setup.shards))
             .flatten();
         let is_script = script.is_some();
-        let call = script.unwrap_or(plain);
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || {
+        let call = script.unwrap_or(direct);
+        self.log(at, || {
             let bound = staleness.map(|bound| format!(", at most {} ms stale", bound.0));
             let bound = bound.unwrap_or_default();
             let (read, write) = levels;
@@ -89,13 +88,12 @@ impl World<'_> {
         }
         let is_script = self.open.get(&request).is_some_and(|open| open.is_script);
         let outcome = if is_script { actions::outcome_of(outcome) } else { outcome };
-        let outcome = actions::as_a_whole(outcome);
+        let outcome = actions::first_failure(outcome);
         if request.0 & CHECK_BIT != 0 {
             self.checked = Some(outcome);
             return;
         }
         let Some(open) = self.open.remove(&request) else { return };
-        self.busy.remove(&open.client);
         self.keep_session(open.client, open.at);
         self.trace.sum(&[request.0, u64::from(matches!(outcome, Outcome::Failed(_)))]);
         self.history.answered(open.record, outcome, is_sloppy, self.setup);

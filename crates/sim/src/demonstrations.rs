@@ -9,7 +9,7 @@ use crate::actions::{self, Action, Place};
 use crate::check;
 use crate::setup::{Delay, Setup};
 use crate::trace::Trace;
-use crate::world::{START, World};
+use crate::world::World;
 
 const PLACE: Place = Place::Register(0);
 const WRITE: Action = Action::Write { place: PLACE, number: 7 };
@@ -52,7 +52,7 @@ struct Demonstration<'a> {
 
 impl<'a> Demonstration<'a> {
     fn new(setup: &'a Setup) -> Self {
-        let world = World::start(1, setup, Trace::new(START, None));
+        let world = World::start(1, setup, Trace::new(None));
         let process = world.machines[0].process.as_ref().expect("it is up");
         let owners: Vec<usize> = process.owners()[0].iter().map(|id| world.index(*id)).collect();
         let asked = (0..4).find(|at| !owners.contains(at)).expect("three of four own it");

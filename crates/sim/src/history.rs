@@ -49,10 +49,10 @@ pub(crate) struct History {
     by_place: BTreeMap<Place, Vec<RecordId>>,
     keys: Vec<Place>,
     /// Items that a client tried to take out of a place.
-    taken: BTreeSet<(Place, u64)>,
+    removed: BTreeSet<(Place, u64)>,
     clears: BTreeMap<Place, Vec<RecordId>>,
     /// Items whose expiry a client tried to change, with those attempts.
-    ends: BTreeMap<u64, Vec<RecordId>>,
+    extensions: BTreeMap<u64, Vec<RecordId>>,
     now: Millis,
     /// Records before this one are on every owner, as far as they are on any.
     settled: usize,
@@ -135,9 +135,9 @@ impl History {
         self.by_place.entry(action.place()).or_default().push(id);
         match action {
             Action::Put { place: place @ Place::Key(..), .. } => self.keys.push(place),
-            Action::Remove { place, item } => drop(self.taken.insert((place, item))),
+            Action::Remove { place, item } => drop(self.removed.insert((place, item))),
             Action::Clear { place } => self.clears.entry(place).or_default().push(id),
-            Action::Extend { item, .. } => self.ends.entry(item).or_default().push(id),
+            Action::Extend { item, .. } => self.extensions.entry(item).or_default().push(id),
             _ => {}
         }
         self.records.push(Record {
@@ -220,7 +220,7 @@ impl History {
         &self.records
     }
 
-    pub(crate) fn promised_count(&self) -> usize {
+    pub(crate) fn success_count(&self) -> usize {
         self.records.iter().filter(|record| record.succeeded_at().is_some()).count()
     }
 
@@ -253,7 +253,7 @@ impl History {
     pub(crate) fn may_be_removed(&self, put: &Record) -> bool {
         let Action::Put { place, item, .. } = put.action else { return false };
         // A clear that was sent earlier may still execute later.
-        self.taken.contains(&(place, item))
+        self.removed.contains(&(place, item))
             || self.clears_of(place).any(|clear| !clear.is_before(put))
     }
 
@@ -276,7 +276,7 @@ impl History {
 
     /// Every attempt to change an item's expiry.
     pub(crate) fn extensions(&self, item: u64) -> impl Iterator<Item = &Record> + '_ {
-        self.ends.get(&item).into_iter().flatten().map(|id| self.record(*id))
+        self.extensions.get(&item).into_iter().flatten().map(|id| self.record(*id))
     }
 
     /// The earliest and latest possible expiry of an item; `None` means never.

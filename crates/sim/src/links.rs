@@ -1,8 +1,6 @@
 //! Connection state as the nodes see it. A link breaks on a crash or a cut, its ends notice after a
 //! configured delay, and it reconnects once the fault is over.
 
-use std::collections::BTreeSet;
-
 use node::Event;
 
 use crate::world::{Due, World};
@@ -12,9 +10,6 @@ const CONNECT_MS: u64 = 20;
 
 /// The retry interval for nodes that do not know each other yet.
 const RECONNECT_MS: u64 = 200;
-
-/// The links believed to be up, as (node, peer).
-pub(crate) type Believed = BTreeSet<(usize, usize)>;
 
 impl World<'_> {
     /// Cuts a link in one direction.

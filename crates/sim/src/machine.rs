@@ -3,8 +3,8 @@
 
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use node::{
-    ChangeError, Clocks, Config, Event, GossipConfig, MemberChange, MemberConfig, Node, OpenError,
-    Origin, Outbox, SavedTime, incarnation_after, incarnation_at,
+    Clocks, Config, Event, GossipConfig, MemberConfig, Node, OpenError, Origin, Outbox, SavedTime,
+    incarnation_after, incarnation_at,
 };
 use storage::{Crash, Disk as _, DurableStore, Options, SimDisk, Store, StoreError, SyncFault};
 use wire::Roster;
@@ -22,13 +22,13 @@ const WORK_SIZE: usize = 4 << 10;
 
 /// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct DiskFaults {
+struct DiskFaults {
     /// How many faults keep it from writing.
-    pub(crate) refuses: u32,
+    refuses: u32,
     /// Some of its bytes were changed.
-    pub(crate) is_rotten: bool,
+    is_rotten: bool,
     /// A process has failed on the corruption, and the next one would too.
-    pub(crate) is_ruined: bool,
+    is_ruined: bool,
 }
 
 /// Why a process did not start.
@@ -45,6 +45,7 @@ pub(crate) enum StartError {
 
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
+    pub(crate) datacenter: usize,
     pub(crate) process: Option<Node<SimStore>>,
     pub(crate) clock: Clock,
     /// The cluster time saved by the last process; invalid after a reboot.
@@ -56,16 +57,16 @@ pub(crate) struct Machine {
     /// How many faults pause it; events queue up meanwhile.
     pub(crate) paused: u32,
     pub(crate) waiting: Vec<Event>,
-    pub(crate) disk_faults: DiskFaults,
+    /// Its entry among the wake-ups of the world.
+    pub(crate) scheduled_wake: Option<Millis>,
+    disk_faults: DiskFaults,
     surface: Surface,
     disk: SimDisk,
     /// Holds the store's identity file.
     identity: SimDisk,
     /// The incarnation that the directory names; 0 when it is empty.
     incarnation: u32,
-    datacenter: String,
-    members: Vec<MemberConfig>,
-    /// The roster that this node received when it was admitted.
+    /// The roster that this node received when it was admitted; `None` for a founder.
     roster: Option<Roster>,
     seed: u64,
     opened: u64,
@@ -82,10 +83,10 @@ pub(crate) struct Backup {
 }
 
 impl Machine {
-    /// A machine of one of the founders.
     pub(crate) fn new(
-        (id, datacenter): (NodeId, String),
-        members: Vec<MemberConfig>,
+        id: NodeId,
+        datacenter: usize,
+        roster: Option<Roster>,
         seed: u64,
         clock: Clock,
     ) -> Self {
@@ -98,27 +99,17 @@ impl Machine {
             held: 0,
             paused: 0,
             waiting: Vec::new(),
+            scheduled_wake: None,
             disk_faults: DiskFaults::default(),
             surface: Surface::default(),
             disk: SimDisk::new(seed),
             identity: SimDisk::new(!seed),
             incarnation: 0,
             datacenter,
-            members,
-            roster: None,
+            roster,
             seed,
             opened: 0,
         }
-    }
-
-    /// A machine of a node that was let in later.
-    pub(crate) fn admitted(
-        name: (NodeId, String),
-        roster: Roster,
-        seed: u64,
-        clock: Clock,
-    ) -> Self {
-        Self { roster: Some(roster), ..Self::new(name, Vec::new(), seed, clock) }
     }
 
     /// Starts a process on what the disk holds.
@@ -156,7 +147,11 @@ impl Machine {
             OpenError::Log(error) => self.start_error(&error),
             error => self.damaged(&error.to_string()),
         })?;
-        self.process = Some(with_wrong_rule(process, setup));
+        self.process = Some(process);
+        #[cfg(feature = "mutation")]
+        if let Some(process) = &mut self.process {
+            process.mutate(setup.mutation.and_then(Mutation::of_node));
+        }
         Ok(())
     }
 
@@ -299,45 +294,9 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| !process.is_starting())
     }
 
-    /// One turn: handles the event, commits the store and returns the outbox. A disk error kills
+    /// One turn: lets the node act, commits the store and returns the outbox. A disk error kills
     /// the process and discards the outbox.
-    pub(crate) fn turn(&mut self, now: Millis, event: Event, setup: &Setup) -> Option<Outbox> {
-        self.act(now, setup, |node, clock, out| node.handle(clock, event, out))
-    }
-
-    /// Submits a membership change. Returns the outbox, and the new roster or the error.
-    pub(crate) fn order(
-        &mut self,
-        now: Millis,
-        change: &MemberChange,
-        setup: &Setup,
-    ) -> (Option<Outbox>, Option<Result<Roster, ChangeError>>) {
-        let mut answer = None;
-        let out = self.act(now, setup, |node, clock, out| {
-            answer = Some(node.change_members(clock, change).map(|(_, roster)| roster));
-            node.handle(clock, Event::Woken, out);
-        });
-        (out, answer)
-    }
-
-    /// Accepts a shard's remaining rows, as an operator's last resort, and returns whether they are
-    /// readable.
-    pub(crate) fn accept(
-        &mut self,
-        now: Millis,
-        shard: u16,
-        setup: &Setup,
-    ) -> (Option<Outbox>, bool) {
-        let mut is_accepted = false;
-        let out = self.act(now, setup, |node, clock, out| {
-            is_accepted = node.accept_rows(clock, shard).is_ok();
-            out.is_checkpoint_due |= is_accepted;
-            node.handle(clock, Event::Woken, out);
-        });
-        (out, is_accepted)
-    }
-
-    fn act(
+    pub(crate) fn turn(
         &mut self,
         now: Millis,
         setup: &Setup,
@@ -348,7 +307,7 @@ impl Machine {
         process.set_wall_clock(clock, wall);
         let mut out = Outbox::default();
         action(process, clock, &mut out);
-        self.surface.run_commands((self.id, setup), process, clock, &mut out);
+        self.surface.run_commands(setup, process, clock, &mut out);
         if let Some(incarnation) = out.incarnation {
             self.incarnation = incarnation.0;
         }
@@ -395,17 +354,19 @@ impl Machine {
     }
 
     fn config(&self, setup: &Setup) -> Config {
-        let number = self.id.0;
-        let own = (self.id, format!("c{number}"), format!("p{number}"));
-        let founders = self.members.iter().filter(|member| member.id != self.id).map(|member| {
-            let number = member.id.0;
-            (member.id, format!("c{number}"), format!("p{number}"))
-        });
+        let founders = || setup.founders().filter(|_| self.roster.is_none());
+        let member = |(id, datacenter): (NodeId, usize)| MemberConfig {
+            id,
+            datacenter: format!("dc{datacenter}"),
+            rack: format!("r{}", id.0),
+        };
+        let contact = |id: NodeId| (id, format!("c{}", id.0), format!("p{}", id.0));
+        let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);
         Config {
             me: self.id,
             incarnation: Incarnation(self.incarnation),
-            datacenter: self.datacenter.clone(),
-            members: self.members.clone(),
+            datacenter: format!("dc{}", self.datacenter),
+            members: founders().map(member).collect(),
             cluster: 7,
             secret: ContextKey::new([1; 16]),
             shard_count: setup.shards,
@@ -414,7 +375,7 @@ impl Machine {
             exchange_interval_ms: setup.exchange_interval_ms,
             gossip: GossipConfig {
                 interval_ms: setup.gossip_interval_ms,
-                contacts: [own].into_iter().chain(founders).collect(),
+                contacts: [self.id].into_iter().chain(others).map(contact).collect(),
                 origin: self.roster.clone().map_or(Origin::Founder, Origin::Admitted),
                 ..GossipConfig::default()
             },
@@ -424,41 +385,30 @@ impl Machine {
     }
 }
 
-#[cfg(feature = "mutation")]
-fn with_wrong_rule(mut process: Node<SimStore>, setup: &Setup) -> Node<SimStore> {
-    process.mutate(setup.mutation.and_then(Mutation::of_node));
-    process
-}
-
-#[cfg(not(feature = "mutation"))]
-const fn with_wrong_rule(process: Node<SimStore>, _: &Setup) -> Node<SimStore> {
-    process
-}
-
 /// Mirrors the end of the server's turn, in the same order.
 fn end_turn(
     process: &mut Node<SimStore>,
     now: Instant,
     is_due: bool,
     setup: &Setup,
-) -> Result<(), String> {
-    let text = |error: StoreError| error.to_string();
+) -> Result<(), Box<dyn std::error::Error>> {
     if is_due {
-        process.save_states().map_err(|error| error.to_string())?;
-        process.store_mut().checkpoint().map_err(text)?;
+        process.save_states()?;
+        process.store_mut().checkpoint()?;
         process.note_checkpoint();
     }
     // The mutation still commits occasionally, so that flushes are late and not absent.
     if !setup.is_broken(Mutation::FlushLate) || now.0.is_multiple_of(8) {
-        process.store_mut().commit_turn(storage::Millis(now.0)).map_err(text)?;
+        process.store_mut().commit_turn(storage::Millis(now.0))?;
     }
     if process.store_mut().is_checkpoint_due() {
         if !setup.is_broken(Mutation::CheckpointWithoutClocks) {
-            process.save_states().map_err(|error| error.to_string())?;
+            process.save_states()?;
         }
         process.store_mut().begin_checkpoint();
     }
-    process.store_mut().maintain(WORK_SIZE).map(|_| ()).map_err(text)
+    process.store_mut().maintain(WORK_SIZE)?;
+    Ok(())
 }
 
 impl std::fmt::Debug for Backup {

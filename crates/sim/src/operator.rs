@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use causality::{Clock as Known, Incarnation, NodeId};
 use fastrand::Rng;
-use node::{Admission, Loss, MemberChange, ReplicaHealth};
+use node::{Admission, Event, Loss, MemberChange, ReplicaHealth};
 use placement::MemberState;
 use storage::Crash;
 use wire::Roster;
@@ -51,7 +51,7 @@ impl World<'_> {
         let is_spare = self.count_beside(at) >= usize::from(self.setup.replication);
         let is_replaced = change == Change::Replace;
         match change {
-            Change::Join => self.admit(at, self.datacenter(at), None, rng.u64(..1 << 60)),
+            Change::Join => self.admit(at, self.machines[at].datacenter, None, rng.u64(..1 << 60)),
             Change::Leave if is_spare => {
                 let by = present[rng.usize(0..present.len())];
                 let id = self.machines[at].id;
@@ -85,7 +85,7 @@ impl World<'_> {
                 self.orders.dismissed.insert(id);
             } else if is_replaced && state != Some(MemberState::Joining) {
                 let seed = u64::from(id.0) << 40;
-                self.admit(by, self.datacenter(lost), Some(id), seed);
+                self.admit(by, self.machines[lost].datacenter, Some(id), seed);
             } else {
                 self.remove(by, id, Loss::Refused);
             }
@@ -131,9 +131,13 @@ impl World<'_> {
             if held.iter().flatten().any(|one| has_all(&one)) {
                 continue;
             }
-            let who = self.name(at);
-            self.trace.log(self.now, &who, || format!("is asked to accept shard {shard} as it is"));
-            let (out, is_accepted) = self.machines[at].accept(self.now, shard, self.setup);
+            self.log(at, || format!("is asked to accept shard {shard} as it is"));
+            let mut is_accepted = false;
+            let out = self.machines[at].turn(self.now, self.setup, |node, clock, out| {
+                is_accepted = node.accept_rows(clock, shard).is_ok();
+                out.is_checkpoint_due |= is_accepted;
+                node.handle(clock, Event::Woken, out);
+            });
             self.turned(at, out, true);
             if !is_accepted {
                 // The remaining rows are unreadable, so wipe the disk.
@@ -145,18 +149,20 @@ impl World<'_> {
 
     /// Force-removes a lost member, which may have had the only copy of data that others wait for.
     pub(crate) fn accept_losses(&mut self) {
-        let present = self.present();
-        let Some(by) = present.first() else { return };
-        let members = self.machines[*by].process.as_ref().map(|node| node.members());
-        let is_waited_for = |id: NodeId| {
-            let machine = self.machines.get(self.index(id));
-            machine.is_some_and(|machine| machine.is_lost)
-        };
-        let mut members = members.into_iter().flatten();
-        let lost = members.find(|member| !member.state.is_out() && is_waited_for(member.id));
-        if let Some(lost) = lost {
-            self.remove(*by, lost.id, Loss::Accepted);
+        if let Some(&by) = self.present().first()
+            && let Some(process) = &self.machines[by].process
+            && let Some(lost) = self.lost_member(process)
+        {
+            self.remove(by, lost, Loss::Accepted);
         }
+    }
+
+    /// A member that a node still counts on, though its machine is lost.
+    fn lost_member(&self, process: &node::Node<SimStore>) -> Option<NodeId> {
+        // An admitted node may not have started yet.
+        let is_lost = |id| self.machines.get(self.index(id)).is_some_and(|machine| machine.is_lost);
+        let members = process.members().into_iter().filter(|member| !member.state.is_out());
+        members.map(|member| member.id).find(|id| is_lost(*id))
     }
 
     /// Describes an unfinished membership change, if any.
@@ -206,15 +212,10 @@ impl World<'_> {
 
     /// The running members that are active.
     fn present(&self) -> Vec<usize> {
-        self.standing_at(MemberState::Active)
-    }
-
-    /// The running members that consider themselves in this state.
-    fn standing_at(&self, wanted: MemberState) -> Vec<usize> {
         let is_present = |at: &usize| {
             let machine = &self.machines[*at];
             let state = machine.process.as_ref().map(|node| node.own_state());
-            machine.paused == 0 && state == Some(wanted)
+            machine.paused == 0 && state == Some(MemberState::Active)
         };
         (0..self.machines.len()).filter(is_present).collect()
     }
@@ -226,7 +227,7 @@ impl World<'_> {
             *other != at
                 && !machine.is_lost
                 && !self.orders.dismissed.contains(&machine.id)
-                && self.datacenter(*other) == self.datacenter(at)
+                && machine.datacenter == self.machines[at].datacenter
         };
         (0..self.machines.len()).filter(is_beside).count()
     }
@@ -234,24 +235,14 @@ impl World<'_> {
     /// Allows losing one owner of three, and only after any earlier loss is repaired. Losing two
     /// could destroy acknowledged writes.
     fn may_lose(&self, at: usize) -> bool {
-        let mut present = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let is_missed = |process: &node::Node<SimStore>| {
-            process.members().iter().any(|member| {
-                // An admitted node may not have started yet.
-                let machine = self.machines.get(self.index(member.id));
-                let is_lost = machine.is_some_and(|machine| machine.is_lost);
-                is_lost && !member.state.is_out()
-            })
-        };
         self.setup.replication >= 3
             && self.orders.lost.is_none()
             && self.count_beside(at) + 1 >= usize::from(self.setup.replication)
-            && !present.any(is_missed)
+            && self.processes().all(|process| self.lost_member(process).is_none())
     }
 
     fn lose(&mut self, at: usize) {
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || "is lost permanently".into());
+        self.log(at, || "is lost permanently".into());
         self.machines[at].is_lost = true;
         self.crash(at, Crash::Power);
         self.record_data_loss(at);
@@ -264,8 +255,8 @@ impl World<'_> {
         let Some(roster) = self.order(by, &admission(id, &place, replaces)) else { return };
         self.orders.dismissed.extend(replaces);
         let clock = Clock::new(START, 0, 0);
-        let machine = Machine::admitted((id, place), roster, seed | u64::from(number), clock);
-        self.add_machine(machine, datacenter);
+        let seed = seed | u64::from(number);
+        self.machines.push(Machine::new(id, datacenter, Some(roster), seed, clock));
         self.boot(self.machines.len() - 1);
     }
 
@@ -280,9 +271,12 @@ impl World<'_> {
     /// Submits a change to a node and returns its roster if accepted. A node that crashes meanwhile
     /// may still have stored the change.
     fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
-        let who = self.name(by);
-        let (out, answer) = self.machines[by].order(self.now, change, self.setup);
-        self.trace.log(self.now, &who, || match &answer {
+        let mut answer = None;
+        let out = self.machines[by].turn(self.now, self.setup, |node, clock, out| {
+            answer = Some(node.change_members(clock, change).map(|(_, roster)| roster));
+            node.handle(clock, Event::Woken, out);
+        });
+        self.log(by, || match &answer {
             Some(Ok(_)) => format!("is asked to {}", describe(change)),
             Some(Err(error)) => format!("refuses to {}: {error}", describe(change)),
             None => format!("crashes when asked to {}", describe(change)),

@@ -227,7 +227,7 @@ fn clocks(rng: &mut Rng) -> Setup {
         fault_every_ms: Some(*pick(rng, &[1_000, 3_000])),
         drift_ppm: *pick(rng, &[0, 500, 10_000]),
         faults,
-        mix: Mix::ending(),
+        mix: Mix::expiring(),
         ..Setup::default()
     }
 }

@@ -87,13 +87,13 @@ pub fn run(seed: u64, profile: Profile) -> Result<Report, Box<Failure>> {
 /// # Errors
 /// The first violation.
 pub fn run_plan(plan: &Plan) -> Result<Report, Violation> {
-    follow(plan, Trace::new(START, None), None)
+    execute(plan, Trace::new(None), None)
 }
 
 /// Executes a plan and measures it, even if it fails.
 pub fn measure(plan: &Plan) -> (Result<Report, Violation>, Measures) {
     let mut measures = Measures::default();
-    let outcome = follow(plan, Trace::new(START, None), Some(&mut measures));
+    let outcome = execute(plan, Trace::new(None), Some(&mut measures));
     (outcome, measures)
 }
 
@@ -102,10 +102,10 @@ pub fn measure(plan: &Plan) -> (Result<Report, Violation>, Measures) {
 /// # Errors
 /// The first violation.
 pub fn replay(plan: &Plan, lines: impl FnMut(&str)) -> Result<Report, Violation> {
-    follow(plan, Trace::new(START, Some(Box::new(lines))), None)
+    execute(plan, Trace::new(Some(Box::new(lines))), None)
 }
 
-fn follow(
+fn execute(
     plan: &Plan,
     trace: Trace<'_>,
     measures: Option<&mut Measures>,
@@ -114,7 +114,7 @@ fn follow(
     if measures.is_some() {
         world.measure();
     }
-    let outcome = live(&mut world, plan);
+    let outcome = run_steps(&mut world, plan);
     if let (Some(measures), Some(meter)) = (measures, world.meter.take()) {
         *measures = meter.finish(world.network.lost_count);
     }
@@ -122,7 +122,7 @@ fn follow(
 }
 
 /// The run from the first command to the last check.
-fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
+fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     let setup = &plan.setup;
     for step in &plan.steps {
         world.run_until(START.plus(step.at_ms));
@@ -132,10 +132,10 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     world.run_until(START.plus(setup.duration_ms));
     world.verdict()?;
     world.collect_status();
-    let converged_after_ms = calm(world)?;
+    let converged_after_ms = heal(world)?;
     // Latent corruption can ruin a disk this late, once for each corrupted disk.
     while !world.check_end()? {
-        calm(world)?;
+        heal(world)?;
     }
     let (done_count, begun_count) = world.applications.counts();
     if setup.applications {
@@ -143,7 +143,7 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     world.verdict()?;
     Ok(Report {
-        promised_count: world.history.promised_count() + done_count,
+        promised_count: world.history.success_count() + done_count,
         attempted_count: world.history.records().len() + begun_count,
         event_count: world.event_count,
         span_ms: world.now.0 - START.0,
@@ -154,7 +154,7 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
 }
 
 /// Ends all faults and waits until the nodes are equal.
-fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
+fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
     world.end_all_faults();
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;

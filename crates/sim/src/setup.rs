@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use api::{Level, Staleness};
-use causality::Millis;
+use causality::{Millis, NodeId};
 use node::CoordinationConfig;
 use storage::FlushPolicy;
 
@@ -117,10 +117,9 @@ impl Delay {
 impl Setup {
     /// Whether one node of each datacenter is primary of everything.
     pub(crate) fn has_one_primary(&self) -> bool {
-        let is_whole = |count: &u32| *count <= u32::from(self.replication);
         self.coordination.has_primaries
             && !self.coordination.spreads_primaries
-            && self.datacenters.iter().all(is_whole)
+            && self.owner_count() as usize == self.node_count()
     }
 
     /// How many nodes there are.
@@ -132,40 +131,45 @@ impl Setup {
     /// How many owners a shard has.
     #[must_use]
     pub fn owner_count(&self) -> u32 {
-        self.datacenters.iter().map(|count| (*count).min(u32::from(self.replication))).sum()
+        self.owner_counts().sum()
+    }
+
+    /// How many owners a shard has in each datacenter.
+    pub fn owner_counts(&self) -> impl Iterator<Item = u32> {
+        self.datacenters.iter().map(|count| (*count).min(u32::from(self.replication)))
     }
 
     /// Returns whether every node owns every shard.
-    #[must_use]
-    pub fn owns_all(&self) -> bool {
-        let is_full = |count: &u32| *count <= u32::from(self.replication);
-        !self.has_changes() && self.datacenters.iter().all(is_full)
+    pub(crate) fn owns_all(&self) -> bool {
+        !self.has_changes() && self.owner_count() as usize == self.node_count()
     }
 
     /// Returns whether members come and go.
-    #[must_use]
-    pub fn has_changes(&self) -> bool {
+    pub(crate) fn has_changes(&self) -> bool {
         self.faults.contains(&"members")
     }
 
     /// How many owners have a write, at least, that was answered at a level.
-    #[must_use]
-    pub fn copies(&self, level: Level) -> u32 {
+    pub(crate) fn copies(&self, level: Level) -> u32 {
         let majority = |owners: u32| owners / 2 + 1;
-        let in_each = |count: &u32| (*count).min(u32::from(self.replication));
+        let majorities = self.owner_counts().map(majority);
         match level {
             Level::Any | Level::One | Level::LocalOne => 1,
             Level::Two => 2,
             Level::Three => 3,
             Level::Quorum => majority(self.owner_count()),
-            Level::LocalQuorum => {
-                self.datacenters.iter().map(|count| majority(in_each(count))).min().unwrap_or(1)
-            }
-            Level::EachQuorum => {
-                self.datacenters.iter().map(|count| majority(in_each(count))).sum()
-            }
+            Level::LocalQuorum => majorities.min().unwrap_or(1),
+            Level::EachQuorum => majorities.sum(),
             Level::All => self.owner_count(),
         }
+    }
+
+    /// The founding nodes, each with its datacenter.
+    pub(crate) fn founders(&self) -> impl Iterator<Item = (NodeId, usize)> {
+        let counts = self.datacenters.iter().enumerate();
+        let datacenters =
+            counts.flat_map(|(datacenter, count)| (0..*count).map(move |_| datacenter));
+        (1..).map(NodeId).zip(datacenters)
     }
 
     /// The founding nodes of a datacenter.

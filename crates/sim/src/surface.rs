@@ -1,10 +1,9 @@
 //! Executes atomic commands through the production Redis layer, as the server does.
 
-use std::fmt;
 use std::rc::Rc;
 
 use api::{Call, Outcome};
-use causality::{Instant, NodeId};
+use causality::Instant;
 use node::{Node, Outbox};
 use redis::{ClientHub, ClusterView, Execution, Guard, Now, World};
 
@@ -16,12 +15,6 @@ use crate::setup::Setup;
 pub(crate) struct Surface {
     hub: Rc<ClientHub>,
     guard: Rc<Guard>,
-}
-
-impl fmt::Debug for Surface {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Surface")
-    }
 }
 
 /// A node as a command sees it.
@@ -46,19 +39,19 @@ impl Surface {
     /// Executes the commands in the outbox.
     pub(crate) fn run_commands(
         &self,
-        (me, setup): (NodeId, &Setup),
+        setup: &Setup,
         node: &mut Node<SimStore>,
         clock: Instant,
         out: &mut Outbox,
     ) {
         while !out.commands.is_empty() {
             for command in std::mem::take(&mut out.commands) {
-                let (now, view) = seen_by((me, node), clock, setup);
+                let (now, view) = seen_by(node, clock, setup);
                 let shared = (&self.hub, &self.guard);
                 let read = Execution::read(&command.command, shared, now);
-                let mut carried = read.expect("all machines run one release");
+                let mut execution = read.expect("all machines run one release");
                 let mut here = Here { node, clock };
-                let reply = carried.resume(now, &view, &mut here);
+                let reply = execution.resume(now, &view, &mut here);
                 let reply = reply.expect("no other work is waiting");
                 node.finish_transaction(clock, command, reply, out);
             }
@@ -67,13 +60,9 @@ impl Surface {
 }
 
 /// The time and the cluster as the commands of a node see them.
-pub(crate) fn seen_by(
-    (me, node): (NodeId, &Node<SimStore>),
-    clock: Instant,
-    setup: &Setup,
-) -> (Now, ClusterView) {
+pub(crate) fn seen_by(node: &Node<SimStore>, clock: Instant, setup: &Setup) -> (Now, ClusterView) {
     let view = ClusterView {
-        me,
+        me: node.id(),
         process: 0,
         started: clock,
         nodes: Vec::new(),

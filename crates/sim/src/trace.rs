@@ -2,22 +2,21 @@
 //!
 //! Equal seeds must give equal hashes; lines are made only when tracing is on.
 
-use std::fmt;
-
 use causality::Millis;
+
+use crate::world::START;
 
 /// Takes the lines.
 pub(crate) type Lines<'a> = Box<dyn FnMut(&str) + 'a>;
 
 pub(crate) struct Trace<'a> {
-    start: Millis,
     hash: u64,
     lines: Option<Lines<'a>>,
 }
 
 impl<'a> Trace<'a> {
-    pub(crate) const fn new(start: Millis, lines: Option<Lines<'a>>) -> Self {
-        Self { start, hash: 0, lines }
+    pub(crate) const fn new(lines: Option<Lines<'a>>) -> Self {
+        Self { hash: 0, lines }
     }
 
     /// Mixes numbers into the trace hash.
@@ -30,7 +29,7 @@ impl<'a> Trace<'a> {
 
     /// Reports one event, if tracing is on.
     pub(crate) fn log(&mut self, now: Millis, who: &str, what: impl FnOnce() -> String) {
-        let since = now.0 - self.start.0;
+        let since = now.0 - START.0;
         if let Some(lines) = &mut self.lines {
             lines(&format!("{:>4}.{:03}  {who:<6} {}", since / 1000, since % 1000, what()));
         }
@@ -42,11 +41,5 @@ impl<'a> Trace<'a> {
 
     pub(crate) const fn hash(&self) -> u64 {
         self.hash
-    }
-}
-
-impl fmt::Debug for Trace<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Trace").field("hash", &self.hash).finish_non_exhaustive()
     }
 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use api::Outcome;
 use causality::{Millis, NodeId};
 use fastrand::Rng;
-use node::{Event, MemberConfig, Node, Outbox, RequestId};
+use node::{Event, Node, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
@@ -16,7 +16,6 @@ use crate::clock::Clock;
 use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
-use crate::links::Believed;
 use crate::machine::{Machine, SimStore, StartError};
 use crate::measures::Meter;
 use crate::network::{Arrival, Network};
@@ -40,7 +39,7 @@ pub(crate) const STARTUP: &str = "startup";
 const SURVEY_MS: u64 = 1_000;
 
 /// A scheduled event.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum Due {
     /// A fault is over.
     End(Rc<Fault>),
@@ -65,7 +64,8 @@ pub(crate) struct World<'a> {
     pub(crate) network: Network,
     pub(crate) history: History,
     pub(crate) trace: Trace<'a>,
-    pub(crate) believed: Believed,
+    /// The links that a node believes to be up, as (node, peer).
+    pub(crate) believed: BTreeSet<(usize, usize)>,
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
     pub(crate) event_count: u64,
@@ -76,14 +76,11 @@ pub(crate) struct World<'a> {
     /// The nodes that have lost data.
     pub(crate) with_data_loss: BTreeSet<NodeId>,
     pub(crate) data_loss_count: usize,
-    datacenters: Vec<usize>,
     /// `None` while they are at work, and during the final reads.
     checkers: Option<Checkers>,
     pub(crate) orders: Orders,
     pub(crate) open: BTreeMap<RequestId, Open>,
-    pub(crate) busy: BTreeSet<u32>,
     wakes: BTreeSet<(Millis, usize)>,
-    wake_of: Vec<Option<Millis>>,
     agenda: BTreeMap<(Millis, u64), Due>,
     agenda_count: u64,
     pub(crate) checked: Option<Outcome>,
@@ -94,24 +91,21 @@ pub(crate) struct World<'a> {
 impl<'a> World<'a> {
     pub(crate) fn start(seed: u64, setup: &'a Setup, trace: Trace<'a>) -> Self {
         let mut rng = Rng::with_seed(seed.rotate_left(32) ^ 0x0301_d0f7_4e00_0000);
-        let (members, datacenters) = members(setup);
-        let machines = members.iter().map(|member| {
+        let machines = setup.founders().map(|(id, datacenter)| {
             let skew = i64::try_from(setup.skew_ms).unwrap_or(i64::MAX) / 2;
             let drift = i64::from(setup.drift_ppm);
             let clock = Clock::new(START, rng.i64(-skew..=skew), rng.i64(-drift..=drift));
-            let name = (member.id, member.datacenter.clone());
-            Machine::new(name, members.clone(), rng.u64(..), clock)
+            Machine::new(id, datacenter, None, rng.u64(..), clock)
         });
         let machines: Vec<Machine> = machines.collect();
         let mut world = Self {
             setup,
             now: START,
             network: Network::new(rng.u64(..), setup.noise),
-            wake_of: vec![None; machines.len()],
             machines,
             history: History::default(),
             trace,
-            believed: Believed::new(),
+            believed: BTreeSet::new(),
             sessions: Sessions::default(),
             applications: Applications::default(),
             event_count: 0,
@@ -119,11 +113,9 @@ impl<'a> World<'a> {
             violation: None,
             with_data_loss: BTreeSet::new(),
             data_loss_count: 0,
-            datacenters,
             checkers: Some(Checkers::default()),
             orders: Orders::default(),
             open: BTreeMap::new(),
-            busy: BTreeSet::new(),
             wakes: BTreeSet::new(),
             agenda: BTreeMap::new(),
             agenda_count: 0,
@@ -179,8 +171,7 @@ impl<'a> World<'a> {
         if machine.is_up() || machine.held > 0 || machine.is_lost {
             return;
         }
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || "starts".into());
+        self.log(at, || "starts".into());
         match self.machines[at].start(self.now, self.setup) {
             Ok(()) => {
                 self.reschedule_wake(at);
@@ -191,7 +182,7 @@ impl<'a> World<'a> {
             Err(StartError::Broken(what)) => self.fail(STARTUP, format!("n{}: {what}", at + 1)),
             Err(StartError::Refused) => self.after(RESTART_MS, Due::Restart(at)),
             Err(StartError::Damaged) => {
-                self.trace.log(self.now, &who, || "is damaged and gets an empty disk".into());
+                self.log(at, || "is damaged and gets an empty disk".into());
                 self.replace_disk(at);
             }
         }
@@ -242,11 +233,8 @@ impl<'a> World<'a> {
 
     /// Ends all active faults and restarts every node.
     pub(crate) fn end_all_faults(&mut self) {
-        let is_end = |due: &Due| matches!(due, Due::End(_));
-        let ends = self.agenda.iter().filter(|(_, due)| is_end(due));
-        let ends: Vec<_> = ends.map(|(at, due)| (*at, due.clone())).collect();
-        for (at, due) in ends {
-            self.agenda.remove(&at);
+        let ends = self.agenda.extract_if(.., |_, due| matches!(due, Due::End(_)));
+        for (_, due) in ends.collect::<Vec<_>>() {
             self.now_due(due);
         }
         for at in 0..self.machines.len() {
@@ -259,25 +247,15 @@ impl<'a> World<'a> {
     /// Reschedules a machine's next wake-up.
     pub(crate) fn reschedule_wake(&mut self, at: usize) {
         let wake = self.machines[at].wakes_at(self.now);
-        if wake == self.wake_of[at] {
+        if wake == self.machines[at].scheduled_wake {
             return;
         }
-        if let Some(old) = std::mem::replace(&mut self.wake_of[at], wake) {
+        if let Some(old) = std::mem::replace(&mut self.machines[at].scheduled_wake, wake) {
             self.wakes.remove(&(old, at));
         }
         if let Some(new) = wake {
             self.wakes.insert((new, at));
         }
-    }
-
-    pub(crate) fn datacenter(&self, at: usize) -> usize {
-        self.datacenters[at]
-    }
-
-    pub(crate) fn add_machine(&mut self, machine: Machine, datacenter: usize) {
-        self.machines.push(machine);
-        self.datacenters.push(datacenter);
-        self.wake_of.push(None);
     }
 
     /// The running nodes.
@@ -289,8 +267,11 @@ impl<'a> World<'a> {
         id.0 as usize - 1
     }
 
-    pub(crate) fn name(&self, at: usize) -> String {
-        if self.trace.is_enabled() { format!("n{}", self.machines[at].id.0) } else { String::new() }
+    /// Traces a line about a node, if tracing is on.
+    pub(crate) fn log(&mut self, at: usize, what: impl FnOnce() -> String) {
+        if self.trace.is_enabled() {
+            self.trace.log(self.now, &format!("n{}", at + 1), what);
+        }
     }
 
     fn next_due(&self) -> Option<Millis> {
@@ -342,11 +323,11 @@ impl<'a> World<'a> {
         let line = self.trace.is_enabled().then(|| describe::event(&event)).flatten();
         self.trace.sum(&[self.now.0, at as u64, describe::number(&event)]);
         let brought = self.meter.as_ref().map(|meter| meter.brought(at, &event));
-        let out = self.machines[at].turn(self.now, event, self.setup);
+        let out = self.machines[at]
+            .turn(self.now, self.setup, |node, clock, out| node.handle(clock, event, out));
         if let Some(line) = line.filter(|_| was_up) {
-            let who = self.name(at);
             let then = out.as_ref().map_or_else(|| ", and crashes".into(), describe::outbox);
-            self.trace.log(self.now, &who, || line + &then);
+            self.log(at, || line + &then);
         }
         if let (Some(meter), Some(process)) = (&mut self.meter, &self.machines[at].process) {
             for ((shard, dot), path) in brought.into_iter().flatten() {
@@ -379,7 +360,7 @@ impl<'a> World<'a> {
                 meter.sent(self.now, (at, to), &message);
             }
             self.trace.sum(&[u64::from(id.0), message.kind() as u64]);
-            let is_near = self.datacenters[at] == self.datacenters[to];
+            let is_near = self.machines[at].datacenter == self.machines[to].datacenter;
             let delay = if is_near { &self.setup.near } else { &self.setup.far };
             self.network.send(self.now, delay, Arrival { from: at, to, message });
         }
@@ -409,18 +390,11 @@ impl<'a> World<'a> {
 
     /// Handles a crash: disconnects the clients and notifies the peers.
     fn died(&mut self, at: usize, crash: Crash) {
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || format!("crashed: {crash:?}"));
+        self.log(at, || format!("crashed: {crash:?}"));
         self.reschedule_wake(at);
         self.network.forget(at);
         self.applications.disconnect(at);
-        let gone = self.open.iter().filter(|(_, open)| open.at == at);
-        let gone: Vec<RequestId> = gone.map(|(request, _)| *request).collect();
-        for request in gone {
-            if let Some(open) = self.open.remove(&request) {
-                self.busy.remove(&open.client);
-            }
-        }
+        self.open.retain(|_, open| open.at != at);
         for other in (0..self.machines.len()).filter(|other| *other != at) {
             self.believed.remove(&(at, other));
             match crash {
@@ -435,22 +409,4 @@ impl<'a> World<'a> {
             }
         }
     }
-}
-
-/// The members, and the datacenter of each.
-fn members(setup: &Setup) -> (Vec<MemberConfig>, Vec<usize>) {
-    let mut members = Vec::new();
-    let mut datacenters = Vec::new();
-    for (datacenter, count) in setup.datacenters.iter().enumerate() {
-        for _ in 0..*count {
-            let number = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
-            members.push(MemberConfig {
-                id: NodeId(number),
-                datacenter: format!("dc{datacenter}"),
-                rack: format!("r{number}"),
-            });
-            datacenters.push(datacenter);
-        }
-    }
-    (members, datacenters)
 }

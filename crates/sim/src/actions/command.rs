@@ -194,7 +194,7 @@ fn text(number: u64) -> Vec<u8> {
 }
 
 /// Treats a batch as failed if any part failed; it may be partly applied.
-pub(crate) fn as_a_whole(outcome: Outcome) -> Outcome {
+pub(crate) fn first_failure(outcome: Outcome) -> Outcome {
     let Outcome::Batch(parts) = &outcome else { return outcome };
     let failed = parts.iter().find(|part| matches!(part, Outcome::Failed(_)));
     failed.cloned().unwrap_or(outcome)

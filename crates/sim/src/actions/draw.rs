@@ -30,8 +30,8 @@ impl Mix {
     }
 
     /// Only single-item keys, of every type, many with an expiry.
-    pub(crate) fn ending() -> Self {
-        let weights = KINDS.map(|kind| u32::from(matches!(kind, Place::Key(..))));
+    pub(crate) fn expiring() -> Self {
+        let weights = KINDS.map(|kind| u32::from(matches!(kind(0), Place::Key(..))));
         Self { weights, extends: true, varies: true, places: PLACES }
     }
 
@@ -40,23 +40,19 @@ impl Mix {
     pub fn values(places: u8) -> Self {
         let is_value =
             |kind| matches!(kind, Place::Register(_) | Place::FieldRegister(_) | Place::Score(_));
-        Self {
-            weights: KINDS.map(|kind| u32::from(is_value(kind))),
-            extends: false,
-            varies: false,
-            places,
-        }
+        let weights = KINDS.map(|kind| u32::from(is_value(kind(0))));
+        Self { weights, extends: false, varies: false, places }
     }
 
-    fn draw(&self, rng: &mut Rng) -> Place {
+    fn draw(&self, rng: &mut Rng, at: u8) -> Place {
         let mut left = rng.u32(0..self.weights.iter().sum());
         for (kind, weight) in KINDS.into_iter().zip(self.weights) {
             if left < weight {
-                return kind;
+                return kind(at);
             }
             left -= weight;
         }
-        KINDS[0]
+        unreachable!("the draw is below the sum of the weights")
     }
 }
 
@@ -70,31 +66,22 @@ impl Default for Mix {
 pub(crate) fn draw(rng: &mut Rng, mix: &Mix, history: &History, number: u64) -> Action {
     let at = rng.u8(0..mix.places);
     let dice = rng.u8(0..10);
-    match mix.draw(rng) {
-        Place::Counter(_) => add_or_look(rng, Place::Counter(at), dice),
-        Place::FieldCounter(_) => add_or_look(rng, Place::FieldCounter(at), dice),
-        Place::Register(_) => write_or_look(Place::Register(at), dice, number),
-        Place::FieldRegister(_) => write_or_look(Place::FieldRegister(at), dice, number),
-        Place::Set(_) => item(rng, Place::Set(at), dice, history, number),
-        Place::Map(_) => item(rng, Place::Map(at), dice, history, number),
-        Place::Key(..) => match key(rng, dice, (history, mix.varies), number) {
-            Action::Read { place: place @ Place::Key(_, item) }
-                if mix.extends && rng.u8(0..3) == 0 =>
-            {
-                let until = history.now().plus(rng.u64(TTL_MS));
-                Action::Extend { place, item, until }
-            }
-            action => action,
-        },
-        Place::Zset(_) => item(rng, Place::Zset(at), dice, history, number),
-        Place::ScoreCounter(_) => add_or_look(rng, Place::ScoreCounter(at), dice),
-        Place::Score(_) => write_or_look(Place::Score(at), dice, number),
-        Place::List(_) => item(rng, Place::List(at), dice, history, number),
-        Place::Pair(_) => item(rng, Place::Pair(at), dice, history, number),
+    let place = mix.draw(rng, at);
+    match place {
+        Place::Counter(_) | Place::FieldCounter(_) | Place::ScoreCounter(_) => {
+            add_or_read(rng, place, dice)
+        }
+        Place::Register(_) | Place::FieldRegister(_) | Place::Score(_) => {
+            write_or_read(place, dice, number)
+        }
+        Place::Set(_) | Place::Map(_) | Place::Zset(_) | Place::List(_) | Place::Pair(_) => {
+            item(rng, place, dice, history, number)
+        }
+        Place::Key(..) => key(rng, mix, dice, history, number),
     }
 }
 
-fn add_or_look(rng: &mut Rng, place: Place, dice: u8) -> Action {
+fn add_or_read(rng: &mut Rng, place: Place, dice: u8) -> Action {
     match dice {
         0..=5 => Action::Add { place, by: rng.i64(1..=3) },
         6 => Action::Add { place, by: -1 },
@@ -102,7 +89,7 @@ fn add_or_look(rng: &mut Rng, place: Place, dice: u8) -> Action {
     }
 }
 
-const fn write_or_look(place: Place, dice: u8, number: u64) -> Action {
+const fn write_or_read(place: Place, dice: u8, number: u64) -> Action {
     match (dice, place) {
         (0..=4, _) => Action::Write { place, number },
         (5..=7, Place::Register(_)) => Action::ReadSiblings { place },
@@ -120,15 +107,21 @@ fn item(rng: &mut Rng, place: Place, dice: u8, history: &History, number: u64) -
     }
 }
 
-fn key(rng: &mut Rng, dice: u8, (history, varies): (&History, bool), number: u64) -> Action {
+fn key(rng: &mut Rng, mix: &Mix, dice: u8, history: &History, number: u64) -> Action {
     let until = dice.is_multiple_of(2).then(|| history.now().plus(rng.u64(TTL_MS)));
-    let kind =
-        if varies { *rng.choice(&Kind::ALL).expect("the list is not empty") } else { Kind::String };
+    let kind = if mix.varies {
+        *rng.choice(&Kind::ALL).expect("the list is not empty")
+    } else {
+        Kind::String
+    };
     let put = Action::Put { place: Place::Key(kind, number), item: number, until };
     let Some(place @ Place::Key(_, item)) = history.recent_key(rng) else { return put };
     match dice {
         0..=4 => put,
         5 | 6 => Action::Remove { place, item },
+        _ if mix.extends && rng.u8(0..3) == 0 => {
+            Action::Extend { place, item, until: history.now().plus(rng.u64(TTL_MS)) }
+        }
         _ => Action::Read { place },
     }
 }
