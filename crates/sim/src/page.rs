@@ -1,8 +1,6 @@
 //! Reports as a self-contained HTML page.
 
-use std::fmt::Write as _;
-
-use crate::measures::{Measures, percentile};
+use crate::measures::{Measures, Moment, percentile};
 use crate::plot::{Line, Plot, STYLE as PLOT_STYLE, escape};
 
 const STYLE: &str = "\
@@ -45,31 +43,26 @@ impl Page {
             return;
         }
         let titles = titles.map(|title| format!("<th>{}</th>", escape(title)));
-        self.line(format_args!("<table>\n<tr>{}</tr>", titles.concat()));
+        self.0 += &format!("<table>\n<tr>{}</tr>\n", titles.concat());
         for row in rows {
             let cells = row.iter().enumerate().map(|(at, cell)| {
                 let class = if at == 0 { "" } else { " class=\"number\"" };
                 format!("<td{class}>{}</td>", escape(cell))
             });
-            self.line(format_args!("<tr>{}</tr>", cells.collect::<String>()));
+            self.0 += &format!("<tr>{}</tr>\n", cells.collect::<String>());
         }
-        self.line(format_args!("</table>"));
+        self.0 += "</table>\n";
     }
 
     /// Adds a plot.
     pub fn plot(&mut self, plot: &Plot) {
-        self.0.push_str(&plot.svg());
+        self.0 += &plot.to_string();
     }
 
     /// Ends the page.
     #[must_use]
-    pub fn finish(mut self) -> String {
-        self.line(format_args!("</html>"));
-        self.0
-    }
-
-    fn line(&mut self, text: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{text}").expect("writing to a string cannot fail");
+    pub fn finish(self) -> String {
+        self.0 + "</html>\n"
     }
 }
 
@@ -98,14 +91,8 @@ fn plots(measures: &Measures) -> Vec<Plot> {
     let spans = measures.faults.iter();
     let spans: Vec<(f64, f64)> =
         spans.map(|(from, to, _)| (seconds(*from), seconds(*to))).collect();
-    let over_time = |name: &str, of: &dyn Fn(&crate::measures::Moment) -> u64| Line {
-        name: name.into(),
-        points: measures
-            .moments
-            .iter()
-            .map(|held| (seconds(held.at_ms), of(held) as f64))
-            .collect(),
-        ..Line::default()
+    let over_time = |name: &str, of: fn(&Moment) -> u64| {
+        Line::new(name, measures.moments.iter().map(|at| (seconds(at.at_ms), of(at) as f64)))
     };
     let x = "seconds since the start; shaded: faults".to_owned();
     vec![
@@ -120,7 +107,7 @@ fn plots(measures: &Measures) -> Vec<Plot> {
             title: "Writes not yet converged".into(),
             x: x.clone(),
             y: "writes".into(),
-            lines: vec![over_time("writes", &|held| held.open_writes as u64)],
+            lines: vec![over_time("writes", |moment| moment.open_writes as u64)],
             spans: spans.clone(),
             ..Plot::default()
         },
@@ -129,8 +116,8 @@ fn plots(measures: &Measures) -> Vec<Plot> {
             x,
             y: "commands per sample".into(),
             lines: vec![
-                over_time("answered", &|held| held.answered),
-                over_time("failed", &|held| held.failed),
+                over_time("answered", |moment| moment.answered),
+                over_time("failed", |moment| moment.failed),
             ],
             spans,
             ..Plot::default()
@@ -151,6 +138,5 @@ fn shares(name: &str, sorted: &[u64]) -> Line {
         let value = percentile(sorted, permille).unwrap_or(0);
         (value as f64, f64::from(permille) / 10.0)
     };
-    let points = (0..=999).step_by(3).map(point).collect();
-    Line { name: name.into(), points, ..Line::default() }
+    Line::new(name, (0..=999).step_by(3).map(point))
 }

@@ -1,7 +1,7 @@
 //! Plots as SVG: lines over two axes, spans shaded behind them. Text and colours follow the page
 //! they stand on, light or dark.
 
-use std::fmt::Write as _;
+use std::fmt;
 
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 300.0;
@@ -42,6 +42,14 @@ pub struct Line {
     pub is_dashed: bool,
 }
 
+impl Line {
+    /// A solid line.
+    #[must_use]
+    pub fn new(name: impl Into<String>, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
+        Self { name: name.into(), points: points.into_iter().collect(), is_dashed: false }
+    }
+}
+
 /// How an axis is divided.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scale {
@@ -52,7 +60,7 @@ pub enum Scale {
     Logarithmic,
 }
 
-/// A plot.
+/// A plot. It displays as SVG, for a page that has the style.
 #[derive(Clone, Debug, Default)]
 pub struct Plot {
     /// What it shows.
@@ -135,122 +143,65 @@ impl Plot {
         let style = format!("<style>\n{STYLE}</style>\n");
         let paper =
             format!("<rect width=\"{WIDTH}\" height=\"{HEIGHT}\" fill=\"var(--paper)\"/>\n");
-        let plot = self.svg();
+        let plot = self.to_string();
         let (head, body) = plot.split_once('\n').expect("a plot begins with its tag");
         let head = head.replacen("<svg", "<svg xmlns=\"http://www.w3.org/2000/svg\"", 1);
         format!("{head}\n{style}{paper}{body}")
     }
+}
 
-    /// Draws the plot for a page that has the style.
-    #[must_use]
-    pub fn svg(&self) -> String {
+impl fmt::Display for Plot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let points = || self.lines.iter().flat_map(|line| &line.points);
         let x = Axis::over(self.scale_x, points().map(|point| point.0));
         let y = Axis::over(self.scale_y, points().map(|point| point.1));
-        let at_x = |value: f64| LEFT + x.place(value) * (WIDTH - LEFT - RIGHT);
-        let at_y = |value: f64| HEIGHT - BOTTOM - y.place(value) * (HEIGHT - TOP - BOTTOM);
-        let mut svg = format!(
-            "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"{0}\">\n\
-             <text class=\"title\" x=\"{LEFT}\" y=\"18\">{0}</text>\n",
-            escape(&self.title)
-        );
-        for (from, to) in &self.spans {
-            let (left, width) = (at_x(*from), at_x(*to) - at_x(*from));
-            let height = HEIGHT - TOP - BOTTOM;
-            put(
-                &mut svg,
-                format_args!(
-                    "<rect class=\"span\" x=\"{left:.1}\" y=\"{TOP}\" width=\"{width:.1}\" \
-                 height=\"{height}\"/>"
-                ),
-            );
-        }
-        self.draw_axes(&mut svg, (x, y), &at_x, &at_y);
-        for (index, line) in self.lines.iter().enumerate() {
-            let points =
-                line.points.iter().map(|(x, y)| format!("{:.1},{:.1}", at_x(*x), at_y(*y)));
-            let points: Vec<String> = points.collect();
-            let class = class(index, line);
-            put(
-                &mut svg,
-                format_args!("<polyline class=\"{class}\" points=\"{}\"/>", points.join(" ")),
-            );
-        }
-        self.draw_names(&mut svg);
-        svg.push_str("</svg>\n");
-        svg
-    }
-
-    /// Draws the legend below the title.
-    fn draw_names(&self, svg: &mut String) {
-        let mut left = LEFT;
-        for (index, line) in self.lines.iter().enumerate() {
-            let (class, right, text) = (class(index, line), left + 20.0, left + 25.0);
-            put(
-                svg,
-                format_args!(
-                    "<line class=\"{class}\" x1=\"{left:.0}\" x2=\"{right:.0}\" y1=\"34\" \
-                     y2=\"34\"/><text x=\"{text:.0}\" y=\"38\">{}</text>",
-                    escape(&line.name)
-                ),
-            );
-            left = text + LETTER * line.name.chars().count() as f64 + 14.0;
-        }
-    }
-
-    fn draw_axes(
-        &self,
-        svg: &mut String,
-        (x, y): (Axis, Axis),
-        at_x: &dyn Fn(f64) -> f64,
-        at_y: &dyn Fn(f64) -> f64,
-    ) {
         let (bottom, right) = (HEIGHT - BOTTOM, WIDTH - RIGHT);
+        let at_x = |value: f64| LEFT + x.place(value) * (right - LEFT);
+        let at_y = |value: f64| bottom - y.place(value) * (bottom - TOP);
+        let title = escape(&self.title);
+        writeln!(f, r#"<svg viewBox="0 0 {WIDTH} {HEIGHT}" role="img" aria-label="{title}">"#)?;
+        writeln!(f, r#"<text class="title" x="{LEFT}" y="18">{title}</text>"#)?;
+        for (from, to) in &self.spans {
+            let (left, width, height) = (at_x(*from), at_x(*to) - at_x(*from), bottom - TOP);
+            write!(f, r#"<rect class="span" x="{left:.1}" y="{TOP}" "#)?;
+            writeln!(f, r#"width="{width:.1}" height="{height}"/>"#)?;
+        }
         for mark in y.marks() {
-            let at = at_y(mark);
-            put(
-                svg,
-                format_args!(
-                    "<line class=\"grid\" x1=\"{LEFT}\" y1=\"{at:.1}\" x2=\"{right}\" \
-                     y2=\"{at:.1}\"/>\
-                 <text class=\"mark\" text-anchor=\"end\" x=\"{}\" y=\"{:.1}\">{}</text>",
-                    LEFT - 6.0,
-                    at + 4.0,
-                    number(mark)
-                ),
-            );
+            let (y, text) = (at_y(mark), number(mark));
+            write!(f, r#"<line class="grid" x1="{LEFT}" y1="{y:.1}" x2="{right}" y2="{y:.1}"/>"#)?;
+            let (x, y) = (LEFT - 6.0, y + 4.0);
+            writeln!(
+                f,
+                r#"<text class="mark" text-anchor="end" x="{x}" y="{y:.1}">{text}</text>"#
+            )?;
         }
         for mark in x.marks() {
-            put(
-                svg,
-                format_args!(
-                    "<text class=\"mark\" text-anchor=\"middle\" x=\"{:.1}\" y=\"{}\">{}</text>",
-                    at_x(mark),
-                    bottom + 16.0,
-                    number(mark)
-                ),
-            );
+            let (x, y, text) = (at_x(mark), bottom + 16.0, number(mark));
+            write!(f, r#"<text class="mark" text-anchor="middle" "#)?;
+            writeln!(f, r#"x="{x:.1}" y="{y}">{text}</text>"#)?;
         }
-        put(
-            svg,
-            format_args!(
-                "<text class=\"mark\" text-anchor=\"end\" x=\"{right}\" y=\"{}\">{}</text>\
-             <text class=\"mark\" x=\"4\" y=\"{}\">{}</text>",
-                HEIGHT - 8.0,
-                escape(&self.x),
-                TOP - 8.0,
-                escape(&self.y)
-            ),
-        );
+        let (y, text) = (HEIGHT - 8.0, escape(&self.x));
+        write!(f, r#"<text class="mark" text-anchor="end" x="{right}" y="{y}">{text}</text>"#)?;
+        writeln!(f, r#"<text class="mark" x="4" y="{}">{}</text>"#, TOP - 8.0, escape(&self.y))?;
+        for (index, line) in self.lines.iter().enumerate() {
+            let point = |(x, y): &(f64, f64)| format!("{:.1},{:.1}", at_x(*x), at_y(*y));
+            let points = line.points.iter().map(point).collect::<Vec<_>>().join(" ");
+            writeln!(f, r#"<polyline class="{}" points="{points}"/>"#, class(index, line))?;
+        }
+        // The legend stands below the title.
+        let mut left = LEFT;
+        for (index, line) in self.lines.iter().enumerate() {
+            let (class, right, x) = (class(index, line), left + 20.0, left + 25.0);
+            write!(f, r#"<line class="{class}" x1="{left:.0}" x2="{right:.0}" y1="34" y2="34"/>"#)?;
+            writeln!(f, r#"<text x="{x:.0}" y="38">{}</text>"#, escape(&line.name))?;
+            left = x + LETTER * line.name.chars().count() as f64 + 14.0;
+        }
+        writeln!(f, "</svg>")
     }
 }
 
 fn class(index: usize, line: &Line) -> String {
     format!("line c{index}{}", if line.is_dashed { " dashed" } else { "" })
-}
-
-fn put(svg: &mut String, text: std::fmt::Arguments<'_>) {
-    writeln!(svg, "{text}").expect("writing to a string cannot fail");
 }
 
 /// A number without needless digits.
@@ -300,11 +251,7 @@ mod tests {
 
     #[test]
     fn every_line_and_span_is_drawn_inside_the_picture() {
-        let line = |name: &str| Line {
-            name: name.into(),
-            points: vec![(0.0, 1.0), (10.0, 3.0)],
-            ..Line::default()
-        };
+        let line = |name: &str| Line::new(name, [(0.0, 1.0), (10.0, 3.0)]);
         let plot = Plot {
             title: "a < b".into(),
             x: "s".into(),
@@ -313,7 +260,7 @@ mod tests {
             spans: vec![(2.0, 90.0)],
             ..Plot::default()
         };
-        let svg = plot.svg();
+        let svg = plot.to_string();
         assert_eq!(svg.matches("<polyline").count(), 2);
         assert_eq!(svg.matches("<rect").count(), 1);
         assert!(svg.contains("a &lt; b") && !svg.contains("a < b"));
