@@ -19,19 +19,8 @@ use crate::wheel::Wheel;
 const CLUSTER: ClusterHash = ClusterHash(7);
 const START_MS: u64 = 1_000_000;
 
-/// What the network does to messages.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Links {
-    pub(crate) least_ms: u64,
-    pub(crate) most_ms: u64,
-    pub(crate) lost_percent: f64,
-}
-
-impl Default for Links {
-    fn default() -> Self {
-        Self { least_ms: 1, most_ms: 20, lost_percent: 0.0 }
-    }
-}
+/// How long a message takes.
+const DELAY_MS: std::ops::RangeInclusive<u64> = 1..=20;
 
 /// One node.
 #[derive(Debug)]
@@ -58,7 +47,7 @@ enum Due {
 pub(crate) struct Cluster {
     now: u64,
     pub(crate) rng: fastrand::Rng,
-    pub(crate) links: Links,
+    pub(crate) lost_percent: f64,
     nodes: Vec<SimNode>,
     wheel: Wheel<Due>,
     pub(crate) opinions: Opinions,
@@ -74,7 +63,7 @@ impl Cluster {
         let mut cluster = Self {
             now: START_MS,
             rng: fastrand::Rng::with_seed(seed),
-            links: Links::default(),
+            lost_percent: 0.0,
             nodes: Vec::with_capacity(count),
             wheel: Wheel::new(START_MS),
             opinions: Opinions::new(count),
@@ -180,10 +169,10 @@ impl Cluster {
             let inbox = std::mem::take(&mut sim_node.inbox);
             // As a driver does: deadlines are looked at before sockets are.
             if sim_node.gossip.next_deadline().0 <= now {
-                self.give(at, Event::Woken);
+                self.handle(at, Event::Woken);
             }
             for message in inbox {
-                self.give(at, Event::Received(message));
+                self.handle(at, Event::Received(message));
             }
         }
         self.schedule(at);
@@ -199,7 +188,7 @@ impl Cluster {
             sim_node.inbox.push(message);
             return;
         }
-        self.give(at, Event::Received(message));
+        self.handle(at, Event::Received(message));
         self.schedule(at);
     }
 
@@ -212,7 +201,7 @@ impl Cluster {
         }
     }
 
-    fn give(&mut self, at: usize, event: Event) {
+    fn handle(&mut self, at: usize, event: Event) {
         let mut outbox = std::mem::take(&mut self.outbox);
         self.nodes[at].gossip.handle(Millis(self.now), event, &mut outbox);
         for output in outbox.drain() {
@@ -241,11 +230,11 @@ impl Cluster {
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
         let message = self.traffic.sent(message);
-        if self.rng.f64() * 100.0 < self.links.lost_percent {
+        if self.rng.f64() * 100.0 < self.lost_percent {
             return;
         }
         let slow = self.nodes[from].slow_ms + self.nodes[to].slow_ms;
-        let at = self.now + self.rng.u64(self.links.least_ms..=self.links.most_ms) + slow;
+        let at = self.now + self.rng.u64(DELAY_MS) + slow;
         assert!(self.wheel.reaches(at), "the delay is in range");
         self.wheel.put(at, Due::Arrive(to, Box::new(message)));
     }
@@ -316,9 +305,9 @@ fn identity(at: usize) -> Identity {
 mod tests {
     use super::*;
 
-    fn flight() -> (u64, u64, Vec<u64>) {
+    fn run() -> (u64, u64, Vec<u64>) {
         let mut cluster = Cluster::warm(5, 40, &defaults());
-        cluster.links.lost_percent = 5.0;
+        cluster.lost_percent = 5.0;
         cluster.run(5_000);
         cluster.write(3, b"new");
         cluster.run(20_000);
@@ -327,8 +316,8 @@ mod tests {
 
     #[test]
     fn gossip_is_deterministic_and_reaches_all_nodes() {
-        let first = flight();
-        assert_eq!(first, flight());
+        let first = run();
+        assert_eq!(first, run());
         assert_eq!(first.2.len(), 39);
     }
 
@@ -339,12 +328,12 @@ mod tests {
         cluster.kill(7);
         cluster.slow_down(8, 200);
         cluster.run(30_000);
-        assert!(cluster.opinions.is_down_for_all(7, cluster.up_count()));
-        assert_eq!(cluster.opinions.declared_down().iter().filter(|(_, at)| *at != 7).count(), 0);
+        assert!(cluster.opinions.is_down_for(7, cluster.up_count()));
+        assert_eq!(cluster.opinions.declared_down.iter().filter(|(_, at)| *at != 7).count(), 0);
         cluster.pause(9, 30_000);
         cluster.run(29_000);
-        assert!(cluster.opinions.is_down_for_all(9, cluster.up_count() - 1));
+        assert!(cluster.opinions.is_down_for(9, cluster.up_count() - 1));
         cluster.run(20_000);
-        assert!(!cluster.opinions.is_down_for_any(9));
+        assert!(!cluster.opinions.is_down_for(9, 1));
     }
 }

@@ -7,7 +7,7 @@ use node::Histogram;
 use sim::{Delay, Line, Measures, Mix, Noise, Outage, Plan, Plot, Setup, percentile};
 
 use crate::Size;
-use crate::section::{Section, number, whole};
+use crate::section::{Row, Section, number, percent, whole};
 
 const SEED: u64 = 61;
 
@@ -31,11 +31,9 @@ struct Found {
     predicted: Histogram,
 }
 
-pub(crate) fn run(size: Size) -> Section {
-    let mut section = Section::new();
-    by_factor(size, &mut section);
-    by_extent(size, &mut section);
-    section
+pub(crate) fn run(size: Size, section: &mut Section) {
+    by_factor(size, section);
+    by_extent(size, section);
 }
 
 fn by_factor(size: Size, section: &mut Section) {
@@ -44,7 +42,7 @@ fn by_factor(size: Size, section: &mut Section) {
     let mut lines = Vec::new();
     for case in cases(size) {
         let found = case.measure(seeds);
-        let mut row = vec![case.factor.to_owned()];
+        let mut row = vec![("variant", case.factor.to_owned())];
         row.extend(found.times());
         row.extend(found.ways(case.setup.owner_count()));
         rows.push(row);
@@ -55,14 +53,13 @@ fn by_factor(size: Size, section: &mut Section) {
             lines.push(found.predicted_line("2 datacenters, predicted"));
         }
     }
-    section.paragraph(format!(
+    section.paragraph(&format!(
         "Baseline: three nodes, three copies, one-way delay 1 to 2 ms, 100 commands a second, an \
          exchange every second, writes at LOCAL_QUORUM, no loss or faults, {} s. Times in \
          milliseconds; {seeds} seeds from {SEED}.",
-        usual(size).duration_ms / 1_000
+        baseline(size).duration_ms / 1_000
     ));
-    let titles = titles(&["variant"], &["last", "needed an exchange", "conflicts"]);
-    section.table(&titles, &rows);
+    section.table(&rows);
     section.plot(
         "convergence",
         Plot {
@@ -87,29 +84,23 @@ fn by_extent(size: Size, section: &mut Section) {
     for (place, datacenters, far) in places {
         for count in counts {
             // Hundreds of nodes are slow to simulate, and a few seconds are enough.
-            let mut setup = usual(Size::Small);
+            let mut setup = baseline(Size::Small);
             setup.datacenters = vec![count / datacenters; datacenters as usize];
             // Enough that every node owns some.
             setup.shards = if *count > 30 { 512 } else { setup.shards };
             setup.far = far;
             let case = Case { factor: place, setup, outages: Vec::new(), crashes: Vec::new() };
-            let mut row = vec![place.to_owned(), whole(u64::from(*count))];
+            let mut row = vec![("where", place.to_owned()), ("nodes", whole(u64::from(*count)))];
             row.extend(case.measure(1).times());
             rows.push(row);
         }
     }
     section.paragraph("By cluster size and distance; otherwise the baseline, for 3 s:");
-    section.table(&titles(&["where", "nodes"], &[]), &rows);
-}
-
-/// The titles of the latency columns, between `before` and `after`.
-fn titles<'a>(before: &[&'a str], after: &[&'a str]) -> Vec<&'a str> {
-    let times = SHARES.iter().flat_map(|(name, _)| [*name, "predicted"]);
-    before.iter().copied().chain(["writes"]).chain(times).chain(after.iter().copied()).collect()
+    section.table(&rows);
 }
 
 /// The baseline setup.
-fn usual(size: Size) -> Setup {
+fn baseline(size: Size) -> Setup {
     Setup {
         shards: 16,
         clients: 10,
@@ -128,12 +119,12 @@ fn usual(size: Size) -> Setup {
 }
 
 fn cases(size: Size) -> Vec<Case> {
-    let usual = usual(size);
-    let (from_ms, to_ms) = (usual.duration_ms / 4, usual.duration_ms / 2);
+    let baseline = baseline(size);
+    let (from_ms, to_ms) = (baseline.duration_ms / 4, baseline.duration_ms / 2);
     let outage = |node| Outage { from_ms, to_ms, nodes: vec![node] };
     let case = |factor, setup| Case { factor, setup, outages: Vec::new(), crashes: Vec::new() };
     let with = |factor, change: &dyn Fn(&mut Setup)| {
-        let mut setup = usual.clone();
+        let mut setup = baseline.clone();
         change(&mut setup);
         case(factor, setup)
     };
@@ -163,8 +154,8 @@ fn cases(size: Size) -> Vec<Case> {
             one.exchange_interval_ms = 4_000;
         }),
         with("2 datacenters", &|one| one.datacenters = vec![3, 3]),
-        Case { outages: vec![outage(3)], ..case("a node cut off for a while", usual.clone()) },
-        Case { crashes: vec![outage(3)], ..case("a node down for a while", usual.clone()) },
+        Case { outages: vec![outage(3)], ..case("a node cut off for a while", baseline.clone()) },
+        Case { crashes: vec![outage(3)], ..case("a node down for a while", baseline.clone()) },
     ]
 }
 
@@ -191,25 +182,29 @@ impl Case {
 
 impl Found {
     /// How many writes there were and how long they took, each beside what was predicted.
-    fn times(&self) -> Vec<String> {
-        let held = &self.measures.converged_ms;
-        let mut cells = vec![whole(held.len() as u64)];
-        for (_, permille) in SHARES {
-            cells.push(whole(percentile(held, permille).unwrap_or(0)));
-            cells.push(number(self.predicted_ms(permille)));
+    fn times(&self) -> Row {
+        let sorted = &self.measures.converged_ms;
+        let mut cells = vec![("writes", whole(sorted.len() as u64))];
+        for (name, permille) in SHARES {
+            cells.push((name, whole(percentile(sorted, permille).unwrap_or(0))));
+            cells.push(("predicted", number(self.predicted_ms(permille))));
         }
         cells
     }
 
     /// The maximum time, and the shares of repaired and of conflicting writes.
-    fn ways(&self, owners: u32) -> [String; 3] {
+    fn ways(&self, owners: u32) -> Row {
         let Measures { converged_ms, rounds, nodes, .. } = &self.measures;
         let writes = converged_ms.len().max(1) as f64;
         let late = rounds.iter().filter(|rounds| **rounds > 0).count();
         // Every owner counts each conflict.
-        let met = nodes.iter().map(|node| node.conflicts).sum::<u64>() as f64 / f64::from(owners);
-        let percent = |part: f64| format!("{} %", number(part * 100.0 / writes));
-        [whole(percentile(converged_ms, 1_000).unwrap_or(0)), percent(late as f64), percent(met)]
+        let conflicts =
+            nodes.iter().map(|node| node.conflicts).sum::<u64>() as f64 / f64::from(owners);
+        vec![
+            ("last", whole(percentile(converged_ms, 1_000).unwrap_or(0))),
+            ("needed an exchange", percent(late as f64, writes)),
+            ("conflicts", percent(conflicts, writes)),
+        ]
     }
 
     fn predicted_ms(&self, permille: u32) -> f64 {
@@ -218,8 +213,8 @@ impl Found {
 
     /// The cumulative distribution of convergence times.
     fn line(&self, name: &str) -> Line {
-        let held = &self.measures.converged_ms;
-        line(name, |permille| percentile(held, permille).unwrap_or(0) as f64)
+        let sorted = &self.measures.converged_ms;
+        line(name, |permille| percentile(sorted, permille).unwrap_or(0) as f64)
     }
 
     fn predicted_line(&self, name: &str) -> Line {
@@ -229,9 +224,5 @@ impl Found {
 
 fn line(name: &str, time_ms: impl Fn(u32) -> f64) -> Line {
     let point = |permille: u32| (time_ms(permille).max(1.0), f64::from(permille) / 10.0);
-    Line {
-        name: name.into(),
-        points: (0..=1_000).step_by(5).map(point).collect(),
-        is_dashed: false,
-    }
+    Line::new(name, (0..=1_000).step_by(5).map(point))
 }

@@ -1,6 +1,6 @@
 //! The laboratory: experiments with the production code at scale, in virtual time.
 //!
-//! Each experiment is a file that measures and returns a [`Section`]: what it found as tables and
+//! Each experiment is a file that measures and fills a [`Section`] with what it found: tables and
 //! plots, and whether each target was met. `cargo run --release -p lab -- all` runs them all and
 //! writes the figures into `docs/scale.md`, between marks that name the experiment; the prose
 //! around them is written by hand.
@@ -16,11 +16,10 @@ mod metadata;
 mod page;
 mod placement;
 mod section;
-mod settings;
 mod wheel;
 
-pub use page::{PageError, replace};
-pub use section::{Bar, Picture, Section};
+pub use page::replace;
+pub use section::{Section, Target};
 
 /// How large an experiment is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +37,7 @@ pub struct Experiment {
     pub name: &'static str,
     /// What it asks.
     pub question: &'static str,
-    /// Runs it.
-    pub run: fn(Size) -> Section,
+    run: fn(Size, &mut Section),
 }
 
 /// Every experiment, in the order of the page.
@@ -91,5 +89,13 @@ impl Experiment {
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         EXPERIMENTS.iter().find(|one| one.name == name)
+    }
+
+    /// Runs it.
+    #[must_use]
+    pub fn run(&self, size: Size) -> Section {
+        let mut section = Section::default();
+        (self.run)(size, &mut section);
+        section
     }
 }

@@ -43,9 +43,9 @@ fn run(arguments: Vec<String>) -> anyhow::Result<bool> {
     let mut is_kept = true;
     for experiment in wanted(&names)? {
         println!("{}: {}", experiment.name, experiment.question);
-        let section = (experiment.run)(size);
+        let section = experiment.run(size);
         println!("\n{}\n", section.markdown());
-        is_kept &= section.bars().iter().all(|bar| bar.is_met);
+        is_kept &= section.targets.iter().all(|target| target.is_met);
         if is_written {
             write(experiment, &section)?;
         }
@@ -78,8 +78,8 @@ fn write(experiment: &Experiment, section: &lab::Section) -> anyhow::Result<()> 
     let text = fs::read_to_string(&page).context("cannot read docs/scale.md")?;
     fs::write(&page, replace(&text, experiment.name, &section.markdown())?)?;
     fs::create_dir_all(docs.join("scale"))?;
-    for picture in section.pictures() {
-        fs::write(docs.join(format!("scale/{}.svg", picture.name)), picture.plot.picture())?;
+    for (name, plot) in &section.plots {
+        fs::write(docs.join(format!("scale/{name}.svg")), plot.picture())?;
     }
     Ok(())
 }

@@ -1,78 +1,41 @@
 //! The startup time, memory and idle cost of one node in a large cluster.
 
-use causality::{Instant, Millis, NodeId};
-use node::{Clocks, Config, Event, MemberConfig, Node, Outbox};
+use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
+use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Origin, Outbox};
 use storage::MemoryStore;
 
 use crate::Size;
-use crate::machine::{Stopwatch, cpu_time, memory_in_use};
-use crate::section::{Section, bytes, number, whole};
-use crate::settings::settings;
+use crate::machine::{MEMORY, cpu_time};
+use crate::section::{Row, Section, bytes, number, whole};
 
 const START: Millis = Millis(1_700_000_000_000);
 const DATACENTERS: u32 = 3;
 const RACKS: u32 = 4;
+/// How long the node is left with a link to every peer and nothing to do.
+const IDLE_SECONDS: u64 = 9;
 
-/// One node's resource use.
-struct Taken {
-    shards_here: usize,
-    start_ms: f64,
-    again_ms: f64,
-    memory: u64,
-    /// Nine seconds with a link to every peer and nothing to do: processor time per second.
-    idle_ms: f64,
-    idle_messages: u64,
-}
-
-pub(crate) fn run(size: Size) -> Section {
+pub(crate) fn run(size: Size, section: &mut Section) {
     let cases: &[(u32, u16)] = match size {
         Size::Full => &[(9, 1_024), (99, 4_096), (300, 16_384), (999, 16_384)],
         Size::Small => &[(9, 64), (30, 256)],
     };
-    let mut section = Section::new();
-    let rows: Vec<Vec<String>> = cases.iter().map(|&(nodes, shards)| row(nodes, shards)).collect();
-    section.paragraph(format!(
+    let rows: Vec<Row> = cases.iter().map(|&(nodes, shards)| row(nodes, shards)).collect();
+    section.paragraph(&format!(
         "One node starts on an empty store, then restarts: {DATACENTERS} datacenters, three \
          copies in each. Idle is one second with a link to every peer and no requests; peers are \
          silent, so the node also declares them all down. Times are CPU time on the machine that \
          generated this page."
     ));
-    let titles = [
-        "nodes",
-        "shards",
-        "owned",
-        "first start",
-        "restart",
-        "memory",
-        "idle, per second",
-        "messages",
-    ];
-    section.table(&titles, &rows);
-    section
+    section.table(&rows);
 }
 
-fn row(nodes: u32, shards: u16) -> Vec<String> {
-    let taken = take(nodes, shards);
-    let ms = |value: f64| format!("{} ms", number(value));
-    vec![
-        whole(u64::from(nodes)),
-        whole(u64::from(shards)),
-        whole(taken.shards_here as u64),
-        ms(taken.start_ms),
-        ms(taken.again_ms),
-        bytes(taken.memory as f64),
-        ms(taken.idle_ms),
-        whole(taken.idle_messages),
-    ]
-}
-
-fn take(nodes: u32, shards: u16) -> Taken {
+fn row(nodes: u32, shards: u16) -> Row {
     let config = config(nodes, shards);
     let for_node = config.clone();
-    let before = memory_in_use();
+    let before = MEMORY.current_usage();
     let (mut node, start_ms) = timed(|| open(for_node, MemoryStore::new(), START));
-    let memory = memory_in_use() - before;
-    let shards_here = node.shard_summaries().len();
+    let memory = MEMORY.current_usage() - before;
+    let owned = node.shard_summaries().len();
 
     let mut out = Outbox::default();
     let mut now = Instant(START.0);
@@ -80,8 +43,7 @@ fn take(nodes: u32, shards: u16) -> Taken {
         node.handle(now, Event::LinkUp(NodeId(peer)), &mut out);
     }
     out.sends.clear();
-    const SECONDS: u64 = 9;
-    let end = now.plus(SECONDS * 1_000);
+    let end = now.plus(IDLE_SECONDS * 1_000);
     let (messages, idle_ms) = timed(|| {
         let mut messages = 0_u64;
         while now < end {
@@ -95,15 +57,18 @@ fn take(nodes: u32, shards: u16) -> Taken {
     node.save_states().expect("the store is in memory");
     let store = std::mem::take(node.store_mut());
     drop(node);
-    let (_node, again_ms) = timed(|| open(config, store, Millis(end.0)));
-    Taken {
-        shards_here,
-        start_ms,
-        again_ms,
-        memory,
-        idle_ms: idle_ms / SECONDS as f64,
-        idle_messages: messages / SECONDS,
-    }
+    let (_node, restart_ms) = timed(|| open(config, store, Millis(end.0)));
+    let ms = |value: f64| format!("{} ms", number(value));
+    vec![
+        ("nodes", whole(u64::from(nodes))),
+        ("shards", whole(u64::from(shards))),
+        ("owned", whole(owned as u64)),
+        ("first start", ms(start_ms)),
+        ("restart", ms(restart_ms)),
+        ("memory", bytes(memory as f64)),
+        ("idle, per second", ms(idle_ms / IDLE_SECONDS as f64)),
+        ("messages", whole(messages / IDLE_SECONDS)),
+    ]
 }
 
 fn open(config: Config, store: MemoryStore, now: Millis) -> Node<MemoryStore> {
@@ -111,17 +76,36 @@ fn open(config: Config, store: MemoryStore, now: Millis) -> Node<MemoryStore> {
 }
 
 fn timed<T>(run: impl FnOnce() -> T) -> (T, f64) {
-    let watch = Stopwatch::start();
-    let before = cpu_time(watch);
+    let before = cpu_time();
     let result = run();
-    (result, (cpu_time(watch) - before).as_secs_f64() * 1_000.0)
+    (result, (cpu_time() - before).as_secs_f64() * 1_000.0)
 }
 
+/// The configuration of the first member; its addresses are never used.
 fn config(nodes: u32, shards: u16) -> Config {
     let member = |id: u32| MemberConfig {
         id: NodeId(id),
         datacenter: format!("dc{}", id % DATACENTERS),
         rack: format!("r{}", id / DATACENTERS % RACKS),
     };
-    settings(NodeId(1), &(1..=nodes).map(member).collect::<Vec<_>>(), shards)
+    let contact = |id: u32| (NodeId(id), format!("10.0.0.1:{id}"), format!("10.0.0.2:{id}"));
+    Config {
+        me: NodeId(1),
+        incarnation: Incarnation(1),
+        datacenter: member(1).datacenter,
+        members: (1..=nodes).map(member).collect(),
+        cluster: 7,
+        secret: ContextKey::new([1; 16]),
+        shard_count: shards,
+        replication: 3,
+        request_timeout_ms: 1_000,
+        exchange_interval_ms: 1_000,
+        gossip: GossipConfig {
+            contacts: (1..=nodes).map(contact).collect(),
+            origin: Origin::Founder,
+            ..GossipConfig::default()
+        },
+        coordination: node::CoordinationConfig::default(),
+        verification: node::VerificationConfig::default(),
+    }
 }

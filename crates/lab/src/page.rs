@@ -6,33 +6,18 @@
 //! <!-- end NAME -->
 //! ```
 
-use std::fmt;
-
-/// A marker is missing; the page is unchanged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PageError {
-    /// The mark that is missing, or that does not follow the other one.
-    pub mark: String,
-}
-
-impl fmt::Display for PageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the marker `{}` is missing or misplaced", self.mark)
-    }
-}
-
-impl std::error::Error for PageError {}
+use anyhow::Context as _;
 
 /// Puts text between the marks of an experiment, in place of what stands there.
 ///
 /// # Errors
 ///
 /// The page has no such marks.
-pub fn replace(page: &str, name: &str, text: &str) -> Result<String, PageError> {
+pub fn replace(page: &str, name: &str, text: &str) -> anyhow::Result<String> {
     let (open, close) = marks(name);
-    let missing = |mark: &str| PageError { mark: mark.to_owned() };
-    let start = page.find(&open).ok_or_else(|| missing(&open))? + open.len();
-    let length = page[start..].find(&close).ok_or_else(|| missing(&close))?;
+    let missing = |mark: &str| format!("the marker `{mark}` is missing or misplaced");
+    let start = page.find(&open).with_context(|| missing(&open))? + open.len();
+    let length = page[start..].find(&close).with_context(|| missing(&close))?;
     Ok(format!("{}\n\n{text}\n\n{}", &page[..start], &page[start + length..]))
 }
 
@@ -49,14 +34,16 @@ mod tests {
         let (open, close) = marks("b");
         let page = format!("# a\n\n{open}\n\nold\n\n{close}\n\nprose\n");
         let expected = format!("# a\n\n{open}\n\nnew\n\n{close}\n\nprose\n");
-        assert_eq!(replace(&page, "b", "new"), Ok(expected.clone()));
-        assert_eq!(replace(&expected, "b", "new"), Ok(expected));
+        assert_eq!(replace(&page, "b", "new").unwrap(), expected);
+        assert_eq!(replace(&expected, "b", "new").unwrap(), expected);
     }
 
     #[test]
     fn a_page_without_the_marks_is_left_alone() {
         let (open, close) = marks("b");
-        assert_eq!(replace("# a\n", "b", "").unwrap_err().mark, open);
-        assert_eq!(replace(&format!("{close}{open}"), "b", "").unwrap_err().mark, close);
+        assert!(replace("# a\n", "b", "").unwrap_err().to_string().contains(&open));
+        assert!(
+            replace(&format!("{close}{open}"), "b", "").unwrap_err().to_string().contains(&close)
+        );
     }
 }

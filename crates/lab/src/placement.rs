@@ -8,7 +8,7 @@ use placement::{
 };
 
 use crate::Size;
-use crate::section::{Section, number, whole};
+use crate::section::{Row, Section, number, whole};
 
 const SEED: u64 = 53;
 const COPIES: u8 = 3;
@@ -56,9 +56,8 @@ struct Movement {
     worst: f64,
 }
 
-pub(crate) fn run(size: Size) -> Section {
+pub(crate) fn run(size: Size, section: &mut Section) {
     let (cases, trials) = if size == Size::Full { (FULL, 5) } else { (SMALL, 1) };
-    let mut section = Section::new();
     let mut rows = Vec::new();
     let mut fullest_of_all = 0.0_f64;
     for case in cases {
@@ -71,36 +70,24 @@ pub(crate) fn run(size: Size) -> Section {
             let (least, most) = spread(&view, &now);
             (fullest, emptiest) = (fullest.max(most), emptiest.min(least));
             let changes = case.changes(&mut rng, &view, &now);
-            for (movement, change) in movements.iter_mut().zip(changes) {
-                movement.add(change);
+            for (movement, (moved, least)) in movements.iter_mut().zip(changes) {
+                movement.add(moved, least);
             }
         }
         fullest_of_all = fullest_of_all.max(fullest);
         rows.push(case.row(fullest, emptiest, &movements));
     }
-    section.paragraph(format!(
+    section.paragraph(&format!(
         "Three copies in each datacenter; equal weights; {trials} clusters each. Moved is the \
          shards transferred, divided by the minimum: the shards of the joining or leaving node. \
          Seed {SEED}."
     ));
-    let titles = [
-        "nodes",
-        "datacenters",
-        "racks, in percent",
-        "shards",
-        "fullest / mean",
-        "emptiest / mean",
-        "moved by a join",
-        "by a leave",
-        "by a replacement",
-    ];
-    section.table(&titles, &rows);
-    section.bar(
+    section.table(&rows);
+    section.target(
         fullest_of_all <= BOUND,
         format!("the fullest member owns at most {BOUND} times the mean of its datacenter"),
         format!("{fullest_of_all:.3}"),
     );
-    section
 }
 
 impl Case {
@@ -172,23 +159,24 @@ impl Case {
         ]
     }
 
-    fn row(&self, fullest: f64, emptiest: f64, movements: &[Movement; 3]) -> Vec<String> {
+    fn row(&self, fullest: f64, emptiest: f64, [join, leave, replacement]: &[Movement; 3]) -> Row {
         let racks: Vec<String> = self.racks.iter().map(ToString::to_string).collect();
-        let mut row = vec![
-            whole(self.nodes as u64),
-            self.datacenters.to_string(),
-            racks.join(", "),
-            whole(u64::from(self.shards)),
-            format!("{fullest:.3}"),
-            format!("{emptiest:.3}"),
-        ];
-        row.extend(movements.iter().map(Movement::format));
-        row
+        vec![
+            ("nodes", whole(self.nodes as u64)),
+            ("datacenters", self.datacenters.to_string()),
+            ("racks, in percent", racks.join(", ")),
+            ("shards", whole(u64::from(self.shards))),
+            ("fullest / mean", format!("{fullest:.3}")),
+            ("emptiest / mean", format!("{emptiest:.3}")),
+            ("moved by a join", join.format()),
+            ("by a leave", leave.format()),
+            ("by a replacement", replacement.format()),
+        ]
     }
 }
 
 impl Movement {
-    fn add(&mut self, (moved, least): (u64, u64)) {
+    fn add(&mut self, moved: u64, least: u64) {
         assert!(moved >= least, "{moved} moved, the minimum is {least}");
         self.moved += moved;
         self.least += least;

@@ -1,29 +1,23 @@
 //! The results of an experiment: text, plots and targets.
 
-use std::fmt::{Display, Write as _};
-
 use sim::Plot;
+
+/// One row of a table: each cell with the title of its column.
+pub(crate) type Row = Vec<(&'static str, String)>;
 
 /// What an experiment found.
 #[derive(Debug, Default)]
 pub struct Section {
     text: String,
-    pictures: Vec<Picture>,
-    bars: Vec<Bar>,
-}
-
-/// A plot with the name of its file.
-#[derive(Debug)]
-pub struct Picture {
-    /// The file name, without its extension.
-    pub name: String,
-    /// What is drawn.
-    pub plot: Plot,
+    /// The plots, each with the name of its file, without the extension.
+    pub plots: Vec<(&'static str, Plot)>,
+    /// The targets.
+    pub targets: Vec<Target>,
 }
 
 /// A target for a measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bar {
+pub struct Target {
     /// The target.
     pub promise: String,
     /// What was measured.
@@ -33,73 +27,44 @@ pub struct Bar {
 }
 
 impl Section {
-    /// An empty section.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
+    pub(crate) fn paragraph(&mut self, text: &str) {
+        self.text += &format!("{text}\n\n");
     }
 
-    /// Adds a paragraph.
-    pub fn paragraph(&mut self, text: impl Display) {
-        self.put(format_args!("{text}\n\n"));
-    }
-
-    /// Adds a table.
-    ///
-    /// # Panics
-    ///
-    /// A row has another number of cells than there are titles.
-    pub fn table(&mut self, titles: &[&str], rows: &[Vec<String>]) {
-        self.put(format_args!("| {} |\n", titles.join(" | ")));
-        let rules: Vec<&str> =
-            titles.iter().enumerate().map(|(at, _)| if at == 0 { "---" } else { "---:" }).collect();
-        self.put(format_args!("| {} |\n", rules.join(" | ")));
+    /// Adds a table of at least one row.
+    pub(crate) fn table(&mut self, rows: &[Row]) {
+        let titles: Vec<&str> = rows[0].iter().map(|(title, _)| *title).collect();
+        let rules = " ---: |".repeat(titles.len() - 1);
+        self.text += &format!("| {} |\n| --- |{rules}\n", titles.join(" | "));
         for row in rows {
             assert_eq!(row.len(), titles.len(), "every row has every column");
-            self.put(format_args!("| {} |\n", row.join(" | ")));
+            let cells: Vec<&str> = row.iter().map(|(_, cell)| cell.as_str()).collect();
+            self.text += &format!("| {} |\n", cells.join(" | "));
         }
-        self.put(format_args!("\n"));
+        self.text += "\n";
     }
 
-    /// Adds a plot, to be kept under a name.
-    pub fn plot(&mut self, name: &str, plot: Plot) {
-        self.put(format_args!("![{}](scale/{name}.svg)\n\n", plot.title));
-        self.pictures.push(Picture { name: name.to_owned(), plot });
+    pub(crate) fn plot(&mut self, name: &'static str, plot: Plot) {
+        self.paragraph(&format!("![{}](scale/{name}.svg)", plot.title));
+        self.plots.push((name, plot));
     }
 
-    /// Adds a target and its measurement.
-    pub fn bar(&mut self, is_met: bool, promise: impl Into<String>, measured: impl Into<String>) {
-        self.bars.push(Bar { promise: promise.into(), measured: measured.into(), is_met });
+    pub(crate) fn target(&mut self, is_met: bool, promise: impl Into<String>, measured: String) {
+        self.targets.push(Target { promise: promise.into(), measured, is_met });
     }
 
     /// Renders the results, then the targets, as Markdown.
     #[must_use]
     pub fn markdown(&self) -> String {
         let mut text = self.text.clone();
-        if !self.bars.is_empty() {
+        if !self.targets.is_empty() {
             text.push_str("| target | measured | |\n| --- | --- | --- |\n");
         }
-        for Bar { promise, measured, is_met } in &self.bars {
+        for Target { promise, measured, is_met } in &self.targets {
             let verdict = if *is_met { "met" } else { "**missed**" };
-            writeln!(text, "| {promise} | {measured} | {verdict} |").expect("infallible");
+            text += &format!("| {promise} | {measured} | {verdict} |\n");
         }
         text.trim_end().to_owned()
-    }
-
-    /// The plots.
-    #[must_use]
-    pub fn pictures(&self) -> &[Picture] {
-        &self.pictures
-    }
-
-    /// The targets.
-    #[must_use]
-    pub fn bars(&self) -> &[Bar] {
-        &self.bars
-    }
-
-    fn put(&mut self, text: std::fmt::Arguments<'_>) {
-        self.text.write_fmt(text).expect("infallible");
     }
 }
 
@@ -128,6 +93,11 @@ pub(crate) fn number(value: f64) -> String {
     }
 }
 
+/// A share in percent.
+pub(crate) fn percent(part: f64, of: f64) -> String {
+    format!("{} %", number(part * 100.0 / of))
+}
+
 /// An amount of memory or of traffic.
 pub(crate) fn bytes(count: f64) -> String {
     match count {
@@ -154,11 +124,11 @@ mod tests {
 
     #[test]
     fn a_section_renders_results_and_targets() {
-        let mut section = Section::new();
+        let mut section = Section::default();
         section.paragraph("Found.");
-        section.table(&["a", "b"], &[vec!["1".into(), "2".into()]]);
-        section.bar(true, "at most 2", "1");
-        section.bar(false, "at most 2", "3");
+        section.table(&[vec![("a", "1".into()), ("b", "2".into())]]);
+        section.target(true, "at most 2", "1".into());
+        section.target(false, "at most 2", "3".into());
         let expected = "Found.\n\n| a | b |\n| --- | ---: |\n| 1 | 2 |\n\n\
                         | target | measured | |\n| --- | --- | --- |\n\
                         | at most 2 | 1 | met |\n| at most 2 | 3 | **missed** |";

@@ -24,7 +24,7 @@ fn run(name: &str) -> Section {
 }
 
 fn find(name: &str) -> Section {
-    (Experiment::named(name).expect("the experiment exists").run)(Size::Small)
+    Experiment::named(name).expect("the experiment exists").run(Size::Small)
 }
 
 /// Runs an experiment at a small size and checks its results.
@@ -35,44 +35,42 @@ fn check(name: &str) -> Section {
 
 #[track_caller]
 fn look_at(name: &str, section: Section) -> Section {
-    let missed: Vec<_> = section.bars().iter().filter(|bar| !bar.is_met).collect();
+    let missed: Vec<_> = section.targets.iter().filter(|target| !target.is_met).collect();
     assert!(missed.is_empty(), "{name}: {missed:?}");
     let text = section.markdown();
     assert!(text.contains('|') && !text.contains("NaN") && !text.contains("inf"), "{text}");
-    for picture in section.pictures() {
-        let svg = picture.plot.picture();
-        assert!(svg.contains("<polyline") && !svg.contains("NaN"), "{}", picture.name);
-        let link = format!("(scale/{}.svg)", picture.name);
-        assert!(page().contains(&link), "run `{name}`: the page does not show {}", picture.name);
-        let is_kept = docs().join(format!("scale/{}.svg", picture.name)).exists();
-        assert!(is_kept, "run `{name}`: there is no picture {}", picture.name);
+    for (file, plot) in &section.plots {
+        let (svg, path) = (plot.picture(), format!("scale/{file}.svg"));
+        assert!(svg.contains("<polyline") && !svg.contains("NaN"), "{path}");
+        assert!(page().contains(&format!("({path})")), "run `{name}`: the page lacks {path}");
+        assert!(docs().join(&path).exists(), "run `{name}`: there is no picture {path}");
     }
     section
 }
 
 #[test]
 fn gossip_spread() {
-    assert!(!check("gossip-spread").bars().is_empty());
+    assert!(!check("gossip-spread").targets.is_empty());
 }
 
 #[test]
 fn gossip_deaths() {
-    assert!(!check("gossip-deaths").bars().is_empty());
+    assert!(!check("gossip-deaths").targets.is_empty());
 }
 
 #[test]
 fn gossip_suspicions() {
-    assert!(!check("gossip-suspicions").bars().is_empty());
+    assert!(!check("gossip-suspicions").targets.is_empty());
 }
 
 #[test]
 fn placement() {
-    assert!(!check("placement").bars().is_empty());
+    assert!(!check("placement").targets.is_empty());
 }
 
 #[test]
 fn exchange() {
-    assert!(!check("exchange").bars().is_empty());
+    assert!(!check("exchange").targets.is_empty());
 }
 
 #[test]
@@ -88,7 +86,7 @@ fn convergence() {
 
 #[test]
 fn levels() {
-    assert!(!check("levels").bars().is_empty());
+    assert!(!check("levels").targets.is_empty());
 }
 
 #[test]

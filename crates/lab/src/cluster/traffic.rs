@@ -33,17 +33,6 @@ impl Traffic {
         message
     }
 
-    /// What was sent since an earlier moment.
-    pub(crate) const fn since(&self, earlier: &Self) -> Self {
-        Self {
-            messages: self.messages - earlier.messages,
-            bytes: self.bytes - earlier.bytes,
-            rumor_bytes: self.rumor_bytes - earlier.rumor_bytes,
-            exchange_messages: self.exchange_messages - earlier.exchange_messages,
-            exchange_bytes: self.exchange_bytes - earlier.exchange_bytes,
-        }
-    }
-
     /// The baseline traffic: hashes and probes.
     pub(crate) const fn idle_bytes(&self) -> u64 {
         self.bytes - self.rumor_bytes - self.exchange_bytes

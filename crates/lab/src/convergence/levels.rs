@@ -5,9 +5,9 @@ use api::Level;
 use node::QuorumMode;
 use sim::{Measures, Outage, Plan, Setup, percentile};
 
-use super::usual;
+use super::baseline;
 use crate::Size;
-use crate::section::{Section, number, whole};
+use crate::section::{Row, Section, number, percent, whole};
 
 const SEED: u64 = 67;
 const LEVELS: [Level; 6] =
@@ -23,57 +23,42 @@ enum Failure {
     CutApart,
 }
 
-pub(crate) fn run(size: Size) -> Section {
-    let mut section = Section::new();
+pub(crate) fn run(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     let mut kept = 1.0_f64;
     for failure in [Failure::OneDown, Failure::TwoDown, Failure::CutApart] {
         for level in LEVELS {
             for quorum in [QuorumMode::Strict, QuorumMode::Sloppy] {
-                let measures = failure.measure(world(size, level, quorum));
+                let measures = failure.measure(setup(size, level, quorum));
                 if failure == Failure::OneDown && level == Level::LocalQuorum {
                     kept = kept.min(writes_answered(&measures));
                 }
-                rows.push(row(failure, (level, quorum), &measures));
+                rows.push(row(failure, level, quorum, &measures));
             }
         }
     }
-    section.paragraph(format!(
+    section.paragraph(&format!(
         "Two datacenters of {NODES} nodes, three copies in each, 30 to 40 ms apart. The outage \
          lasts for all of {} s but the first. Clients send 100 commands a second to live nodes, \
          reading and writing at one level. Times in milliseconds. A read is stale if it misses a \
          write acknowledged before it began; the last column is the maximum staleness. Seed \
          {SEED}.",
-        usual(size).duration_ms / 1_000
+        baseline(size).duration_ms / 1_000
     ));
-    let titles = [
-        "down",
-        "level",
-        "quorums",
-        "writes ok",
-        "p50",
-        "p99",
-        "reads ok",
-        "p50",
-        "p99",
-        "stale reads",
-        "staleness",
-    ];
-    section.table(&titles, &rows);
-    section.bar(
+    section.table(&rows);
+    section.target(
         kept > 0.99,
         "LOCAL_QUORUM stays available with one node down",
         format!("{} % of writes at least", number(kept * 100.0)),
     );
-    section
 }
 
-fn world(size: Size, level: Level, quorum: QuorumMode) -> Setup {
+fn setup(size: Size, level: Level, quorum: QuorumMode) -> Setup {
     let mut setup = Setup {
         datacenters: vec![NODES; 2],
         sessions: 0,
         levels: vec![(level, level)],
-        ..usual(size)
+        ..baseline(size)
     };
     setup.coordination.quorum = quorum;
     setup
@@ -114,30 +99,24 @@ fn share(answered: usize, failed: u64) -> f64 {
     answered as f64 / (answered as f64 + failed as f64).max(1.0)
 }
 
-fn row(failure: Failure, (level, quorum): (Level, QuorumMode), measures: &Measures) -> Vec<String> {
+fn row(failure: Failure, level: Level, quorum: QuorumMode, measures: &Measures) -> Row {
     let Measures { write_ms, read_ms, behind_ms, failed_reads, .. } = measures;
-    let percent = |part: f64| format!("{} %", number(part * 100.0));
     let at = |sorted: &[u64], permille| {
         percentile(sorted, permille).map_or_else(|| "-".to_owned(), whole)
     };
     let behind = behind_ms.iter().filter(|behind| **behind > 0).count();
+    let stale = percent(behind as f64, behind_ms.len() as f64);
     vec![
-        failure.name().to_owned(),
-        level.to_string(),
-        match quorum {
-            QuorumMode::Strict => "strict".to_owned(),
-            QuorumMode::Sloppy => "sloppy".to_owned(),
-        },
-        percent(writes_answered(measures)),
-        at(write_ms, 500),
-        at(write_ms, 990),
-        percent(share(read_ms.len(), *failed_reads)),
-        at(read_ms, 500),
-        at(read_ms, 990),
-        match behind_ms.len() {
-            0 => "-".to_owned(),
-            count => percent(behind as f64 / count as f64),
-        },
-        at(behind_ms, 1_000),
+        ("down", failure.name().to_owned()),
+        ("level", level.to_string()),
+        ("quorums", format!("{quorum:?}").to_lowercase()),
+        ("writes ok", percent(writes_answered(measures), 1.0)),
+        ("p50", at(write_ms, 500)),
+        ("p99", at(write_ms, 990)),
+        ("reads ok", percent(share(read_ms.len(), *failed_reads), 1.0)),
+        ("p50", at(read_ms, 500)),
+        ("p99", at(read_ms, 990)),
+        ("stale reads", if behind_ms.is_empty() { "-".to_owned() } else { stale }),
+        ("staleness", at(behind_ms, 1_000)),
     ]
 }

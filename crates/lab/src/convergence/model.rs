@@ -14,12 +14,11 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
     let near = trips(nodes, |node, datacenter| node.status.datacenter == datacenter);
     let far = trips(nodes, |node, datacenter| node.status.datacenter != datacenter);
     let peers: Vec<Peer<'_>> = (0..)
-        .zip(&setup.datacenters)
-        .flat_map(|(at, count)| {
-            let copies = (*count).min(u32::from(setup.replication)) as usize;
+        .zip(setup.owner_counts())
+        .flat_map(|(at, copies)| {
             // The writer is an owner of the first.
             let (others, trips) = if at == 0 { (copies - 1, &near) } else { (copies, &far) };
-            std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips }, others)
+            std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips }, others as usize)
         })
         .collect();
     // Convergence time does not depend on the write or read level.

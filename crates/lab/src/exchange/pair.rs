@@ -47,14 +47,9 @@ impl Pair {
             pair.dots.push(dot);
         }
         pair.compare_clocks(keys);
-        pair.source
-            .replica
-            .fit_tree(&mut pair.source.store, usize::MAX)
-            .expect("the store is in memory");
-        pair.receiver
-            .replica
-            .fit_tree(&mut pair.receiver.store, usize::MAX)
-            .expect("the store is in memory");
+        for Side { replica, store, .. } in [&mut pair.source, &mut pair.receiver] {
+            replica.fit_tree(store, usize::MAX).expect("the store is in memory");
+        }
         pair
     }
 
@@ -73,7 +68,6 @@ impl Pair {
     /// Repairs by clock: the receiver sends its clock, the source sends what is missing.
     pub(super) fn compare_clocks(&mut self, missing: u64) -> Cost {
         let (shard, request) = (SHARD, REQUEST);
-        self.start();
         let mut applied = 0;
         loop {
             let query = self.receiver.replica.groups_request(BUDGET, SealedDetail::Hash);
@@ -96,27 +90,25 @@ impl Pair {
         assert_eq!(applied, missing, "all missing operations arrived");
         let (source, receiver) = (self.source.replica.summary(), self.receiver.replica.summary());
         assert_eq!(source, receiver, "the replicas are equal");
-        self.cost()
+        self.take_cost()
     }
 
     /// Finds by the hash trees where the replicas differ and fetches those cells, as a snapshot
     /// sync does; the receiver is left unchanged.
     pub(super) fn compare_trees(&mut self) -> Cost {
-        self.start();
-        let mut taking = self.open();
-        let ranges = self.walk(&taking);
+        let mut staged = self.open();
+        let ranges = self.walk(&staged);
         for range in ranges {
-            self.fetch(&mut taking, range);
+            self.fetch(&mut staged, range);
         }
-        self.close(&taking)
+        self.close(&staged)
     }
 
     /// Fetches everything; the receiver is left unchanged.
     pub(super) fn copy(&mut self) -> Cost {
-        self.start();
-        let mut taking = self.open();
-        self.fetch(&mut taking, EVERY_KEY);
-        self.close(&taking)
+        let mut staged = self.open();
+        self.fetch(&mut staged, EVERY_KEY);
+        self.close(&staged)
     }
 
     fn open(&mut self) -> StagedSnapshot {
@@ -129,8 +121,8 @@ impl Pair {
         replica.begin_snapshot_sync(store, NOW, opened).expect("the sync can start")
     }
 
-    fn walk(&mut self, taking: &StagedSnapshot) -> Vec<HashRange> {
-        let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
+    fn walk(&mut self, staged: &StagedSnapshot) -> Vec<HashRange> {
+        let (shard, request, session) = (SHARD, REQUEST, staged.opened().session);
         let mut walk = self.receiver.replica.start_walk();
         while let Some(query) = self.receiver.replica.walk_request(&walk) {
             self.receiver.send(&Message::TreeRequest {
@@ -152,8 +144,8 @@ impl Pair {
         walk.take_ranges()
     }
 
-    fn fetch(&mut self, taking: &mut StagedSnapshot, range: HashRange) {
-        let (shard, request, session) = (SHARD, REQUEST, taking.opened().session);
+    fn fetch(&mut self, staged: &mut StagedSnapshot, range: HashRange) {
+        let (shard, request, session) = (SHARD, REQUEST, staged.opened().session);
         let mut after = None;
         loop {
             let query = CellsRequest {
@@ -169,28 +161,25 @@ impl Pair {
             let cells = replica.snapshot_cells(store, &query).expect("the sync is open");
             self.source.send(&Message::CellsResponse { shard, request, cells: cells.clone() });
             after = cells.next.clone();
-            taking.stage(range, cells).expect("the cells are in the range");
+            staged.stage(range, cells).expect("the cells are in the range");
             if after.is_none() {
                 return;
             }
         }
     }
 
-    fn close(&mut self, taking: &StagedSnapshot) -> Cost {
-        let session = taking.opened().session;
+    fn close(&mut self, staged: &StagedSnapshot) -> Cost {
+        let session = staged.opened().session;
         self.receiver.send(&Message::SnapshotClosed { shard: SHARD, session });
         self.source.replica.close_snapshot(session);
         self.receiver.replica.abort_snapshot_sync();
-        self.cost()
+        self.take_cost()
     }
 
-    fn start(&mut self) {
-        self.source.sent = Cost::default();
-        self.receiver.sent = Cost::default();
-    }
-
-    fn cost(&self) -> Cost {
-        let (source, receiver) = (self.source.sent, self.receiver.sent);
+    /// What both sides have sent since the last call.
+    fn take_cost(&mut self) -> Cost {
+        let [source, receiver] =
+            [&mut self.source.sent, &mut self.receiver.sent].map(std::mem::take);
         Cost { messages: source.messages + receiver.messages, bytes: source.bytes + receiver.bytes }
     }
 }

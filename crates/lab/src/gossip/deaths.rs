@@ -4,7 +4,7 @@ use sim::{Line, Plot, percentile};
 
 use crate::Size;
 use crate::cluster::{Cluster, defaults};
-use crate::section::{Section, number, whole};
+use crate::section::{Row, Section, number, whole};
 
 const SEED: u64 = 43;
 const TIMEOUT_MS: u64 = 60_000;
@@ -19,8 +19,7 @@ struct Deaths {
     wrongly: usize,
 }
 
-pub(crate) fn run(size: Size) -> Section {
-    let mut section = Section::new();
+pub(crate) fn run(size: Size, section: &mut Section) {
     let cases: &[(usize, f64, usize)] = match size {
         Size::Full => {
             &[(3, 0.0, 1), (10, 0.0, 5), (100, 0.0, 30), (1_000, 0.0, 20), (1_000, 5.0, 10)]
@@ -35,38 +34,29 @@ pub(crate) fn run(size: Size) -> Section {
         let is_judged = loss == 0.0 && count == if size == Size::Full { 1_000 } else { 40 };
         if is_judged {
             let worst = found.all.last().copied().unwrap_or(u64::MAX);
-            section.bar(
+            section.target(
                 worst <= BOUND_MS,
                 format!("all {} nodes detect a failure within 15 s", whole(count as u64)),
-                format!("{} s at worst of {deaths}", seconds(worst)),
+                format!("{} at worst of {deaths}", seconds(worst)),
             );
         }
         if deaths > 1 {
             let share = |rank: usize| (rank + 1) as f64 * 100.0 / found.all.len() as f64;
             let points = found.all.iter().enumerate();
-            let points = points.map(|(rank, ms)| (*ms as f64 / 1_000.0, share(rank))).collect();
+            let points = points.map(|(rank, ms)| (*ms as f64 / 1_000.0, share(rank)));
             let name = match loss > 0.0 {
                 true => format!("{} nodes, {loss:.0} % lost", whole(count as u64)),
                 false => format!("{} nodes", whole(count as u64)),
             };
-            lines.push(Line { name, points, ..Line::default() });
+            lines.push(Line::new(name, points));
         }
     }
-    section.paragraph(format!(
+    section.paragraph(&format!(
         "Nodes crash one at a time. Default settings: one probe a second; a suspicion timeout of \
          4.2 s plus 0.1 s per doubling of the cluster, doubled while no other node confirms. \
          Seed {SEED}."
     ));
-    let titles = [
-        "nodes",
-        "messages lost",
-        "failures",
-        "first detection",
-        "all nodes, p50",
-        "all nodes, max",
-        "false positives",
-    ];
-    section.table(&titles, &rows);
+    section.table(&rows);
     section.plot(
         "gossip-deaths",
         Plot {
@@ -77,26 +67,25 @@ pub(crate) fn run(size: Size) -> Section {
             ..Plot::default()
         },
     );
-    section
 }
 
-fn row(count: usize, loss: f64, found: &Deaths) -> Vec<String> {
-    let middle = |sorted: &[u64]| seconds(percentile(sorted, 500).unwrap_or(0));
+fn row(count: usize, loss: f64, found: &Deaths) -> Row {
+    let at = |sorted, permille| seconds(percentile(sorted, permille).unwrap_or(0));
     vec![
-        whole(count as u64),
-        format!("{loss:.0} %"),
-        found.all.len().to_string(),
-        format!("{} s", middle(&found.first)),
-        format!("{} s", middle(&found.all)),
-        format!("{} s", seconds(found.all.last().copied().unwrap_or(0))),
-        found.wrongly.to_string(),
+        ("nodes", whole(count as u64)),
+        ("messages lost", format!("{loss:.0} %")),
+        ("failures", found.all.len().to_string()),
+        ("first detection", at(&found.first, 500)),
+        ("all nodes, p50", at(&found.all, 500)),
+        ("all nodes, max", at(&found.all, 1_000)),
+        ("false positives", found.wrongly.to_string()),
     ]
 }
 
 /// Lets nodes die one after the other.
 fn die(count: usize, loss: f64, deaths: usize) -> Deaths {
     let mut cluster = Cluster::warm(SEED, count, &defaults());
-    cluster.links.lost_percent = loss;
+    cluster.lost_percent = loss;
     cluster.run(5_000);
     let mut found = Deaths { first: Vec::new(), all: Vec::new(), wrongly: 0 };
     for victim in 0..deaths {
@@ -104,21 +93,20 @@ fn die(count: usize, loss: f64, deaths: usize) -> Deaths {
         cluster.run(pause);
         cluster.kill(victim);
         let (died, up_count) = (cluster.now(), cluster.up_count());
-        let is_known = cluster.run_until(died + TIMEOUT_MS, |cluster| {
-            cluster.opinions.is_down_for_all(victim, up_count)
-        });
+        let is_known = cluster
+            .run_until(died + TIMEOUT_MS, |cluster| cluster.opinions.is_down_for(victim, up_count));
         assert!(is_known, "all {count} nodes detect a failure within a minute");
-        let declared = cluster.opinions.declared_down();
+        let declared = &cluster.opinions.declared_down;
         let first = declared.iter().rev().find(|(_, subject)| *subject == victim);
         found.first.push(first.map_or(0, |(at, _)| at - died));
         found.all.push(cluster.now() - died);
     }
-    found.wrongly = cluster.opinions.declared_down().len() - deaths;
+    found.wrongly = cluster.opinions.declared_down.len() - deaths;
     found.first.sort_unstable();
     found.all.sort_unstable();
     found
 }
 
 fn seconds(ms: u64) -> String {
-    number(ms as f64 / 1_000.0)
+    format!("{} s", number(ms as f64 / 1_000.0))
 }

@@ -10,7 +10,7 @@ use sim::{Line, Plot, Scale};
 
 use crate::Size;
 use crate::cluster::{Cluster, Traffic, defaults};
-use crate::section::{Section, bytes, number, whole};
+use crate::section::{Row, Section, bytes, number, whole};
 
 const SEED: u64 = 41;
 const CHANGES: u32 = 10;
@@ -31,12 +31,10 @@ struct Spread {
     idle: f64,
 }
 
-pub(crate) fn run(size: Size) -> Section {
-    let mut section = Section::new();
-    by_count(size, &mut section);
-    by_loss(size, &mut section);
-    all_at_once(size, &mut section);
-    section
+pub(crate) fn run(size: Size, section: &mut Section) {
+    by_count(size, section);
+    by_loss(size, section);
+    all_at_once(size, section);
 }
 
 fn by_count(size: Size, section: &mut Section) {
@@ -57,27 +55,16 @@ fn by_count(size: Size, section: &mut Section) {
                 judge(size, count, &spread, section);
             }
         }
-        lines.push(Line { name: format!("fanout {fanout}"), points, ..Line::default() });
+        lines.push(Line::new(format!("fanout {fanout}"), points));
     }
-    let modelled = |count: &usize| (*count as f64, model(*count, USUAL, 0.0, 0.5 / *count as f64));
+    let modelled = |count: &usize| (*count as f64, model(*count, USUAL, 0.0));
     let points = counts.iter().map(modelled).collect();
     lines.push(Line { name: "model, fanout 3".into(), points, is_dashed: true });
-    section.paragraph(format!(
+    section.paragraph(&format!(
         "One node makes {CHANGES} changes in sequence; fanout {USUAL}, no loss. Exchange is the \
          traffic caused by a change; idle traffic flows regardless. Seed {SEED}."
     ));
-    let titles = [
-        "nodes",
-        "rounds to 99.9 %",
-        "max",
-        "to all",
-        "max",
-        "model",
-        "log2 N",
-        "exchange per node",
-        "idle per node and second",
-    ];
-    section.table(&titles, &rows);
+    section.table(&rows);
     section.plot(
         "gossip-rounds",
         Plot {
@@ -91,17 +78,17 @@ fn by_count(size: Size, section: &mut Section) {
     );
 }
 
-fn row(count: usize, spread: &Spread) -> Vec<String> {
+fn row(count: usize, spread: &Spread) -> Row {
     vec![
-        whole(count as u64),
-        number(mean(&spread.nearly)),
-        number(worst(&spread.nearly)),
-        number(mean(&spread.all)),
-        number(worst(&spread.all)),
-        number(model(count, USUAL, 0.0, 0.5 / count as f64)),
-        number((count as f64).log2()),
-        bytes(spread.exchange),
-        bytes(spread.idle),
+        ("nodes", whole(count as u64)),
+        ("rounds to 99.9 %", number(mean(&spread.nearly))),
+        ("max", number(worst(&spread.nearly))),
+        ("to all", number(mean(&spread.all))),
+        ("max", number(worst(&spread.all))),
+        ("model", number(model(count, USUAL, 0.0))),
+        ("log2 N", number((count as f64).log2())),
+        ("exchange per node", bytes(spread.exchange)),
+        ("idle per node and second", bytes(spread.idle)),
     ]
 }
 
@@ -110,7 +97,7 @@ fn judge(size: Size, count: usize, spread: &Spread, section: &mut Section) {
     if is_judged {
         let bound = 2.0 * (count as f64).log2();
         let measured = worst(&spread.nearly);
-        section.bar(
+        section.target(
             measured <= bound,
             format!(
                 "a change reaches 99.9 % of {} nodes in at most 2 log2(N) = {} rounds at fanout 3",
@@ -126,33 +113,22 @@ fn by_loss(size: Size, section: &mut Section) {
     let count = if size == Size::Full { 300 } else { 40 };
     let losses: &[u32] = if size == Size::Full { &[0, 5, 10, 20, 30] } else { &[0, 30] };
     let mut lines = Vec::new();
-    let mut rows: Vec<Vec<String>> = losses.iter().map(|loss| vec![format!("{loss} %")]).collect();
-    for fanout in 1..=4_usize {
+    let mut rows: Vec<Row> =
+        losses.iter().map(|loss| vec![("messages lost", format!("{loss} %"))]).collect();
+    for (fanout, name) in (1..).zip(["fanout 1", "fanout 2", "fanout 3", "fanout 4"]) {
         let mut cluster = start(count, fanout);
         let mut points = Vec::new();
         for (loss, row) in losses.iter().zip(&mut rows) {
-            cluster.links.lost_percent = f64::from(*loss);
+            cluster.lost_percent = f64::from(*loss);
             let spread = spread(&mut cluster, count, 5);
-            let expected = model(count, fanout, f64::from(*loss) / 100.0, 0.5 / count as f64);
-            row.push(number(mean(&spread.all)));
-            row.push(number(expected));
+            let expected = model(count, fanout, f64::from(*loss) / 100.0);
+            row.extend([(name, number(mean(&spread.all))), ("model", number(expected))]);
             points.push((f64::from(*loss), mean(&spread.all)));
         }
-        lines.push(Line { name: format!("fanout {fanout}"), points, ..Line::default() });
+        lines.push(Line::new(name, points));
     }
-    section.paragraph(format!("Rounds to reach all {} nodes, by loss:", whole(count as u64)));
-    let titles = [
-        "messages lost",
-        "fanout 1",
-        "model",
-        "fanout 2",
-        "model",
-        "fanout 3",
-        "model",
-        "fanout 4",
-        "model",
-    ];
-    section.table(&titles, &rows);
+    section.paragraph(&format!("Rounds to reach all {} nodes, by loss:", whole(count as u64)));
+    section.table(&rows);
     section.plot(
         "gossip-loss",
         Plot {
@@ -171,24 +147,23 @@ fn all_at_once(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     for &count in counts {
         let mut cluster = start(count, USUAL);
-        let before = cluster.traffic;
+        cluster.traffic = Traffic::default();
         (0..count).for_each(|at| cluster.write(at, b"all at once"));
         let began = cluster.now();
         let is_done = cluster.run_until(began + 10 * TIMEOUT_MS, |cluster| {
             cluster.now().is_multiple_of(50) && cluster.is_equal()
         });
         assert!(is_done, "{count} nodes converge");
-        let spent: Traffic = cluster.traffic.since(&before);
+        let spent = cluster.traffic;
         rows.push(vec![
-            whole(count as u64),
-            number((cluster.now() - began) as f64 / ROUND_MS as f64),
-            bytes(spent.exchange_bytes as f64 / count as f64),
-            number(spent.exchange_messages as f64 / count as f64),
+            ("nodes", whole(count as u64)),
+            ("rounds to converge", number((cluster.now() - began) as f64 / ROUND_MS as f64)),
+            ("exchange per node", bytes(spent.exchange_bytes as f64 / count as f64)),
+            ("messages per node", number(spent.exchange_messages as f64 / count as f64)),
         ]);
     }
     section.paragraph("The worst case, in which all nodes write at once:");
-    let titles = ["nodes", "rounds to converge", "exchange per node", "messages per node"];
-    section.table(&titles, &rows);
+    section.table(&rows);
 }
 
 fn start(count: usize, fanout: usize) -> Cluster {
@@ -204,7 +179,8 @@ fn start(count: usize, fanout: usize) -> Cluster {
 /// Lets one node after the other write.
 fn spread(cluster: &mut Cluster, count: usize, changes: u32) -> Spread {
     let mut spread = Spread { nearly: Vec::new(), all: Vec::new(), exchange: 0.0, idle: 0.0 };
-    let (before, began) = (cluster.traffic, cluster.now());
+    cluster.traffic = Traffic::default();
+    let began = cluster.now();
     for _ in 0..changes {
         let origin = cluster.rng.usize(..count);
         // The moment within a round is another one each time.
@@ -222,15 +198,16 @@ fn spread(cluster: &mut Cluster, count: usize, changes: u32) -> Spread {
         spread.nearly.push(rounds(learned[nearly]));
         spread.all.push(rounds(learned[count - 2]));
     }
-    let spent = cluster.traffic.since(&before);
+    let spent = cluster.traffic;
     let seconds = (cluster.now() - began) as f64 / 1_000.0;
     spread.exchange = spent.exchange_bytes as f64 / count as f64 / f64::from(changes);
     spread.idle = spent.idle_bytes() as f64 / count as f64 / seconds;
     spread
 }
 
-/// Rounds until all but a share of the nodes know.
-fn model(count: usize, fanout: usize, loss: f64, left: f64) -> f64 {
+/// Rounds until less than half a node is left that does not know.
+fn model(count: usize, fanout: usize, loss: f64) -> f64 {
+    let left = 0.5 / count as f64;
     let arrives = 1.0 - loss;
     let rate = fanout as f64 * (arrives.powi(3) + arrives.powi(4));
     ((count - 1) as f64 * (1.0 - left) / left).ln() / rate
@@ -250,9 +227,9 @@ mod tests {
 
     #[test]
     fn the_model_grows_with_the_logarithm_and_with_loss() {
-        let rounds = |count| model(count, 3, 0.0, 0.5 / count as f64);
+        let rounds = |count| model(count, 3, 0.0);
         let (small, middle, large) = (rounds(10), rounds(100), rounds(1_000));
         assert!((large - middle - (middle - small)).abs() < 0.05);
-        assert!(model(100, 3, 0.3, 0.01) > 2.0 * model(100, 3, 0.0, 0.01));
+        assert!(model(100, 3, 0.3) > 2.0 * model(100, 3, 0.0));
     }
 }

@@ -6,18 +6,16 @@ use sim::{Line, Plot};
 
 use crate::Size;
 use crate::cluster::{Cluster, defaults};
-use crate::machine::{Stopwatch, cpu_time, memory_peak, watch_memory};
-use crate::section::{Section, bytes, number, whole};
+use crate::machine::{MEMORY, cpu_time};
+use crate::section::{Section, bytes, number, percent, whole};
 
 const SEED: u64 = 47;
 const MINUTES: u64 = 10;
 
-pub(crate) fn run(size: Size) -> Section {
-    let mut section = Section::new();
-    under_loss(size, &mut section);
-    when_slow(size, &mut section);
-    when_paused(size, &mut section);
-    section
+pub(crate) fn run(size: Size, section: &mut Section) {
+    under_loss(size, section);
+    when_slow(size, section);
+    when_paused(size, section);
 }
 
 fn under_loss(size: Size, section: &mut Section) {
@@ -34,58 +32,44 @@ fn under_loss(size: Size, section: &mut Section) {
             Size::Small => 1,
         };
         let node_hours = count as f64 * minutes as f64 / 60.0;
-        watch_memory();
-        let watch = Stopwatch::start();
-        let began = cpu_time(watch);
+        MEMORY.reset_peak_usage();
+        let began = cpu_time();
         let mut cluster = Cluster::warm(SEED, count, &defaults());
-        cluster.links.lost_percent = f64::from(loss);
+        cluster.lost_percent = f64::from(loss);
         cluster.run(minutes * 60_000);
-        let suspicions = cluster.opinions.suspected().len();
-        let deaths = cluster.opinions.declared_down().len();
+        let suspicions = cluster.opinions.suspected.len();
+        let deaths = cluster.opinions.declared_down.len();
+        let traffic = cluster.traffic.bytes as f64 / count as f64 / (minutes * 60) as f64;
         rows.push(vec![
-            whole(count as u64),
-            format!("{loss} %"),
-            whole(minutes),
-            whole(suspicions as u64),
-            number(suspicions as f64 / node_hours),
-            whole(deaths as u64),
-            bytes(cluster.traffic.bytes as f64 / count as f64 / (minutes * 60) as f64),
+            ("nodes", whole(count as u64)),
+            ("messages lost", format!("{loss} %")),
+            ("minutes", whole(minutes)),
+            ("suspicions", whole(suspicions as u64)),
+            ("per node-hour", number(suspicions as f64 / node_hours)),
+            ("declared down", whole(deaths as u64)),
+            ("traffic per node and second", bytes(traffic)),
         ]);
         if !is_judged {
             suspected.push((f64::from(loss), suspicions as f64 / node_hours));
             declared.push((f64::from(loss), deaths as f64 / node_hours));
             continue;
         }
-        section.bar(
+        section.target(
             deaths == 0,
             format!("no live node of {} is declared down at {loss} % loss", whole(count as u64)),
             format!("{deaths} in {} node-hours", number(node_hours)),
         );
-        judge_cost(size, cpu_time(watch) - began, section);
+        judge_cost(size, cpu_time() - began, section);
     }
-    suspected.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
-    declared.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
-    section.paragraph(format!("Several minutes without failures. Seed {SEED}."));
-    let titles = [
-        "nodes",
-        "messages lost",
-        "minutes",
-        "suspicions",
-        "per node-hour",
-        "declared down",
-        "traffic per node and second",
-    ];
-    section.table(&titles, &rows);
+    section.paragraph(&format!("Several minutes without failures. Seed {SEED}."));
+    section.table(&rows);
     section.plot(
         "gossip-suspicions",
         Plot {
             title: "False suspicions".into(),
             x: "% of messages lost".into(),
             y: "per node-hour".into(),
-            lines: vec![
-                Line { name: "suspected".into(), points: suspected, ..Line::default() },
-                Line { name: "declared down".into(), points: declared, ..Line::default() },
-            ],
+            lines: vec![Line::new("suspected", suspected), Line::new("declared down", declared)],
             ..Plot::default()
         },
     );
@@ -97,8 +81,8 @@ fn judge_cost(size: Size, took: Duration, section: &mut Section) {
         return;
     }
     let minutes = took.as_secs_f64() / 60.0;
-    let memory = memory_peak() as f64;
-    section.bar(
+    let memory = MEMORY.peak_usage() as f64;
+    section.target(
         minutes <= 10.0 && memory <= 8e9,
         "1,000 nodes for 10 minutes take at most 10 minutes of a core and 8 GB here",
         format!("{} minutes, {} at most", number(minutes), bytes(memory)),
@@ -116,29 +100,21 @@ fn when_slow(size: Size, section: &mut Section) {
         cluster.run(minutes * 60_000);
         let of_slow =
             |list: &[(u64, usize)]| list.iter().filter(|(_, at)| *at < slow_count).count();
-        let (suspected, declared) =
-            (cluster.opinions.suspected(), cluster.opinions.declared_down());
+        let (suspected, declared) = (&cluster.opinions.suspected, &cluster.opinions.declared_down);
         let slow = of_slow(suspected);
         rows.push(vec![
-            format!("{} ms", whole(way)),
-            number(slow as f64 / hours(slow_count)),
-            whole(of_slow(declared) as u64),
-            number((suspected.len() - slow) as f64 / hours(count - slow_count)),
-            whole((declared.len() - of_slow(declared)) as u64),
+            ("added delay", format!("{} ms", whole(way))),
+            ("suspicions per node-hour, slow nodes", number(slow as f64 / hours(slow_count))),
+            ("declared down", whole(of_slow(declared) as u64)),
+            ("other nodes", number((suspected.len() - slow) as f64 / hours(count - slow_count))),
+            ("declared down", whole((declared.len() - of_slow(declared)) as u64)),
         ]);
     }
-    section.paragraph(format!(
+    section.paragraph(&format!(
         "{slow_count} of {count} nodes are slow: every message to and from them is delayed. \
          {minutes} minutes."
     ));
-    let titles = [
-        "added delay",
-        "suspicions per node-hour, slow nodes",
-        "declared down",
-        "other nodes",
-        "declared down",
-    ];
-    section.table(&titles, &rows);
+    section.table(&rows);
 }
 
 fn when_paused(size: Size, section: &mut Section) {
@@ -151,26 +127,24 @@ fn when_paused(size: Size, section: &mut Section) {
         let (mut suspected, mut declared, mut wrongly) = (0, 0, 0);
         for pause in 0..pauses {
             let sleeper = pause % count;
-            let before =
-                (cluster.opinions.suspected().len(), cluster.opinions.declared_down().len());
+            cluster.opinions.suspected.clear();
+            cluster.opinions.declared_down.clear();
             cluster.pause(sleeper, span * 1_000);
             cluster.run(span * 1_000 + 15_000);
-            let new_suspected = &cluster.opinions.suspected()[before.0..];
-            let new_declared = &cluster.opinions.declared_down()[before.1..];
+            let new_suspected = &cluster.opinions.suspected;
+            let new_declared = &cluster.opinions.declared_down;
             let is_it = |(_, subject): &&(u64, usize)| *subject == sleeper;
             suspected += usize::from(new_suspected.iter().any(|one| is_it(&one)));
             declared += usize::from(new_declared.iter().any(|one| is_it(&one)));
             wrongly += new_declared.iter().filter(|one| !is_it(one)).count();
         }
-        let share = |part: usize| format!("{} %", number(part as f64 * 100.0 / pauses as f64));
         rows.push(vec![
-            format!("{span} s"),
-            share(suspected),
-            share(declared),
-            whole(wrongly as u64),
+            ("pause", format!("{span} s")),
+            ("suspected", percent(suspected as f64, pauses as f64)),
+            ("declared down", percent(declared as f64, pauses as f64)),
+            ("others declared down", whole(wrongly as u64)),
         ]);
     }
-    section.paragraph(format!("One of {count} nodes pauses and resumes {pauses} times:"));
-    let titles = ["pause", "suspected", "declared down", "others declared down"];
-    section.table(&titles, &rows);
+    section.paragraph(&format!("One of {count} nodes pauses and resumes {pauses} times:"));
+    section.table(&rows);
 }
