@@ -23,17 +23,22 @@ impl Client {
         Ok(Self { socket, replies: Replies::new(ReplyLimits::default()) })
     }
 
-    pub(crate) fn call(&mut self, args: &[&str]) -> io::Result<Reply> {
-        let mut replies = self.pipeline(&[args])?;
-        Ok(replies.remove(0))
+    pub(crate) fn call(&mut self, args: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
+        Ok(self.pipeline([args])?.remove(0))
     }
 
     /// Sends all commands, then takes all replies.
-    pub(crate) fn pipeline(&mut self, commands: &[&[&str]]) -> io::Result<Vec<Reply>> {
-        let mut request = Vec::new();
-        commands.iter().for_each(|args| resp::encode_command(&mut request, *args));
+    pub(crate) fn pipeline<Arg: AsRef<[u8]>>(
+        &mut self,
+        commands: impl IntoIterator<Item = impl AsRef<[Arg]>>,
+    ) -> io::Result<Vec<Reply>> {
+        let (mut request, mut count) = (Vec::new(), 0);
+        for args in commands {
+            resp::encode_command(&mut request, args.as_ref());
+            count += 1;
+        }
         self.send(&request)?;
-        commands.iter().map(|_| self.receive()).collect()
+        (0..count).map(|_| self.receive()).collect()
     }
 
     /// Sends bytes as they are.

@@ -96,7 +96,7 @@ impl Cluster {
 
     /// Writes a node's configuration; its members are those that there are now.
     fn configure(&self, node: usize) -> anyhow::Result<()> {
-        let (data, cuts) = (self.data(node), cuts(&self.directory, node));
+        let (data, cuts) = (self.data(node), self.file(node, "cuts"));
         fs::write(&cuts, "")?;
         let mut text = format!(
             "node_id = {}\ncluster_secret = \"s\"\nflush = \"always\"\n\
@@ -117,7 +117,7 @@ impl Cluster {
                 at + 1,
             );
         }
-        Ok(fs::write(config(&self.directory, node), text)?)
+        Ok(fs::write(self.file(node, "toml"), text)?)
     }
 
     /// Joins a new node, optionally replacing a lost one. Returns its index once it responds.
@@ -130,7 +130,7 @@ impl Cluster {
             args.extend(["--replace".to_owned(), (replaced + 1).to_string()]);
             self.nodes[replaced].is_gone = true;
         }
-        self.nodes[node].child = Some(self.spawn(node, &args)?);
+        self.begin(node, &args)?;
         self.wait_for_answer(node)?;
         Ok(node)
     }
@@ -139,19 +139,19 @@ impl Cluster {
     pub(crate) fn leave(&mut self, node: usize) -> anyhow::Result<()> {
         let number = (node + 1).to_string();
         self.nodes[node].is_gone = true;
-        let ordered = self.order(&["node", "leave", &number, "--yes", "--wait"])?;
-        ensure!(ordered, "node {node} does not leave: {}", self.log(node));
+        let has_left = self.run_cli(&["node", "leave", &number, "--yes", "--wait"])?;
+        ensure!(has_left, "node {node} does not leave: {}", self.log(node));
         self.stop(node)
     }
 
     /// Waits until no member is joining or leaving.
     pub(crate) fn wait_for_members(&self) -> anyhow::Result<()> {
-        let is_over = || self.order(&["node", "list"]).is_ok_and(|is_over| is_over).then_some(());
+        let is_over = || self.run_cli(&["node", "list"]).is_ok_and(|is_over| is_over).then_some(());
         until("membership is stable", MEMBERS_TIMEOUT, is_over)
     }
 
     /// Runs the CLI against a member; returns whether it succeeded.
-    fn order(&self, args: &[&str]) -> anyhow::Result<bool> {
+    fn run_cli(&self, args: &[&str]) -> anyhow::Result<bool> {
         let contact = self.members().next().context("a node is running")?;
         let address = self.nodes[contact].redis.to_string();
         let mut command = Command::new(&self.binary);
@@ -208,7 +208,7 @@ impl Cluster {
     pub(crate) fn start_all(&mut self) -> anyhow::Result<()> {
         for node in 0..self.len() {
             if self.nodes[node].child.is_none() && !self.nodes[node].is_gone {
-                self.begin(node)?;
+                self.begin(node, &[])?;
             }
         }
         self.wait_for_links()
@@ -216,7 +216,7 @@ impl Cluster {
 
     /// Starts a node and waits until it answers.
     pub(crate) fn start_one(&mut self, node: usize) -> anyhow::Result<()> {
-        self.begin(node)?;
+        self.begin(node, &[])?;
         self.wait_for_answer(node)
     }
 
@@ -234,14 +234,14 @@ impl Cluster {
         Ok(())
     }
 
-    fn begin(&mut self, node: usize) -> anyhow::Result<()> {
+    fn begin(&mut self, node: usize, args: &[String]) -> anyhow::Result<()> {
         assert!(self.nodes[node].child.is_none(), "node {node} is already running");
-        self.nodes[node].child = Some(self.spawn(node, &[])?);
+        self.nodes[node].child = Some(self.spawn(node, args)?);
         Ok(())
     }
 
     fn spawn(&self, node: usize, args: &[String]) -> anyhow::Result<Child> {
-        let log = fs::File::options().create(true).append(true).open(self.log_path(node))?;
+        let log = fs::File::options().create(true).append(true).open(self.file(node, "log"))?;
         let mut command = match &self.hosts {
             Some(hosts) => hosts.command(node, &self.binary),
             None => Command::new(&self.binary),
@@ -249,7 +249,7 @@ impl Cluster {
         if let Some(clocks) = &self.clocks {
             clocks.preload(node, &mut command)?;
         }
-        command.args(["serve", "--config"]).arg(config(&self.directory, node)).args(args);
+        command.args(["serve", "--config"]).arg(self.file(node, "toml")).args(args);
         Ok(command.stdout(Stdio::null()).stderr(log).spawn()?)
     }
 
@@ -267,15 +267,11 @@ impl Cluster {
 
     /// Tries to start a node that is down; returns its log if that fails.
     pub(crate) fn try_start(&mut self, node: usize) -> anyhow::Result<Result<(), String>> {
-        match self.start_one(node) {
-            Ok(()) => Ok(Ok(())),
-            Err(_) => {
-                let mut child = self.nodes[node].child.take().context("it was begun")?;
-                child.kill()?;
-                child.wait()?;
-                Ok(Err(self.log(node)))
-            }
+        if self.start_one(node).is_ok() {
+            return Ok(Ok(()));
         }
+        self.kill(node)?;
+        Ok(Err(self.log(node)))
     }
 
     /// Whether a node still runs; one that has ended by itself is down from now on.
@@ -304,15 +300,7 @@ impl Cluster {
         Ok(())
     }
 
-    pub(crate) fn pause(&self, node: usize) -> anyhow::Result<()> {
-        self.signal(node, Signal::STOP)
-    }
-
-    pub(crate) fn resume(&self, node: usize) -> anyhow::Result<()> {
-        self.signal(node, Signal::CONT)
-    }
-
-    fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
+    pub(crate) fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
         let child = self.nodes[node].child.as_ref().context("the node is down")?;
         Ok(kill_process(Pid::from_child(child), signal)?)
     }
@@ -322,7 +310,7 @@ impl Cluster {
         for (side, others) in [(left, right), (right, left)] {
             for node in side {
                 let names: Vec<String> = others.iter().map(|one| (one + 1).to_string()).collect();
-                fs::write(cuts(&self.directory, *node), names.join("\n"))?;
+                fs::write(self.file(*node, "cuts"), names.join("\n"))?;
             }
         }
         Ok(())
@@ -330,45 +318,40 @@ impl Cluster {
 
     pub(crate) fn heal(&self) -> anyhow::Result<()> {
         for node in 0..self.len() {
-            fs::write(cuts(&self.directory, node), "")?;
+            fs::write(self.file(node, "cuts"), "")?;
         }
         Ok(())
     }
 
     /// Waits until every node is linked to every other.
     pub(crate) fn wait_for_links(&self) -> anyhow::Result<()> {
-        for node in self.members() {
-            let what = format!("node {node} is linked to all others");
-            until(&what, TIMEOUT, || self.has_all_links(node)).with_context(|| self.log(node))?;
-        }
-        Ok(())
+        self.wait_for_each("is linked to all others", |peers| self.has_all_links(peers))
     }
 
     /// Waits until no node lacks what another one wrote more than a moment ago: then whatever one
     /// of them loses next, the others have.
     pub(crate) fn wait_until_caught_up(&self) -> anyhow::Result<()> {
+        let is_behind = |peer: &Value| {
+            let is_late = peer["behind_ms"].as_u64().is_none_or(|ms| ms > LAG_MS_MAX);
+            is_late && peer["writes_behind"] != 0
+        };
+        let is_caught_up =
+            |peers: &[Value]| self.has_all_links(peers) && !peers.iter().any(is_behind);
+        self.wait_for_each("has delivered its writes", is_caught_up)
+    }
+
+    /// Waits until what each member reports of its peers passes a test.
+    fn wait_for_each(&self, what: &str, holds: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
         for node in self.members() {
-            let what = format!("the writes of node {node} converge");
-            until(&what, TIMEOUT, || self.is_caught_up(node)).with_context(|| self.log(node))?;
+            let probe = || holds(self.status(node).ok()?["peers"].as_array()?).then_some(());
+            until(&format!("node {node} {what}"), TIMEOUT, probe)
+                .with_context(|| self.log(node))?;
         }
         Ok(())
     }
 
-    fn is_caught_up(&self, node: usize) -> Option<()> {
-        let status = self.status(node).ok()?;
-        let behind = |peer: &Value| {
-            let is_late = peer["behind_ms"].as_u64().is_none_or(|ms| ms > LAG_MS_MAX);
-            is_late && peer["writes_behind"] != 0
-        };
-        let is_caught_up = !status["peers"].as_array()?.iter().any(behind);
-        (is_caught_up && self.has_all_links(node).is_some()).then_some(())
-    }
-
-    fn has_all_links(&self, node: usize) -> Option<()> {
-        let status = self.status(node).ok()?;
-        let peers = status["peers"].as_array()?;
-        let linked = peers.iter().filter(|peer| peer["link"] == "up").count();
-        (linked + 1 >= self.members().count()).then_some(())
+    fn has_all_links(&self, peers: &[Value]) -> bool {
+        peers.iter().filter(|peer| peer["link"] == "up").count() + 1 >= self.members().count()
     }
 
     pub(crate) fn status(&self, node: usize) -> anyhow::Result<Value> {
@@ -394,11 +377,12 @@ impl Cluster {
 
     /// What a node has logged so far.
     pub(crate) fn log(&self, node: usize) -> String {
-        fs::read_to_string(self.log_path(node)).unwrap_or_default()
+        fs::read_to_string(self.file(node, "log")).unwrap_or_default()
     }
 
-    fn log_path(&self, node: usize) -> PathBuf {
-        self.directory.path().join(format!("n{node}.log"))
+    /// A node's configuration, list of cut links, or log.
+    fn file(&self, node: usize, extension: &str) -> PathBuf {
+        self.data(node).with_extension(extension)
     }
 }
 
@@ -410,14 +394,6 @@ impl Drop for Cluster {
             let _ = child.wait();
         }
     }
-}
-
-fn config(directory: &TempDir, node: usize) -> PathBuf {
-    directory.path().join(format!("n{node}.toml"))
-}
-
-fn cuts(directory: &TempDir, node: usize) -> PathBuf {
-    directory.path().join(format!("n{node}.cuts"))
 }
 
 /// Unused addresses. They lie below the ports that the system gives to connections, so a node that

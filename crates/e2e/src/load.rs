@@ -88,17 +88,20 @@ impl<'a> Writer<'a> {
             let command = self.promises.command(&action);
             let result = self.attempt(&command);
             self.promises.ended(&action, result);
-            self.note(started, result);
+            if result == AttemptResult::Acknowledged {
+                self.end_outage();
+            } else {
+                self.failing_since.get_or_insert(started);
+            }
         }
-        self.unavailable = self.unavailable.max(self.failing_for());
+        self.end_outage();
         self
     }
 
     fn attempt(&mut self, command: &[String]) -> AttemptResult {
-        let args: Vec<&str> = command.iter().map(String::as_str).collect();
         let node = self.nodes[self.at % self.nodes.len()];
         let connected = self.client.take().or_else(|| Client::connect(node, REPLY_TIMEOUT).ok());
-        let reply = connected.map(|mut client| (client.call(&args), client));
+        let reply = connected.map(|mut client| (client.call(command), client));
         match reply {
             Some((Ok(reply), client)) if !matches!(reply, Reply::Error(_)) => {
                 self.client = Some(client);
@@ -112,16 +115,9 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn note(&mut self, started: Instant, result: AttemptResult) {
-        if result == AttemptResult::Acknowledged {
-            self.unavailable = self.unavailable.max(self.failing_for());
-            self.failing_since = None;
-        } else {
-            self.failing_since.get_or_insert(started);
+    fn end_outage(&mut self) {
+        if let Some(since) = self.failing_since.take() {
+            self.unavailable = self.unavailable.max(since.elapsed());
         }
-    }
-
-    fn failing_for(&self) -> Duration {
-        self.failing_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }

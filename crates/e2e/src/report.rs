@@ -36,7 +36,7 @@ impl Report {
     }
 
     /// Whether the scenario passed or was skipped.
-    pub(crate) fn is_kept(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         match &self.end {
             End::Played(Outcome { findings: found, .. }) => {
                 found.lost.is_empty() && found.resurrected.is_empty() && found.diverged.is_empty()
@@ -114,7 +114,7 @@ pub(crate) fn show(report: &Report, is_json: bool) {
 fn text(report: &Report) -> String {
     let verdict = match &report.end {
         End::Skipped(_) => "-",
-        _ if report.is_kept() => "ok",
+        _ if report.has_passed() => "ok",
         _ => "BROKEN",
     };
     let mut line = format!("{verdict:<6} {:<18} ", report.scenario.name);

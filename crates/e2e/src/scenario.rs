@@ -6,13 +6,24 @@ use std::time::Duration;
 use crate::cluster::{Cluster, Shape};
 use crate::{clock, load, verify};
 
-/// What all scenarios of a run have in common.
+// What all scenarios of a run have in common.
+#[derive(Debug, clap::Args)]
 pub(crate) struct Settings {
+    /// Duration of the write load, in seconds
+    #[arg(long, default_value_t = 8)]
+    seconds: u64,
+    /// Writes a second, all writers together
+    #[arg(long, default_value_t = 1000)]
+    rate: u64,
+    /// The random seed
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Keep the clusters' directories, with the nodes' logs
+    #[arg(long)]
+    keep: bool,
+    /// The program under test
+    #[arg(long, value_name = "FILE", default_value = "target/release/starling")]
     pub(crate) binary: PathBuf,
-    pub(crate) seconds: u64,
-    pub(crate) rate: u64,
-    pub(crate) seed: u64,
-    pub(crate) keep: bool,
 }
 
 /// What is done to a cluster, step by step.
@@ -47,6 +58,12 @@ impl Stage<'_> {
     /// Chooses a node.
     pub(crate) fn any_node(&mut self) -> usize {
         self.rng.usize(..self.cluster.len())
+    }
+
+    /// Chooses one of three nodes; returns it and the two others.
+    pub(crate) fn one_and_others(&mut self) -> (usize, [usize; 2]) {
+        let one = self.any_node();
+        (one, [(one + 1) % 3, (one + 2) % 3])
     }
 }
 

@@ -13,39 +13,7 @@ mod overload;
 use crate::scenario::Scenario;
 
 /// Every scenario.
-pub(crate) const ALL: &[&Scenario] = &[
-    &crashes::CALM,
-    &crashes::KILL_ONE,
-    &crashes::KILL_TWO,
-    &crashes::KILL_MACHINE,
-    &crashes::KILL_ALL,
-    &crashes::KILL_OFTEN,
-    &crashes::AWAY,
-    &crashes::ROLLING,
-    &crashes::PAUSE,
-    &cuts::CUT_ONE,
-    &cuts::CUT_FLAPPING,
-    &cuts::CUT_DATACENTERS,
-    &network::FAR,
-    &network::SILENT,
-    &network::ONE_WAY,
-    &network::FLAPPING,
-    &network::LOSSY,
-    &network::SLOW,
-    &disks::WIPE,
-    &disks::RESTORE,
-    &disks::DAMAGE,
-    &disks::FULL,
-    &disks::DOUBLE,
-    &disks::FOREIGN,
-    &clocks::AHEAD,
-    &clocks::BEHIND,
-    &clocks::EXPIRIES,
-    &members::JOIN_AND_LEAVE,
-    &members::REPLACE,
-    &members::TWO_JOIN,
-    &clients::HOSTILE,
-    &overload::FLOOD,
-    &overload::HOT_KEY,
-    &mixed::MIXED,
-];
+pub(crate) fn all() -> impl Iterator<Item = &'static Scenario> {
+    let groups = [crashes::ALL, cuts::ALL, network::ALL, disks::ALL, clocks::ALL, members::ALL];
+    groups.into_iter().chain([&[clients::HOSTILE], overload::ALL, &[mixed::MIXED]]).flatten()
+}

@@ -75,9 +75,7 @@ fn ask(node: SocketAddr, commands: &[[String; 2]]) -> anyhow::Result<Values> {
     client.call(&["STARLING", "LEVEL", "READ", "one"])?;
     let mut values = Values::new();
     for batch in commands.chunks(BATCH) {
-        let args: Vec<[&str; 2]> = batch.iter().map(|pair| pair.each_ref().map(|w| &**w)).collect();
-        let slices: Vec<&[&str]> = args.iter().map(<[&str; 2]>::as_slice).collect();
-        for ([_, key], reply) in batch.iter().zip(client.pipeline(&slices)?) {
+        for ([_, key], reply) in batch.iter().zip(client.pipeline(batch)?) {
             if let Reply::Error(text) = &reply {
                 bail!("{key}: {}", String::from_utf8_lossy(text));
             }
@@ -100,16 +98,13 @@ fn sorted(reply: Reply) -> Reply {
 
 fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> anyhow::Result<()> {
     for (key, number) in &one.strings {
-        let name = one.string_key(*key);
-        let held = number_of(values, &name)?;
-        if held < number.acknowledged {
-            findings.lost.push(format!("{name}: {held} of {}", number.acknowledged));
-        }
-        anyhow::ensure!(held <= number.attempted, "{name} holds {held}, never written");
+        check_number(&one.string_key(*key), *number, values, findings)?;
     }
     for (key, members) in &one.members {
         let name = one.set_key(*key);
-        let held = members_of(values, &name)?;
+        let Some(Reply::Array(items)) = values.get(&name) else { bail!("{name} is not a set") };
+        let held: Vec<u64> =
+            items.iter().map(|item| parse(&name, item)).collect::<Result<_, _>>()?;
         for (member, result) in members {
             if *result == AttemptResult::Acknowledged && !held.contains(member) {
                 findings.lost.push(format!("{name}: member {member}"));
@@ -133,38 +128,37 @@ fn check_counters(
     findings: &mut Findings,
 ) -> anyhow::Result<()> {
     for key in 0..COUNTERS_COUNT {
-        let name = counter_key(key);
         let mut sum = Number::default();
         for held in promises.iter().filter_map(|one| one.counters.get(&key)) {
             sum.acknowledged += held.acknowledged;
             sum.attempted += held.attempted;
         }
-        let held = number_of(values, &name)?;
-        if held < sum.acknowledged {
-            findings.lost.push(format!("{name}: {held} of {}", sum.acknowledged));
-        }
-        anyhow::ensure!(held <= sum.attempted, "{name} is {held}: an increment counted twice");
+        check_number(&counter_key(key), sum, values, findings)?;
     }
     Ok(())
 }
 
-fn number_of(values: &Values, key: &str) -> anyhow::Result<u64> {
-    match values.get(key) {
-        None | Some(Reply::Null) => Ok(0),
-        Some(reply) => {
-            let bytes = reply.as_bytes().with_context(|| format!("{key} is not a string"))?;
-            Ok(String::from_utf8_lossy(bytes).parse()?)
-        }
+/// A number that only grows lies between what was acknowledged and what was attempted.
+fn check_number(
+    key: &str,
+    expected: Number,
+    values: &Values,
+    findings: &mut Findings,
+) -> anyhow::Result<()> {
+    let found = match values.get(key) {
+        None | Some(Reply::Null) => 0,
+        Some(reply) => parse(key, reply)?,
+    };
+    if found < expected.acknowledged {
+        findings.lost.push(format!("{key}: {found} of {}", expected.acknowledged));
     }
+    anyhow::ensure!(found <= expected.attempted, "{key} holds {found}, never written");
+    Ok(())
 }
 
-fn members_of(values: &Values, key: &str) -> anyhow::Result<Vec<u64>> {
-    let Some(Reply::Array(items)) = values.get(key) else { bail!("{key} is not a set") };
-    let member = |item: &Reply| {
-        let bytes = item.as_bytes().context("members are strings")?;
-        Ok(String::from_utf8_lossy(bytes).parse()?)
-    };
-    items.iter().map(member).collect()
+fn parse(key: &str, reply: &Reply) -> anyhow::Result<u64> {
+    let bytes = reply.as_bytes().with_context(|| format!("{key} is not a string"))?;
+    Ok(String::from_utf8_lossy(bytes).parse()?)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ const MEMORY_MAX: u64 = 250 << 20;
 const IDLE_COUNT: usize = 9_000;
 const NON_READING_COUNT: usize = 20;
 
-pub(crate) const HOSTILE: Scenario = Scenario {
+pub(super) const HOSTILE: Scenario = Scenario {
     name: "hostile-clients",
     what: "garbage on every port, 9,000 idle clients, 20 that never read, values of 100 MB",
     shape: Shape::THREE,

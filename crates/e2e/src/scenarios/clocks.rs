@@ -15,33 +15,50 @@ const FAR_OFF: i64 = 600;
 
 const SHAPE: Shape = Shape { world: World::Clocks, ..Shape::THREE };
 
-pub(crate) const AHEAD: Scenario = Scenario {
-    name: "clock-ahead",
-    what: "one node's clock jumps ten minutes ahead, and back",
-    shape: SHAPE,
-    during: |stage| {
-        stage.wait(0.2);
-        let node = stage.any_node();
-        stage.cluster.clocks().shift(node, FAR_OFF)?;
-        stage.wait(0.3);
-        stage.cluster.clocks().shift(node, 0)?;
-        stage.wait(0.5);
-        stage.cluster.wait_for_links()
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        name: "clock-ahead",
+        what: "one node's clock jumps ten minutes ahead, and back",
+        shape: SHAPE,
+        during: |stage| {
+            stage.wait(0.2);
+            let node = stage.any_node();
+            stage.cluster.clocks().shift(node, FAR_OFF)?;
+            stage.wait(0.3);
+            stage.cluster.clocks().shift(node, 0)?;
+            stage.wait(0.5);
+            stage.cluster.wait_for_links()
+        },
     },
-};
-
-pub(crate) const EXPIRIES: Scenario = Scenario {
-    name: "clock-ends",
-    what: "locks and expiring hashes, with one clock five seconds and then an hour ahead",
-    shape: SHAPE,
-    during: |stage| {
-        let node = stage.any_node();
-        let ended = check_expiries(stage, node);
-        stage.cluster.clocks().shift(node, 0)?;
-        ended?;
-        stage.cluster.wait_for_links()
+    Scenario {
+        name: "clock-behind",
+        what: "one node restarts with its clock ten minutes behind",
+        shape: SHAPE,
+        during: |stage| {
+            stage.wait(0.2);
+            let node = stage.any_node();
+            stage.cluster.kill(node)?;
+            stage.cluster.clocks().shift(node, -FAR_OFF)?;
+            stage.cluster.start_one(node)?;
+            stage.wait(0.4);
+            stage.cluster.clocks().shift(node, 0)?;
+            stage.wait(0.4);
+            stage.cluster.wait_for_links()
+        },
     },
-};
+    Scenario {
+        name: "clock-ends",
+        what: "locks and expiring hashes, with one clock five seconds and then an hour ahead",
+        shape: SHAPE,
+        during: |stage| {
+            let node = stage.any_node();
+            let ended = check_expiries(stage, node);
+            stage.cluster.clocks().shift(node, 0)?;
+            ended?;
+            stage.cluster.wait_for_links()
+        },
+    },
+];
 
 /// A node looks at its clock once a second.
 const NOTICED: Duration = Duration::from_millis(1_500);
@@ -77,20 +94,3 @@ fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
     }
     Ok(())
 }
-
-pub(crate) const BEHIND: Scenario = Scenario {
-    name: "clock-behind",
-    what: "one node restarts with its clock ten minutes behind",
-    shape: SHAPE,
-    during: |stage| {
-        stage.wait(0.2);
-        let node = stage.any_node();
-        stage.cluster.kill(node)?;
-        stage.cluster.clocks().shift(node, -FAR_OFF)?;
-        stage.cluster.start_one(node)?;
-        stage.wait(0.4);
-        stage.cluster.clocks().shift(node, 0)?;
-        stage.wait(0.4);
-        stage.cluster.wait_for_links()
-    },
-};

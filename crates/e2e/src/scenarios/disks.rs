@@ -7,51 +7,108 @@ use anyhow::{Context as _, ensure};
 
 use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
-use crate::world::World;
+use crate::world::{World, run};
 
-pub(crate) const WIPE: Scenario = Scenario {
-    name: "wipe-one",
-    what: "one node's directory removed; it restarts empty",
-    shape: Shape::THREE,
-    during: |stage| {
-        stage.wait(0.3);
-        let node = stage.any_node();
-        stage.cluster.kill(node)?;
-        fs::remove_dir_all(stage.cluster.data(node))?;
-        stage.wait(0.2);
-        stage.cluster.start_one(node)?;
-        stage.wait(0.5);
-        stage.cluster.wait_for_links()
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        name: "wipe-one",
+        what: "one node's directory removed; it restarts empty",
+        shape: Shape::THREE,
+        during: |stage| {
+            stage.wait(0.3);
+            let node = stage.any_node();
+            stage.cluster.kill(node)?;
+            fs::remove_dir_all(stage.cluster.data(node))?;
+            stage.wait(0.2);
+            stage.cluster.start_one(node)?;
+            stage.wait(0.5);
+            stage.cluster.wait_for_links()
+        },
     },
-};
-
-pub(crate) const RESTORE: Scenario = Scenario {
-    name: "restore-old",
-    what: "one node restored from an old backup",
-    shape: Shape::THREE,
-    during: |stage| {
-        stage.wait(0.2);
-        let node = stage.any_node();
-        let (data, copy) = (stage.cluster.data(node), stage.cluster.scratch("copy")?);
-        stage.cluster.stop(node)?;
-        copy_directory(&data, &copy)?;
-        stage.cluster.start_one(node)?;
-        stage.wait(0.3);
-        stage.cluster.kill(node)?;
-        fs::remove_dir_all(&data)?;
-        copy_directory(&copy, &data)?;
-        stage.cluster.start_one(node)?;
-        stage.wait(0.5);
-        stage.cluster.wait_for_links()
+    Scenario {
+        name: "restore-old",
+        what: "one node restored from an old backup",
+        shape: Shape::THREE,
+        during: |stage| {
+            stage.wait(0.2);
+            let node = stage.any_node();
+            let (data, copy) = (stage.cluster.data(node), stage.cluster.scratch("copy")?);
+            stage.cluster.stop(node)?;
+            copy_directory(&data, &copy)?;
+            stage.cluster.start_one(node)?;
+            stage.wait(0.3);
+            stage.cluster.kill(node)?;
+            fs::remove_dir_all(&data)?;
+            copy_directory(&copy, &data)?;
+            stage.cluster.start_one(node)?;
+            stage.wait(0.5);
+            stage.cluster.wait_for_links()
+        },
     },
-};
-
-pub(crate) const DAMAGE: Scenario = Scenario {
-    name: "damage-files",
-    what: "a byte flipped in every file of one node",
-    shape: Shape::THREE,
-    during: damage,
-};
+    Scenario {
+        name: "damage-files",
+        what: "a byte flipped in every file of one node",
+        shape: Shape::THREE,
+        during: damage,
+    },
+    Scenario {
+        name: "disk-full",
+        what: "one node's disk fills up, then space is freed",
+        shape: Shape {
+            world: World::SmallDisks,
+            settings: "disk_free_min = 16777216\n",
+            ..Shape::THREE
+        },
+        during: |stage| {
+            stage.wait(0.2);
+            let node = stage.any_node();
+            stage.cluster.disk(node).fill()?;
+            stage.wait(0.4);
+            stage.cluster.disk(node).clear()?;
+            if !stage.cluster.is_running(node)? {
+                stage.cluster.start_one(node)?;
+            }
+            stage.wait(0.4);
+            stage.cluster.wait_for_links()
+        },
+    },
+    Scenario {
+        name: "start-twice",
+        what: "a second process on the same directory",
+        shape: Shape::THREE,
+        during: |stage| {
+            stage.wait(0.3);
+            let node = stage.any_node();
+            let (status, stderr) = stage.cluster.start_again(node)?;
+            ensure!(!status.success(), "the second process exited successfully: {stderr}");
+            stage.wait(0.4);
+            stage.cluster.wait_for_links()
+        },
+    },
+    Scenario {
+        name: "foreign-files",
+        what: "one node started on another node's files",
+        shape: Shape::THREE,
+        during: |stage| {
+            stage.wait(0.2);
+            let (node, other) = (stage.any_node(), stage.any_node());
+            let other = if node == other { (other + 1) % 3 } else { other };
+            let (own, foreign) = (stage.cluster.data(node), stage.cluster.data(other));
+            let aside = stage.cluster.scratch("aside")?;
+            stage.cluster.stop(other)?;
+            stage.cluster.stop(node)?;
+            fs::rename(&own, &aside)?;
+            copy_directory(&foreign, &own)?;
+            let started = stage.cluster.try_start(node)?;
+            ensure!(started.is_err(), "node {node} serves the files of node {other}");
+            fs::remove_dir_all(&own)?;
+            fs::rename(&aside, &own)?;
+            stage.cluster.start_all()?;
+            stage.wait(0.4);
+            Ok(())
+        },
+    },
+];
 
 fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.wait(0.3);
@@ -71,78 +128,8 @@ fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.cluster.wait_for_links()
 }
 
-pub(crate) const FULL: Scenario = Scenario {
-    name: "disk-full",
-    what: "one node's disk fills up, then space is freed",
-    shape: Shape {
-        world: World::SmallDisks,
-        settings: "disk_free_min = 16777216\n",
-        ..Shape::THREE
-    },
-    during: |stage| {
-        stage.wait(0.2);
-        let node = stage.any_node();
-        stage.cluster.disk(node).fill()?;
-        stage.wait(0.4);
-        stage.cluster.disk(node).clear()?;
-        if !stage.cluster.is_running(node)? {
-            stage.cluster.start_one(node)?;
-        }
-        stage.wait(0.4);
-        stage.cluster.wait_for_links()
-    },
-};
-
-pub(crate) const DOUBLE: Scenario = Scenario {
-    name: "start-twice",
-    what: "a second process on the same directory",
-    shape: Shape::THREE,
-    during: |stage| {
-        stage.wait(0.3);
-        let node = stage.any_node();
-        let (status, stderr) = stage.cluster.start_again(node)?;
-        ensure!(!status.success(), "the second process exited successfully: {stderr}");
-        stage.wait(0.4);
-        stage.cluster.wait_for_links()
-    },
-};
-
-pub(crate) const FOREIGN: Scenario = Scenario {
-    name: "foreign-files",
-    what: "one node started on another node's files",
-    shape: Shape::THREE,
-    during: |stage| {
-        stage.wait(0.2);
-        let (node, other) = (stage.any_node(), stage.any_node());
-        let other = if node == other { (other + 1) % 3 } else { other };
-        let (own, foreign) = (stage.cluster.data(node), stage.cluster.data(other));
-        let aside = stage.cluster.scratch("aside")?;
-        stage.cluster.stop(other)?;
-        stage.cluster.stop(node)?;
-        fs::rename(&own, &aside)?;
-        copy_directory(&foreign, &own)?;
-        let started = stage.cluster.try_start(node)?;
-        ensure!(started.is_err(), "node {node} serves the files of node {other}");
-        fs::remove_dir_all(&own)?;
-        fs::rename(&aside, &own)?;
-        stage.cluster.start_all()?;
-        stage.wait(0.4);
-        Ok(())
-    },
-};
-
 fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let target = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy_directory(&entry.path(), &target)?;
-        } else {
-            fs::copy(entry.path(), target)?;
-        }
-    }
-    Ok(())
+    run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()])
 }
 
 /// Every file below a directory that holds anything.

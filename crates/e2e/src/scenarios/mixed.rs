@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use rustix::process::Signal;
 
 use crate::clock;
 use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
-use crate::scenarios::{self, crashes, members, overload};
+use crate::scenarios::{clients, crashes, cuts, disks};
 
 /// How long each takes.
 const SPAN: Duration = Duration::from_secs(4);
 
-pub(crate) const MIXED: Scenario = Scenario {
+pub(super) const MIXED: Scenario = Scenario {
     name: "mixed",
     what: "a random sequence of these faults",
     shape: Shape::THREE,
@@ -25,8 +26,7 @@ const CRASH_BEHIND_A_CUT: Scenario = Scenario {
     what: "a node that is cut off is killed, and comes back while another one is cut off",
     shape: Shape::THREE,
     during: |stage| {
-        let first = stage.any_node();
-        let [second, third] = [(first + 1) % 3, (first + 2) % 3];
+        let (first, [second, third]) = stage.one_and_others();
         stage.cluster.cut(&[first], &[second, third])?;
         stage.wait(0.3);
         stage.cluster.kill(first)?;
@@ -45,13 +45,12 @@ const CRASH_BESIDE_A_PAUSE: Scenario = Scenario {
     what: "one node is killed while another one is paused",
     shape: Shape::THREE,
     during: |stage| {
-        let still = stage.any_node();
-        let killed = (still + 1) % 3;
-        stage.cluster.pause(still)?;
+        let (paused, [killed, _]) = stage.one_and_others();
+        stage.cluster.signal(paused, Signal::STOP)?;
         stage.wait(0.2);
         stage.cluster.kill(killed)?;
         stage.wait(0.2);
-        stage.cluster.resume(still)?;
+        stage.cluster.signal(paused, Signal::CONT)?;
         stage.cluster.start_one(killed)?;
         stage.wait(0.3);
         stage.cluster.wait_for_links()
@@ -61,14 +60,9 @@ const CRASH_BESIDE_A_PAUSE: Scenario = Scenario {
 /// The scenarios for this cluster shape that change no members and add no bulk data, plus the
 /// double faults.
 fn episodes() -> Vec<&'static Scenario> {
-    let left_out = [&crashes::CALM, &MIXED, &overload::FLOOD, &overload::HOT_KEY];
-    let left_out = left_out.into_iter().chain(members::ALL);
-    let left_out: Vec<&str> = left_out.map(|one| one.name).collect();
-    let others = scenarios::ALL
-        .iter()
-        .copied()
-        .filter(|one| one.shape == MIXED.shape && !left_out.contains(&one.name));
-    others.chain([&CRASH_BEHIND_A_CUT, &CRASH_BESIDE_A_PAUSE]).collect()
+    let single = [crashes::ALL, cuts::ALL, disks::ALL].into_iter().flatten();
+    let single = single.filter(|one| one.shape == MIXED.shape && one.name != "calm");
+    single.chain([&clients::HOSTILE, &CRASH_BEHIND_A_CUT, &CRASH_BESIDE_A_PAUSE]).collect()
 }
 
 /// Each fault begins once all nodes have recovered from the last, so no two together destroy every

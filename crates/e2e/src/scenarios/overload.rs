@@ -18,38 +18,40 @@ const MEMORY_MAX: u64 = 1 << 30;
 const CLIENTS_COUNT: usize = 48;
 const PIPELINE: usize = 64;
 
-pub(crate) const FLOOD: Scenario = Scenario {
-    name: "flood",
-    what: "48 more clients writing 1 kB values at full speed",
-    shape: Shape::THREE,
-    during: |stage| {
-        let value = "x".repeat(1_000);
-        let command = |at: u64| ["SET".to_owned(), format!("flood{}", at % 50_000), value.clone()];
-        let sent = storm(stage, command)?;
-        ensure!(sent > 0, "no write was accepted");
-        Ok(())
+pub(super) const ALL: &[Scenario] = &[
+    Scenario {
+        name: "flood",
+        what: "48 more clients writing 1 kB values at full speed",
+        shape: Shape::THREE,
+        during: |stage| {
+            let value = "x".repeat(1_000);
+            let command =
+                |at: u64| ["SET".to_owned(), format!("flood{}", at % 50_000), value.clone()];
+            let sent = storm(stage, command)?;
+            ensure!(sent > 0, "no write was accepted");
+            Ok(())
+        },
     },
-};
-
-pub(crate) const HOT_KEY: Scenario = Scenario {
-    name: "hot-key",
-    what: "48 more clients incrementing one key",
-    shape: Shape::THREE,
-    during: |stage| {
-        let key = format!("hot{}", stage.rng.u64(..));
-        let done = storm(stage, |_| ["INCRBY".to_owned(), key.clone(), "1".to_owned()])?;
-        let mut client = Client::connect(stage.cluster.addresses()[0], seconds(10))?;
-        client.call(&["STARLING", "LEVEL", "READ", "all"])?;
-        let Reply::Bulk(text) = client.call(&["GET", &key])? else {
-            anyhow::bail!("the counter is gone")
-        };
-        let sum: u64 = String::from_utf8_lossy(&text).parse()?;
-        // Requests in flight at the end may be applied but unanswered.
-        let doubtful = (CLIENTS_COUNT * PIPELINE) as u64;
-        ensure!((done..=done + doubtful).contains(&sum), "{sum} after {done} increments");
-        Ok(())
+    Scenario {
+        name: "hot-key",
+        what: "48 more clients incrementing one key",
+        shape: Shape::THREE,
+        during: |stage| {
+            let key = format!("hot{}", stage.rng.u64(..));
+            let done = storm(stage, |_| ["INCRBY".to_owned(), key.clone(), "1".to_owned()])?;
+            let mut client = Client::connect(stage.cluster.addresses()[0], seconds(10))?;
+            client.call(&["STARLING", "LEVEL", "READ", "all"])?;
+            let Reply::Bulk(text) = client.call(&["GET", &key])? else {
+                anyhow::bail!("the counter is gone")
+            };
+            let sum: u64 = String::from_utf8_lossy(&text).parse()?;
+            // Requests in flight at the end may be applied but unanswered.
+            let doubtful = (CLIENTS_COUNT * PIPELINE) as u64;
+            ensure!((done..=done + doubtful).contains(&sum), "{sum} after {done} increments");
+            Ok(())
+        },
     },
-};
+];
 
 /// Has many clients ask as fast as they can for most of the time; returns how many were answered
 /// with success. Writers must get through all the while.
@@ -64,12 +66,7 @@ fn storm(
         let mut client = Client::connect(address, seconds(30))?;
         while !is_over.load(Ordering::Relaxed) {
             let first = asked.fetch_add(PIPELINE as u64, Ordering::Relaxed);
-            let commands: Vec<[String; 3]> =
-                (first..first + PIPELINE as u64).map(&command).collect();
-            let args: Vec<[&str; 3]> =
-                commands.iter().map(|args| args.each_ref().map(String::as_str)).collect();
-            let args: Vec<&[&str]> = args.iter().map(<[&str; 3]>::as_slice).collect();
-            let replies = client.pipeline(&args)?;
+            let replies = client.pipeline((first..first + PIPELINE as u64).map(&command))?;
             let taken = replies.iter().filter(|reply| !matches!(reply, Reply::Error(_))).count();
             done.fetch_add(taken as u64, Ordering::Relaxed);
         }
