@@ -3,7 +3,7 @@
 import textwrap
 from statistics import median
 
-import bench_servers as servers
+import servers
 
 # Measured once on a machine of this class (two cores shared with the client, keys drawn from
 # 100,000, values of 100 bytes, medians of three to six rounds). CPU in microseconds of all server

@@ -1,14 +1,18 @@
-"""Servers that are measured, and the two clients that load them; a part of scripts/benchmarks."""
+"""What the Python scripts share: servers to start, and clients that ask and load them."""
 
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import tempfile
 import time
+from pathlib import Path
 from typing import NamedTuple
 
+ROOT = Path(__file__).resolve().parent.parent
+STARLING = os.environ.get("STARLING", str(ROOT / "target/release/starling"))
 TICKS = os.sysconf("SC_CLK_TCK")
 CONNECTIONS = 50
 # All data stays in memory, as the compared servers require.
@@ -119,6 +123,47 @@ class Redis(Server):
         return self
 
 
+class Up:
+    """A cluster of `starling up`, as a context manager; `ready` has its addresses."""
+
+    def __init__(self, port, *flags):
+        self.port, self.folder = port, tempfile.mkdtemp()
+        command = [STARLING, "up", "--json", "--port", str(port), "--data", self.folder, *flags]
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE)
+        self.ready = json.loads(self.process.stdout.readline())
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.process.send_signal(signal.SIGINT)
+        self.process.wait()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class Client:
+    """A connection to a server on this machine. An error reply ends the script."""
+
+    def __init__(self, port):
+        self.socket = socket.create_connection(("127.0.0.1", port))
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.reader = self.socket.makefile("rb")
+
+    def call(self, *words):
+        self.socket.sendall(encode(words))
+        return self.reply()
+
+    def reply(self):
+        line = self.reader.readline()
+        if line[:1] in (b"+", b":"):
+            return line[1:-2]
+        if line[:1] == b"$":
+            return self.reader.read(int(line[1:]) + 2)[:-2]
+        if line[:1] == b"*":
+            return [self.reply() for _ in range(int(line[1:]))]
+        raise SystemExit(f"unexpected reply: {line!r}")
+
+
 def stat(process):
     """A process's stat fields after its name, which may contain any character."""
     return open(f"/proc/{process.pid}/stat").read().rsplit(")", 1)[1].split()
@@ -197,5 +242,6 @@ def insert(server, keys, words):
 
 
 def encode(words):
+    words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
     lengths_and_words = (b"$%d\r\n%b\r\n" % (len(word), word) for word in words)
     return b"*%d\r\n" % len(words) + b"".join(lengths_and_words)
