@@ -29,14 +29,12 @@ impl Keys {
     }
 
     /// The initial number of keys.
-    #[must_use]
-    pub const fn count(&self) -> u64 {
+    pub(crate) const fn count(&self) -> u64 {
         self.count
     }
 
     /// Draws a key; `inserted` counts the keys added since the start.
-    #[must_use]
-    pub fn draw(&self, rng: &mut fastrand::Rng, inserted: u64) -> u64 {
+    pub(crate) fn draw(&self, rng: &mut fastrand::Rng, inserted: u64) -> u64 {
         let Some(zipf) = &self.zipf else { return rng.u64(..self.count + inserted) };
         let rank = zipf.draw(rng.f64());
         match self.choice {

@@ -19,5 +19,5 @@ mod worker;
 pub use connection::LoadError;
 pub use keys::{Distribution, Keys};
 pub use load::{Plan, run};
-pub use mix::{Action, Mix, MixError};
+pub use mix::{Mix, MixError};
 pub use results::{Point, Results, Statistics};

@@ -7,13 +7,13 @@ use crate::clock;
 use crate::connection::{Connection, LoadError};
 use crate::keys::Keys;
 use crate::mix::{Action, Mix};
-use crate::requests::{encode_index, key_name};
+use crate::requests::encode;
 use crate::results::{Results, Tallies};
 use crate::server_cpu::Servers;
 use crate::worker::Worker;
 
 /// The keys per pipelined batch of the preload.
-const FILL_BATCH: u64 = 200;
+const FILL_BATCH: usize = 200;
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ pub fn run(plan: &Plan) -> Result<Results, LoadError> {
         .collect::<Result<Vec<_>, _>>()?;
     // The first connections lead to all servers, one to each.
     let one_each = plan.servers.len().min(connections.len());
-    let servers = Servers::find(&mut connections[..one_each])?;
+    let servers = Servers::find(&mut connections[..one_each]);
     if plan.is_filled {
         fill(plan, &mut connections[0])?;
     }
@@ -106,10 +106,10 @@ pub fn run(plan: &Plan) -> Result<Results, LoadError> {
         for worker in workers {
             let worker = worker
                 .map_err(|source| LoadError::Socket { address: "a load thread".into(), source })?;
-            tallies.take(&worker.join().expect("loaders do not panic")?);
+            tallies.merge(&worker.join().expect("loaders do not panic")?);
         }
         let used = used.zip(used_after).map(|(before, after)| after - before);
-        Ok(tallies.measured(plan.to_string(), span, used))
+        Ok(tallies.results(plan.to_string(), span, used))
     })
 }
 
@@ -125,18 +125,14 @@ fn connect(plan: &Plan, number: usize) -> Result<Connection, LoadError> {
 /// Writes every key once, and the index when the mix reads it.
 fn fill(plan: &Plan, connection: &mut Connection) -> Result<(), LoadError> {
     let value = vec![b'v'; plan.value_size];
-    let mut next = 0;
-    while next < plan.keys.count() {
-        let end = plan.keys.count().min(next + FILL_BATCH);
+    let actions = plan.mix.preload();
+    let mut rng = fastrand::Rng::with_seed(plan.seed);
+    for first in (0..plan.keys.count()).step_by(FILL_BATCH) {
+        let keys = (first..plan.keys.count()).take(FILL_BATCH);
         let mut expected = 0;
-        for key in next..end {
-            if plan.mix.needs_keys() {
-                let name = key_name(key);
-                resp::encode_command(connection.unsent(), [b"SET", name.as_bytes(), &value]);
-                expected += 1;
-            }
-            if plan.mix.needs_index() {
-                encode_index(connection.unsent(), key);
+        for key in keys {
+            for action in &actions {
+                encode(connection.unsent(), *action, key, &value, &mut rng);
                 expected += 1;
             }
         }
@@ -144,7 +140,6 @@ fn fill(plan: &Plan, connection: &mut Connection) -> Result<(), LoadError> {
         for _ in 0..expected {
             connection.reply()?;
         }
-        next = end;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 /// One kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Action {
+pub(crate) enum Action {
     /// `GET` of a key.
     Get,
     /// `SET` of a key.
@@ -47,8 +47,7 @@ pub struct Mix {
 pub struct MixError(String);
 
 impl Action {
-    /// All of them.
-    pub const ALL: [Self; 11] = [
+    const ALL: [Self; 11] = [
         Self::Get,
         Self::Set,
         Self::Insert,
@@ -62,9 +61,7 @@ impl Action {
         Self::Lpush,
     ];
 
-    /// Returns its name.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::Set => "set",
@@ -83,8 +80,7 @@ impl Action {
 
 impl Mix {
     /// Draws a kind of request.
-    #[must_use]
-    pub fn draw(&self, rng: &mut fastrand::Rng) -> Action {
+    pub(crate) fn draw(&self, rng: &mut fastrand::Rng) -> Action {
         let all: u32 = self.parts.iter().map(|(_, share)| share).sum();
         let mut at = rng.u32(..all);
         for (action, share) in &self.parts {
@@ -96,16 +92,11 @@ impl Mix {
         unreachable!("the draw is below the sum of all shares")
     }
 
-    /// Returns whether some request reads the index.
-    #[must_use]
-    pub fn needs_index(&self) -> bool {
-        self.parts.iter().any(|(action, _)| *action == Action::Scan)
-    }
-
-    /// Returns whether some request reads or changes keys that have to be there.
-    #[must_use]
-    pub fn needs_keys(&self) -> bool {
-        self.parts.iter().any(|(action, _)| matches!(action, Action::Get | Action::Modify))
+    /// The writes that each key needs before the run, so that reads find it.
+    pub(crate) fn preload(&self) -> Vec<Action> {
+        let has = |wanted| self.parts.iter().any(|(action, _)| *action == wanted);
+        let set = (has(Action::Get) || has(Action::Modify)).then_some(Action::Set);
+        set.into_iter().chain(has(Action::Scan).then_some(Action::Index)).collect()
     }
 }
 

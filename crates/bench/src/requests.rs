@@ -7,18 +7,15 @@ const COLLECTIONS: u64 = 16;
 /// How many entries a scan asks for at most.
 const SCAN_MAX: u64 = 100;
 
-pub(crate) fn key_name(key: u64) -> String {
-    format!("bench:{key:012}")
-}
-
 /// Appends the command for an action.
 pub(crate) fn encode(
     out: &mut Vec<u8>,
-    (action, key): (Action, u64),
+    action: Action,
+    key: u64,
     value: &[u8],
     rng: &mut fastrand::Rng,
 ) {
-    let name = key_name(key);
+    let name = format!("bench:{key:012}");
     let name = name.as_bytes();
     let of = |kind: &str| format!("bench:{kind}:{}", key % COLLECTIONS).into_bytes();
     match action {
@@ -35,7 +32,7 @@ pub(crate) fn encode(
             resp::encode_command(out, [&b"ZADD"[..], &of("zset"), score.as_bytes(), name]);
         }
         Action::Lpush => resp::encode_command(out, [&b"LPUSH"[..], &of("list"), value]),
-        Action::Index => encode_index(out, key),
+        Action::Index => resp::encode_command(out, [&b"ZADD"[..], b"bench:index", b"0", name]),
         Action::Scan => {
             let from = [b"[", name].concat();
             let count = rng.u64(1..=SCAN_MAX).to_string();
@@ -44,10 +41,4 @@ pub(crate) fn encode(
             resp::encode_command(out, args);
         }
     }
-}
-
-/// Adds the command that enters a key in the index.
-pub(crate) fn encode_index(out: &mut Vec<u8>, key: u64) {
-    let name = key_name(key);
-    resp::encode_command(out, [&b"ZADD"[..], b"bench:index", b"0", name.as_bytes()]);
 }

@@ -74,7 +74,7 @@ impl Tally {
         Self { latencies, errors: 0, example: None }
     }
 
-    fn take(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         self.latencies.add(&other.latencies).expect("the bounds are the same");
         self.errors += other.errors;
         self.example = self.example.take().or_else(|| other.example.clone());
@@ -109,14 +109,14 @@ impl Tallies {
         }
     }
 
-    pub(crate) fn take(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         for (action, tally) in &other.0 {
-            self.0.entry(*action).or_insert_with(Tally::new).take(tally);
+            self.0.entry(*action).or_insert_with(Tally::new).merge(tally);
         }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "an approximate time is enough")]
-    pub(crate) fn measured(
+    pub(crate) fn results(
         &self,
         plan: String,
         span: Duration,
@@ -124,7 +124,7 @@ impl Tallies {
     ) -> Results {
         let seconds = span.as_secs_f64();
         let mut all = Tally::new();
-        self.0.values().for_each(|tally| all.take(tally));
+        self.0.values().for_each(|tally| all.merge(tally));
         let mut figures = vec![all.figures("all", seconds)];
         if self.0.len() > 1 {
             let kinds = self.0.iter().map(|(action, tally)| tally.figures(action.name(), seconds));
@@ -157,8 +157,8 @@ mod tests {
             one.note(Action::Get, Duration::from_millis(ms), None);
         }
         other.note(Action::Set, Duration::from_millis(500), Some(b"ERR no"));
-        one.take(&other);
-        let measured = one.measured("plan".into(), Duration::from_secs(2), Some(0.5));
+        one.merge(&other);
+        let measured = one.results("plan".into(), Duration::from_secs(2), Some(0.5));
         let [all, get, set] = &measured.figures[..] else { panic!("{measured:?}") };
         assert_eq!((all.count, all.errors, all.per_second), (100, 1, 50.0));
         assert_eq!((get.count, get.errors, &*get.what), (99, 0, "get"));

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::connection::{Connection, LoadError};
+use crate::connection::Connection;
 
 /// Clock ticks per second in `/proc`.
 const TICKS: f64 = 100.0;
@@ -14,7 +14,7 @@ pub(crate) struct Servers {
 
 impl Servers {
     /// Gets the process id of each server from `INFO`.
-    pub(crate) fn find(connections: &mut [Connection]) -> Result<Self, LoadError> {
+    pub(crate) fn find(connections: &mut [Connection]) -> Self {
         let mut processes = Vec::new();
         for connection in connections {
             let Ok(info) = connection.call(&[b"INFO", b"server"]) else { continue };
@@ -25,7 +25,7 @@ impl Servers {
         }
         processes.sort_unstable();
         processes.dedup();
-        Ok(Self { processes })
+        Self { processes }
     }
 
     /// Their total CPU seconds; `None` if none runs on this machine.

@@ -87,19 +87,19 @@ impl<'a> Worker<'a> {
             let mut wait = POLL_INTERVAL;
             for at in 0..self.links.len() {
                 if self.links[at].sent.is_empty() {
-                    wait = wait.min(self.ask(at, now)?);
+                    wait = wait.min(self.send(at, now)?);
                 }
             }
             self.wait(wait, &mut ready)?;
             for at in ready.drain(..) {
-                self.take(at, &mut buffer)?;
+                self.receive(at, &mut buffer)?;
             }
         }
         Ok(self.tallies)
     }
 
     /// Sends the due requests of an idle connection; returns how long the thread may sleep.
-    fn ask(&mut self, at: usize, now: Instant) -> Result<Duration, LoadError> {
+    fn send(&mut self, at: usize, now: Instant) -> Result<Duration, LoadError> {
         let count = self.shared.plan.pipeline.max(1);
         let link = &mut self.links[at];
         match self.pause {
@@ -146,7 +146,7 @@ impl<'a> Worker<'a> {
     }
 
     /// Reads and records the replies of a connection.
-    fn take(&mut self, at: usize, buffer: &mut [u8]) -> Result<(), LoadError> {
+    fn receive(&mut self, at: usize, buffer: &mut [u8]) -> Result<(), LoadError> {
         let link = &mut self.links[at];
         link.connection.flush()?;
         link.connection.receive(buffer)?;
@@ -157,7 +157,7 @@ impl<'a> Worker<'a> {
             };
             if action == Action::Modify && !is_write_back && !reply.is_error() {
                 let out = link.connection.unsent();
-                encode(out, (Action::Set, key), &self.value, &mut link.rng);
+                encode(out, Action::Set, key, &self.value, &mut link.rng);
                 link.sent.push_back(Sent { action, key, due, is_write_back: true });
             } else if self.shared.is_measuring() {
                 let error = if reply.is_error() { reply.as_bytes() } else { None };
@@ -173,7 +173,7 @@ impl Link {
     fn push(&mut self, shared: &Shared<'_>, value: &[u8], due: Instant) {
         let action = shared.plan.mix.draw(&mut self.rng);
         let key = shared.draw_key(action, &mut self.rng);
-        encode(self.connection.unsent(), (action, key), value, &mut self.rng);
+        encode(self.connection.unsent(), action, key, value, &mut self.rng);
         self.sent.push_back(Sent { action, key, due, is_write_back: false });
     }
 }
