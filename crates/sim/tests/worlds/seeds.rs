@@ -4,7 +4,10 @@
 //! to replay it; add `STARLING_TRACE=1` for every event. `STARLING_FIRST_SEED` sets the first seed
 //! (default 0).
 
-use sim::{Failure, Plan, Profile, replay, run, run_plan, shrink};
+use sim::{Failure, Plan, Profile, Report, replay, run, run_plan, shrink};
+
+/// How many seeds of each profile are run twice, to check that the runs are the same.
+const REPEATED_SEEDS: u64 = 5;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
@@ -27,6 +30,10 @@ fn fail(failure: &Failure) -> ! {
     panic!("{failure}");
 }
 
+fn pass(name: &str, seed: u64) -> Report {
+    run(seed, profile(name)).unwrap_or_else(|failure| fail(&failure))
+}
+
 fn check(name: &str, count: u64, promised_percent: usize) {
     check_first(name, number("STARLING_SEEDS").unwrap_or(count), promised_percent);
 }
@@ -35,15 +42,14 @@ fn check_first(name: &str, count: u64, promised_percent: usize) {
     let (mut promised, mut attempted, mut slowest_ms, mut events) = (0, 0, 0, 0);
     let first = number("STARLING_FIRST_SEED").unwrap_or(0);
     for seed in first..first + count {
-        match run(seed, profile(name)) {
-            Ok(report) => {
-                promised += report.promised_count;
-                attempted += report.attempted_count;
-                events += report.event_count;
-                slowest_ms = report.converged_after_ms.max(slowest_ms);
-            }
-            Err(failure) => fail(&failure),
+        let report = pass(name, seed);
+        if seed < first + REPEATED_SEEDS {
+            assert_eq!(pass(name, seed), report, "seed {seed} gives another run the second time");
         }
+        promised += report.promised_count;
+        attempted += report.attempted_count;
+        events += report.event_count;
+        slowest_ms = report.converged_after_ms.max(slowest_ms);
     }
     println!(
         "{name}: {count} seeds, {events} events, {promised} of {attempted} commands \
@@ -58,14 +64,10 @@ fn seed_from_the_environment() {
     else {
         return;
     };
-    match run(seed, profile(&name)) {
-        Ok(_) if number("STARLING_TRACE").is_some() => {
-            let plan = Plan::draw(seed, profile(&name).setup(seed));
-            let report = replay(&plan, |line| println!("{line}"));
-            println!("{report:#?}");
-        }
-        Ok(report) => println!("{report:#?}"),
-        Err(failure) => fail(&failure),
+    println!("{:#?}", pass(&name, seed));
+    if number("STARLING_TRACE").is_some() {
+        let plan = Plan::draw(seed, profile(&name).setup(seed));
+        replay(&plan, |line| println!("{line}")).expect("it has just passed");
     }
 }
 
@@ -133,28 +135,16 @@ fn calm() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_run() {
-    for profile in Profile::ALL {
-        for seed in 0..5 {
-            let (first, second) = (run(seed, profile), run(seed, profile));
-            let (Ok(first), Ok(second)) = (first, second) else { continue };
-            assert_eq!(first, second, "{} {seed}", profile.name);
-        }
-    }
-}
-
-#[test]
 fn different_seeds_give_different_runs() {
-    let hash = |seed| run(seed, profile("small")).map(|report| report.trace_hash).ok();
-    assert_ne!(hash(1), hash(2));
+    assert_ne!(pass("small", 1).trace_hash, pass("small", 2).trace_hash);
 }
 
 #[test]
 fn tracing_does_not_change_a_run() {
     let plan = Plan::draw(3, profile("small").setup(3));
     let mut lines = 0;
-    let told = replay(&plan, |_| lines += 1);
-    assert_eq!(told, run_plan(&plan));
+    let traced = replay(&plan, |_| lines += 1);
+    assert_eq!(traced, run_plan(&plan));
     assert!(lines > 100);
 }
 
@@ -365,11 +355,27 @@ fn named_seeds() {
         // Operations held for an owner were batched with those of a shard that it had lost: it
         // refused them all, for ever.
         ("wilder", 910_000_203),
+        // Votes took longer to come than a candidate waited, so that no primary was ever elected.
+        ("applications", 1),
+        ("applications", 30),
+        // A node that did not serve every shard began a transaction.
+        ("applications", 170),
+        // A joining owner applied a write whose predecessor was lost, and was read before that
+        // arrived.
+        ("members", 1_225_000_215),
+        // A node trusted a clock reading from before a reboot, fell behind, and returned an expired
+        // key.
+        ("mixed", 1_225_001_058),
+        // The next fallback actor came from a counter on disk, which a restored backup rolled back.
+        ("mixed", 1_225_202_926),
+        // One refused or slow shard failed a whole batch of hints, at every retry.
+        ("mixed", 1_225_400_108),
+        // Checker bug: both owners of a shard lost their disks between two final reads, which were
+        // then compared.
+        ("mixed", 1_225_417_463),
     ];
     for (name, seed) in named {
-        if let Err(failure) = run(seed, profile(name)) {
-            fail(&failure);
-        }
+        pass(name, seed);
     }
 }
 
@@ -383,49 +389,4 @@ fn a_node_comes_back_after_thirty_days() {
             Err(violation) => fail(&Failure { profile: "away", plan, violation }),
         }
     }
-}
-
-/// Votes took longer to come than a candidate waited, so that no primary was ever elected.
-#[test]
-fn a_primary_is_elected_where_messages_are_slow() {
-    for seed in [1, 30] {
-        run(seed, profile("applications")).unwrap_or_else(|failure| fail(&failure));
-    }
-}
-
-#[test]
-fn a_node_that_does_not_serve_every_shard_begins_no_transaction() {
-    if let Err(failure) = run(170, profile("applications")) {
-        fail(&failure);
-    }
-}
-
-/// A joining owner applied a write whose predecessor was lost, and was read before that arrived.
-#[test]
-fn a_bootstrap_waits_for_what_its_writes_supersede() {
-    run(1_225_000_215, profile("members")).unwrap_or_else(|failure| fail(&failure));
-}
-
-/// A node trusted such a reading, fell behind, and returned an expired key.
-#[test]
-fn a_clock_reading_from_before_a_reboot_is_ignored() {
-    run(1_225_001_058, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
-}
-
-/// The next fallback actor came from a counter on disk, which a restored backup rolled back.
-#[test]
-fn a_restored_node_does_not_reuse_a_fallback_actor() {
-    run(1_225_202_926, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
-}
-
-/// One refused or slow shard failed a whole batch of hints, at every retry.
-#[test]
-fn hints_are_delivered_shard_by_shard() {
-    run(1_225_400_108, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
-}
-
-/// Both owners of a shard lost their disks between two final reads, which were then compared.
-#[test]
-fn final_reads_start_over_when_a_disk_is_lost() {
-    run(1_225_417_463, profile("mixed")).unwrap_or_else(|failure| fail(&failure));
 }
