@@ -33,7 +33,6 @@ impl Transfers {
 
     pub(super) fn turned(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
         let Some(process) = &world.machines[at].process else { return Ok(()) };
-        check_removals(world, process)?;
         let before = self.held.remove(&at).unwrap_or_default();
         let now = process.shard_summaries().into_iter();
         // A node that regains a shard is responsible for it once it has fetched it; until
@@ -53,6 +52,7 @@ impl Transfers {
         self.held.insert(at, now);
         let hash = process.view_hash();
         if self.views.get(&at).is_none_or(|(known, _)| *known != hash) {
+            check_removals(world, process)?;
             self.views.insert(at, (hash, process.roster().view));
         }
         Ok(())
