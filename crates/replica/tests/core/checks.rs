@@ -78,11 +78,13 @@ fn check_live(sim: &mut Sim, at: usize) -> CheckResult {
 pub fn live_by_history(ops: &BTreeMap<Dot, OwnedOp>, clock: &Clock, horizon: Millis) -> Live {
     let known: Vec<&OwnedOp> = ops.values().filter(|op| clock.contains(op.dot)).collect();
     let removed: BTreeSet<Dot> = known.iter().flat_map(|op| op.removed.iter().copied()).collect();
+    let is_clear = |op: &&OwnedOp| matches!(op.body, OwnedBody::Clear(_));
+    let clears: Vec<&OwnedOp> = known.iter().copied().filter(is_clear).collect();
     let mut live = Live::new();
     for op in &known {
         let OwnedBody::Insert { payload, expiry } = &op.body else { continue };
         let is_over = expiry.is_some_and(|expiry| expiry <= horizon);
-        if !removed.contains(&op.dot) && !is_over && !is_cleared(&known, op) {
+        if !removed.contains(&op.dot) && !is_over && !is_cleared(&clears, op) {
             live.entry(op.cell.clone()).or_default().insert(op.dot, payload.to_vec());
         }
     }
@@ -94,11 +96,11 @@ pub fn touches(cell: CellAddress<'_>, key: KeyAddress<'_>) -> bool {
     cell.key.keyspace == key.keyspace && (cell.key.key.is_empty() || cell.key.key == key.key)
 }
 
-fn is_cleared(known: &[&OwnedOp], op: &OwnedOp) -> bool {
+fn is_cleared(clears: &[&OwnedOp], op: &OwnedOp) -> bool {
     let is_clearable = op.cell.borrow().family().is_none_or(Family::is_clearable);
     let hits = |cell: CellAddress<'_>| touches(cell, op.cell.borrow().key);
     is_clearable
-        && known.iter().any(|clear| match &clear.body {
+        && clears.iter().any(|clear| match &clear.body {
             OwnedBody::Clear(covered) => hits(clear.cell.borrow()) && covered.contains(op.dot),
             _ => false,
         })
@@ -107,7 +109,7 @@ fn is_cleared(known: &[&OwnedOp], op: &OwnedOp) -> bool {
 /// I4: the gone dots are exactly those that an applied operation removed before they arrived.
 fn check_gone(sim: &mut Sim, at: usize) -> CheckResult {
     let clock = sim.nodes[at].replica.whole_clock();
-    let sealed = sim.nodes[at].replica.sealed().clone();
+    let sealed = sim.nodes[at].replica.sealed();
     let mut expected: BTreeMap<OwnedCellAddress, BTreeSet<Dot>> = BTreeMap::new();
     for op in sim.ops.values().filter(|op| clock.contains(op.dot)) {
         let is_awaited = |dot: &&Dot| !clock.contains(**dot) && !sealed.is_retired(dot.actor);
@@ -177,8 +179,9 @@ fn check_times(sim: &Sim) -> CheckResult {
 fn check_sealed(sim: &mut Sim) -> CheckResult {
     for at in sim.alive() {
         let replica = &sim.nodes[at].replica;
+        let clock = replica.whole_clock();
         for (actor, counters) in &sim.sealed {
-            let held = replica.whole_clock().get(*actor).cloned().unwrap_or_default();
+            let held = clock.get(*actor).cloned().unwrap_or_default();
             if !counters.covers(&held) {
                 return Err(format!("A2: node {at} has {held:?} of {actor}, sealed {counters:?}"));
             }

@@ -10,9 +10,12 @@ use crate::sim::Profile;
 /// The most seeds a mutation may survive.
 const SEEDS_MAX: u64 = 20_000;
 
+/// Seeds that catch the mutations that most seeds miss; tried first for speed.
+const LIKELY: [u64; 3] = [122, 223, 1_252];
+
 /// Returns the first seed that catches a mutation, and the violation.
 fn first_caught(mutation: Mutation, profile: Profile) -> Option<(u64, String)> {
-    (0..SEEDS_MAX).find_map(|seed| {
+    LIKELY.into_iter().chain(0..SEEDS_MAX).find_map(|seed| {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, profile, Some(mutation))));
         match outcome {
             Ok(Ok(())) => None,

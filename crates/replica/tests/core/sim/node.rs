@@ -72,7 +72,7 @@ impl Node {
             let dots = cell.live.iter().map(|v| (v.dot, v.payload.to_vec()));
             let dots: BTreeMap<_, _> = dots.collect();
             if !dots.is_empty() {
-                live.insert(address, dots);
+                live.insert(address.into(), dots);
             }
         });
         live
@@ -83,7 +83,7 @@ impl Node {
         let mut gone = BTreeMap::new();
         self.each_cell(|address, cell| {
             if !cell.gone.is_empty() {
-                gone.insert(address, cell.gone.clone());
+                gone.insert(address.into(), cell.gone.clone());
             }
         });
         gone
@@ -98,22 +98,19 @@ impl Node {
         replica::lose_version(&mut self.store, SHARD, cell.borrow(), dot);
     }
 
-    fn each_cell(&mut self, mut see: impl FnMut(OwnedCellAddress, &Cell<'_>)) {
-        let visit = &mut |address: cells::CellAddress<'_>, cell: &Cell<'_>| {
-            see(address.into(), cell);
-        };
-        self.replica.for_each_cell(&mut self.store, visit).unwrap();
+    fn each_cell(&mut self, mut visit: impl FnMut(cells::CellAddress<'_>, &Cell<'_>)) {
+        self.replica.for_each_cell(&mut self.store, &mut visit).unwrap();
     }
 
     /// The digest that the live versions add up to.
     pub fn digest(&mut self) -> u128 {
         let mut sum = 0u128;
-        for (cell, dots) in self.live() {
-            let hash = CellHash::new(cell.borrow());
-            for dot in dots.keys() {
-                sum = sum.wrapping_add(element_digest(hash, *dot));
+        self.each_cell(|address, cell| {
+            let hash = CellHash::new(address);
+            for version in cell.live.iter() {
+                sum = sum.wrapping_add(element_digest(hash, version.dot));
             }
-        }
+        });
         sum
     }
 }
