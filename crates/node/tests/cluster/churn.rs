@@ -53,8 +53,8 @@ fn membership_churn_loses_no_acknowledged_write() {
 /// Each mutation with a seed known to catch it, which is tried first.
 const MUTATIONS: [(Mutation, u64); Mutation::OF_MEMBERS.len()] = [
     (Mutation::DroppedEarly, 0),
-    (Mutation::LevelInOldOwnersOnly, 30),
-    (Mutation::ServedBeforeReady, 16),
+    (Mutation::LevelInOldOwnersOnly, 29),
+    (Mutation::ServedBeforeReady, 18),
     (Mutation::IdReused, 0),
     (Mutation::DetectorRemoves, 0),
 ];

@@ -282,7 +282,7 @@ impl Net {
         let request = self.ask_later(node, call);
         let end = self.now.plus(5_000);
         while !self.replies.contains_key(&request) && self.now < end {
-            self.step();
+            self.step(self.next_due());
         }
         self.replies.remove(&request).expect("every call is answered")
     }
@@ -448,8 +448,8 @@ impl Net {
 
     pub fn run(&mut self, span_ms: u64) {
         let end = self.now.plus(span_ms);
-        while self.next_due() <= end {
-            self.step();
+        while let Some(due) = Some(self.next_due()).filter(|due| *due <= end) {
+            self.step(due);
         }
         self.now = end;
     }
@@ -472,12 +472,11 @@ impl Net {
         wakes.chain(flight).min().expect("nodes always have a deadline").max(self.now)
     }
 
-    fn step(&mut self) {
-        self.now = self.next_due();
-        let arrived = self.flights.range(..=(self.now, u64::MAX));
-        let first = arrived.map(|(flight, (_, to, _))| (*flight, *to));
-        let first = first.filter(|(_, to)| !self.frozen.contains(to)).map(|(flight, _)| flight);
-        if let Some(flight) = first.min()
+    fn step(&mut self, now: Millis) {
+        self.now = now;
+        let mut arrived = self.flights.range(..=(self.now, u64::MAX));
+        let first = arrived.find(|(_, (_, to, _))| !self.frozen.contains(to));
+        if let Some((&flight, _)) = first
             && let Some((from, to, message)) = self.flights.remove(&flight)
         {
             if let Some(node) = self.nodes.get_mut(&to) {

@@ -290,20 +290,20 @@ fn seeds() -> u64 {
     std::env::var("STARLING_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(20)
 }
 
-/// Each mutation runs under the faults that expose it.
+/// Each mutation runs under the faults that expose it, first with a seed known to catch it.
 #[test]
 fn every_primary_mutation_is_caught() {
-    let rules: [(Mutation, &[Fault], f64); 4] = [
-        (Mutation::TermsIgnored, &[Fault::PresumedDead], 0.0),
-        (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.1),
-        (Mutation::VotesForgotten, &[Fault::Forgotten], 0.0),
-        (Mutation::LeaseTooLong, &[Fault::Mute], 0.0),
+    let rules: [(Mutation, &[Fault], f64, u64); 4] = [
+        (Mutation::TermsIgnored, &[Fault::PresumedDead], 0.0, 7),
+        (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.1, 2),
+        (Mutation::VotesForgotten, &[Fault::Forgotten], 0.0, 0),
+        (Mutation::LeaseTooLong, &[Fault::Mute], 0.0, 0),
     ];
-    for (mutation, faults, loss) in rules {
+    for (mutation, faults, loss, known) in rules {
         let is_caught = |seed: &u64| {
             !run_with_faults(&[3], *seed, (faults, loss, Some(mutation))).violations.is_empty()
         };
-        assert!((0..40).any(|seed| is_caught(&seed)), "{mutation:?}");
+        assert!([known].into_iter().chain(0..40).any(|seed| is_caught(&seed)), "{mutation:?}");
     }
 }
 

@@ -176,7 +176,10 @@ fn a_quorum_delete_reads_a_quorum(seed: u64, mutation: Option<Mutation>) -> Resu
 
 #[test]
 fn every_scenario_passes() {
-    for (mutation, scenario) in SCENARIOS {
+    // One scenario may serve several mutations in a row.
+    let mut scenarios = SCENARIOS.to_vec();
+    scenarios.dedup_by(|(_, one), (_, other)| std::ptr::fn_addr_eq(*one, *other));
+    for (mutation, scenario) in scenarios {
         for seed in 0..6 {
             if let Err(broken) = scenario(seed, None) {
                 panic!("seed {seed} of the scenario for {mutation:?}: {broken}");
