@@ -28,7 +28,7 @@ fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
 }
 
 /// Seeds that have caught most mutations; tried first for speed.
-const LIKELY: [u64; 15] = [0, 1, 3, 5, 7, 12, 22, 25, 34, 48, 61, 193, 235, 1639, 2821];
+const LIKELY: [u64; 15] = [0, 1, 3, 5, 7, 12, 25, 33, 34, 48, 61, 193, 235, 1639, 2821];
 
 fn check_caught(mutation: Mutation) {
     // With a budget in the environment, report how many seeds it really takes.
@@ -50,7 +50,7 @@ fn driver_mutations_are_caught() {
     Mutation::OF_DRIVERS.into_iter().for_each(check_caught);
     // Peers report which dots a node has used. If all were restored from backups of different ages,
     // only a new incarnation prevents reuse.
-    check_caught_in("echoes", Mutation::IncarnationKept, [306].into_iter().chain(0..2_000));
+    check_caught_in("echoes", Mutation::IncarnationKept, 306, 2_000);
 }
 
 /// The node's mutations, split to run in parallel.
@@ -76,12 +76,13 @@ const OF_MEMBERS: [(node::Mutation, u64); 3] = [
 #[test]
 fn membership_mutations_are_caught() {
     for (mutation, known) in OF_MEMBERS {
-        check_caught_in("members", Mutation::Node(mutation), std::iter::once(known).chain(0..200));
+        check_caught_in("members", Mutation::Node(mutation), known, 200);
     }
 }
 
-/// Checks that one of the given seeds of a profile catches a mutation.
-fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item = u64>) {
+/// Checks that a profile catches a mutation: with a seed known to, or one of the first `count`.
+fn check_caught_in(name: &str, mutation: Mutation, known: u64, count: u64) {
+    let mut seeds = std::iter::once(known).chain(0..count);
     let profile = Profile::named(name).expect("the profile exists");
     let draw = |seed| Plan::draw(seed, profile.setup(seed));
     let caught = seeds.find_map(|seed| noticed(draw(seed), mutation).map(|how| (seed, how)));
@@ -92,31 +93,31 @@ fn check_caught_in(name: &str, mutation: Mutation, mut seeds: impl Iterator<Item
 
 #[test]
 fn primary_mutations_are_caught() {
-    check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryBypassed), 28..400);
+    check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryBypassed), 28, 400);
 }
 
 #[test]
 fn application_level_mutations_are_caught() {
     use node::Mutation::{FencedLocally, PrimaryBypassed, WatermarkIgnored};
-    for mutation in [PrimaryBypassed, WatermarkIgnored, FencedLocally] {
-        check_caught_in("applications", Mutation::Node(mutation), 0..100);
+    for (mutation, known) in [(PrimaryBypassed, 14), (WatermarkIgnored, 4), (FencedLocally, 8)] {
+        check_caught_in("applications", Mutation::Node(mutation), known, 100);
     }
 }
 
 #[test]
 fn time_mutations_are_caught() {
     for mutation in node::Mutation::OF_TIME {
-        check_caught_in("clocks", Mutation::Node(mutation), 0..400);
+        check_caught_in("clocks", Mutation::Node(mutation), 0, 400);
     }
 }
 
 #[test]
 fn snapshot_sync_mutations_are_caught() {
     for mutation in node::Mutation::OF_ECHOES {
-        check_caught_in("echoes", Mutation::Node(mutation), 0..400);
+        check_caught_in("echoes", Mutation::Node(mutation), 11, 400);
     }
     for mutation in node::Mutation::OF_SNAPSHOT_SYNCS {
-        check_caught_in("behind", Mutation::Node(mutation), 0..400);
+        check_caught_in("behind", Mutation::Node(mutation), 186, 400);
     }
 }
 
