@@ -239,8 +239,8 @@ mod tests {
         const BYTES: usize = 32 << 10;
         let mut rows = ShardRows::new(true);
         for number in 0..GROUPS as u64 {
-            let key = number.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_be_bytes();
-            rows.insert(number << 40, group(&key));
+            let hash = number.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            rows.insert(hash, group(&hash.to_be_bytes()));
         }
         let mut calls = 1;
         while !rows.sort_some(&mut { BYTES }) {
