@@ -34,7 +34,7 @@ fn row(nodes: u32, shards: u16) -> Row {
     let for_node = config.clone();
     let before = MEMORY.current_usage();
     let (mut node, start_ms) = timed(|| open(for_node, MemoryStore::new(), START));
-    let memory = MEMORY.current_usage() - before;
+    let memory = MEMORY.current_usage().saturating_sub(before);
     let owned = node.shard_summaries().len();
 
     let mut out = Outbox::default();

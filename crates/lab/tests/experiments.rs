@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{PoisonError, RwLock};
 
 use lab::{EXPERIMENTS, Experiment, Section, Size, replace};
 
@@ -15,26 +14,14 @@ fn page() -> String {
     fs::read_to_string(docs().join("scale.md")).expect("the page exists")
 }
 
-/// Held exclusively by an experiment that measures the memory of the process.
-static PROCESS: RwLock<()> = RwLock::new(());
-
 fn run(name: &str) -> Section {
-    let _beside_others = PROCESS.read().unwrap_or_else(PoisonError::into_inner);
-    find(name)
-}
-
-fn find(name: &str) -> Section {
     Experiment::named(name).expect("the experiment exists").run(Size::Small)
 }
 
 /// Runs an experiment at a small size and checks its results.
 #[track_caller]
 fn check(name: &str) -> Section {
-    look_at(name, run(name))
-}
-
-#[track_caller]
-fn look_at(name: &str, section: Section) -> Section {
+    let section = run(name);
     let missed: Vec<_> = section.targets.iter().filter(|target| !target.is_met).collect();
     assert!(missed.is_empty(), "{name}: {missed:?}");
     let text = section.markdown();
@@ -75,8 +62,7 @@ fn exchange() {
 
 #[test]
 fn metadata() {
-    let _alone = PROCESS.write().unwrap_or_else(PoisonError::into_inner);
-    look_at("metadata", find("metadata"));
+    check("metadata");
 }
 
 #[test]
