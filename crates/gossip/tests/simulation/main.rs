@@ -11,6 +11,10 @@ mod liveness;
 mod membership;
 mod sim;
 
+// The server's allocator: these tests spend a fifth of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// How many seeds a property is tried with: a few by default, more when asked for.
 fn seeds(default: u64) -> std::ops::Range<u64> {
     0..asked_seeds().map_or(default, |asked| asked.min(default * 50))

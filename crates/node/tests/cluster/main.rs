@@ -36,3 +36,7 @@ mod types;
 mod verification;
 mod views;
 mod waits;
+
+// The server's allocator: these tests spend a fifth of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -12,3 +12,7 @@ mod models;
 mod mutations;
 mod recording;
 mod sim;
+
+// The server's allocator: these tests spend a fifth of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

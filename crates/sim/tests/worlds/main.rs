@@ -4,3 +4,7 @@
 
 mod mutations;
 mod seeds;
+
+// The server's allocator: these tests spend a fifth of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -13,3 +13,7 @@ mod identity;
 mod kill;
 mod preallocation;
 mod workload;
+
+// The server's allocator: these tests spend a fifth of their time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
