@@ -63,3 +63,11 @@ impl Client {
         self.call(&["SET", key, value]).is_ok_and(|reply| reply == Reply::Simple(b"OK".to_vec()))
     }
 }
+
+/// The text of a string, an error or a number; empty for any other reply.
+pub(crate) fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Integer(number) => number.to_string(),
+        reply => String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned(),
+    }
+}

@@ -42,32 +42,32 @@ impl Cluster {
 
     /// The same with more lines at the front of each configuration.
     pub(crate) fn start_with(lines: &str) -> Self {
-        let directory = TempDir::new().unwrap();
-        let addresses: Vec<[SocketAddr; 3]> = free_addresses();
-        let members: String = (1..)
-            .zip(&addresses)
-            .map(|(id, [redis, peers, http])| {
-                format!(
-                    "[[members]]\nid = {id}\ndatacenter = \"dc1\"\nrack = \"r{id}\"\n\
-                     redis = \"{redis}\"\npeers = \"{peers}\"\nhttp = \"{http}\"\n"
-                )
-            })
-            .collect();
-        let node = |(id, [redis, peers, http]): (u32, &[SocketAddr; 3])| {
-            let config = directory.path().join(format!("n{id}.toml"));
-            let data = directory.path().join(format!("n{id}"));
+        let mut cluster = Self { directory: TempDir::new().unwrap(), nodes: Vec::new() };
+        cluster.add(lines, &free_addresses());
+        cluster.start_all();
+        cluster
+    }
+
+    /// Configures more nodes, which list only each other as members.
+    fn add(&mut self, lines: &str, addresses: &[[SocketAddr; 3]]) {
+        let nodes = (self.nodes.len() + 1..).zip(addresses);
+        let member = |(id, [redis, peers, http]): (usize, &[SocketAddr; 3])| {
+            format!(
+                "[[members]]\nid = {id}\ndatacenter = \"dc1\"\nrack = \"r{id}\"\n\
+                 redis = \"{redis}\"\npeers = \"{peers}\"\nhttp = \"{http}\"\n"
+            )
+        };
+        let members: String = nodes.clone().map(member).collect();
+        for (id, &[redis, peers, http]) in nodes {
+            let data = self.directory.path().join(format!("n{id}"));
+            let config = data.with_extension("toml");
             let text = format!(
                 "{lines}\nnode_id = {id}\ncluster_secret = \"s\"\nexchange_interval_ms = 100\n\
                  data_directory = {data:?}\n{members}"
             );
             fs::write(&config, text).unwrap();
-            let (redis, peers, http) = (*redis, *peers, *http);
-            Node { redis, peers, http, config, child: None }
-        };
-        let nodes = (1..).zip(&addresses).map(node).collect();
-        let mut cluster = Self { directory, nodes };
-        cluster.start_all();
-        cluster
+            self.nodes.push(Node { redis, peers, http, config, child: None });
+        }
     }
 
     /// Adds lines at the front of each configuration; nodes read them when they start next.
@@ -131,25 +131,9 @@ impl Cluster {
 
     /// Starts a node that joins the cluster of node 1, with more arguments; returns its id.
     pub(crate) fn join(&mut self, lines: &str, args: &[&str]) -> usize {
-        let id = self.nodes.len() + 1;
-        let [redis, peers, http] = free_addresses()[0];
-        let config = self.directory.path().join(format!("n{id}.toml"));
-        let data = self.directory.path().join(format!("n{id}"));
-        let text = format!(
-            "{lines}\nnode_id = {id}\ncluster_secret = \"s\"\nexchange_interval_ms = 100\n\
-             data_directory = {data:?}\n[[members]]\nid = {id}\ndatacenter = \"dc1\"\n\
-             rack = \"r{id}\"\nredis = \"{redis}\"\npeers = \"{peers}\"\nhttp = \"{http}\"\n"
-        );
-        fs::write(&config, text).unwrap();
-        let log = fs::File::create(self.directory.path().join(format!("n{id}.log"))).unwrap();
-        let child = starling()
-            .args(["serve", "--join", &self.nodes[0].redis.to_string(), "--config"])
-            .arg(&config)
-            .args(args)
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn();
-        self.nodes.push(Node { redis, peers, http, config, child: Some(child.unwrap()) });
+        self.add(lines, &free_addresses()[..1]);
+        let (id, first) = (self.nodes.len(), self.nodes[0].redis.to_string());
+        self.start_node_with(id, &[&["--join", &first], args].concat());
         id
     }
 

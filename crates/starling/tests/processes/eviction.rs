@@ -58,7 +58,7 @@ fn an_expiry_is_notified_once_at_every_node() {
 #[test]
 fn keys_are_evicted_only_if_configured_and_are_counted() {
     let lone = Lone::start("redis_parameters = [\"maxmemory 100kb\"]");
-    let mut client = Client::connect(lone.address.parse().unwrap()).unwrap();
+    let mut client = lone.client();
     let value = "v".repeat(1_000);
     for number in 0..150 {
         assert!(client.set(&format!("stays:{number}"), &value));

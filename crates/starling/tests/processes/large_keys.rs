@@ -17,10 +17,6 @@ fn fill(client: &mut Client, count: usize, command: &str) {
     }
 }
 
-fn connect(node: &Lone) -> Client {
-    Client::connect(node.address.parse().unwrap()).unwrap()
-}
-
 #[test]
 fn a_command_over_a_limit_is_refused_and_changes_nothing() {
     let cluster = Cluster::start_with(LIMITS);
@@ -54,7 +50,7 @@ fn a_command_over_a_limit_is_refused_and_changes_nothing() {
 #[test]
 fn counters_are_counted_and_paged_without_reading_them_all() {
     let node = Lone::start(LIMITS);
-    let client = &mut connect(&node);
+    let client = &mut node.client();
     fill(client, 3_500, "'HINCRBY', 'h', i, 1");
     fill(client, 3_500, "'ZINCRBY', 'z', 1, i");
     fill(client, 3_000, "'HDEL', 'h', i");
@@ -68,7 +64,7 @@ fn counters_are_counted_and_paged_without_reading_them_all() {
 #[test]
 fn expired_elements_and_large_values_make_no_command_quadratic() {
     let node = Lone::start(LIMITS);
-    let client = &mut connect(&node);
+    let client = &mut node.client();
     for (key, add) in [("h", "'HINCRBY', 'h', i, 1"), ("s", "'SADD', 's', i")] {
         fill(client, 2_000, add);
         assert_eq!(ask(client, &format!("PEXPIRE {key} 1")), "1");
@@ -91,14 +87,14 @@ fn large_keys_are_deleted_and_stay_deleted() {
     for add in
         ["'SADD', 's', i", "'ZADD', 'z', i, i", "'HINCRBY', 'h', i, 1", "'ZINCRBY', 'c', 1, i"]
     {
-        fill(&mut connect(&node), 10_000, add);
+        fill(&mut node.client(), 10_000, add);
     }
     node.restart();
-    let client = &mut connect(&node);
+    let client = &mut node.client();
     assert_eq!(ask(client, "DEL s z h c"), "4");
     assert_eq!(ask(client, "ZADD z 1 new"), "1");
     node.restart();
-    let client = &mut connect(&node);
+    let client = &mut node.client();
     let replies = ["EXISTS s h c", "ZCOUNT z -inf +inf", "DBSIZE"].map(|one| ask(client, one));
     assert_eq!(replies, ["0", "1", "1"]);
 }
@@ -106,7 +102,7 @@ fn large_keys_are_deleted_and_stay_deleted() {
 #[test]
 fn a_node_answers_others_during_a_long_transaction() {
     let node = Lone::start("");
-    let (client, other) = (&mut connect(&node), &mut connect(&node));
+    let (client, other) = (&mut node.client(), &mut node.client());
     assert_eq!(ask(client, "CONFIG SET busy-reply-threshold 100"), "OK");
     fill(client, 50_000, "'RPUSH', 'l', i");
     assert_eq!(ask(client, "MULTI"), "OK");

@@ -6,12 +6,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Output, Stdio};
 
-use resp::Reply;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::client::Client;
+use crate::client::{Client, text};
 use crate::cluster::{TIMEOUT, starling};
 use crate::waiting::until;
 use crate::web::get;
@@ -99,10 +98,6 @@ fn free_port() -> u16 {
         let all = [0, 1000, 2000].into_iter().flat_map(|above| port + above..port + above + 4);
         all.clone().all(is_free).then_some(port)
     })
-}
-
-fn text(reply: &Reply) -> String {
-    String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
 }
 
 #[test]

@@ -6,7 +6,10 @@ use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
+use crate::client::Client;
 use crate::cluster::{free_addresses, starling};
+
+pub(crate) const PASSWORD: &str = "correct-horse";
 
 /// Killed when this is dropped.
 pub(crate) struct Lone {
@@ -32,9 +35,19 @@ impl Lone {
         let child = begin(&directory);
         Self { directory, address, http, child }
     }
-}
 
-impl Lone {
+    /// Starts a node that requires [`PASSWORD`], which is in the file `password` of the directory.
+    pub(crate) fn guarded(lines: &str) -> (TempDir, Self) {
+        let directory = TempDir::new().unwrap();
+        let path = directory.path().join("password");
+        fs::write(&path, format!("{PASSWORD}\n")).unwrap();
+        (directory, Self::start(&format!("password_file = {path:?}\n{lines}")))
+    }
+
+    pub(crate) fn client(&self) -> Client {
+        Client::connect(self.address.parse().unwrap()).unwrap()
+    }
+
     /// Kills and restarts the node.
     pub(crate) fn restart(&mut self) {
         self.child.kill().unwrap();

@@ -9,20 +9,9 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
-use crate::client::Client;
 use crate::cluster::{Cluster, free_addresses, starling};
-use crate::lone::Lone;
+use crate::lone::{Lone, PASSWORD};
 use crate::web::{ask, get};
-
-const PASSWORD: &str = "correct-horse";
-
-fn guarded(lines: &str) -> (TempDir, Lone) {
-    let directory = TempDir::new().unwrap();
-    let path = directory.path().join("password");
-    fs::write(&path, PASSWORD).unwrap();
-    let node = Lone::start(&format!("password_file = {path:?}\n{lines}"));
-    (directory, node)
-}
 
 fn socket(address: &str) -> TcpStream {
     let socket = TcpStream::connect(address).unwrap();
@@ -49,7 +38,7 @@ fn rest(mut socket: TcpStream) -> String {
 #[test]
 fn cross_site_requests_are_rejected() {
     let node = Lone::start("");
-    let mut client = Client::connect(node.address.parse().unwrap()).unwrap();
+    let mut client = node.client();
     assert!(client.set("k", "v"));
     for head in ["POST / HTTP/1.1\r\n", "GET / HTTP/1.1\r\nHost: 127.0.0.1\r\n"] {
         let mut page = socket(&node.address);
@@ -61,13 +50,13 @@ fn cross_site_requests_are_rejected() {
 
 #[test]
 fn idle_connections_block_no_client() {
-    let (_directory, node) = guarded("clients_count_max = 20\n");
+    let (_directory, node) = Lone::guarded("clients_count_max = 20\n");
     let http: SocketAddr = node.http.parse().unwrap();
     let held: Vec<TcpStream> = (0..1100)
         .map(|number| socket(if number < 30 { &node.address } else { &node.http }))
         .collect();
     assert_eq!(get(http, "/health/live").status, 200);
-    let mut client = Client::connect(node.address.parse().unwrap()).unwrap();
+    let mut client = node.client();
     let reply = client.call(&["AUTH", PASSWORD]).unwrap();
     assert!(!reply.is_error(), "{reply:?}");
     drop(held);
@@ -75,7 +64,7 @@ fn idle_connections_block_no_client() {
 
 #[test]
 fn unauthenticated_requests_have_small_limits() {
-    let (_directory, node) = guarded("");
+    let (_directory, node) = Lone::guarded("");
     let mut stranger = socket(&node.address);
     stranger.write_all(b"*2\r\n$3\r\nGET\r\n$60000000\r\n").unwrap();
     assert!(rest(stranger).contains("unauthenticated bulk length"));
@@ -83,7 +72,7 @@ fn unauthenticated_requests_have_small_limits() {
 
 #[test]
 fn only_public_routes_run_before_authentication() {
-    let (_directory, node) = guarded("");
+    let (_directory, node) = Lone::guarded("");
     let http: SocketAddr = node.http.parse().unwrap();
     // Their handlers would answer 400.
     for line in ["POST /v1/repairs?shards=x", "POST /v1/batch"] {
@@ -96,7 +85,7 @@ fn only_public_routes_run_before_authentication() {
 
 #[test]
 fn password_guessing_delays_others_only_briefly() {
-    let (_directory, node) = guarded("");
+    let (_directory, node) = Lone::guarded("");
     let guess = b"*2\r\n$4\r\nAUTH\r\n$5\r\nwrong\r\n";
     let guesses: Vec<TcpStream> = (0..300)
         .map(|_| {
@@ -105,7 +94,7 @@ fn password_guessing_delays_others_only_briefly() {
             socket
         })
         .collect();
-    let mut client = Client::connect(node.address.parse().unwrap()).unwrap();
+    let mut client = node.client();
     let reply = client.call(&["AUTH", PASSWORD]).unwrap();
     assert!(!reply.is_error(), "{reply:?}");
     drop(guesses);
@@ -113,7 +102,7 @@ fn password_guessing_delays_others_only_briefly() {
 
 #[test]
 fn a_node_with_a_password_and_no_secret_refuses_joins() {
-    let (_directory, node) = guarded("");
+    let (_directory, node) = Lone::guarded("");
     let directory = TempDir::new().unwrap();
     let [redis, http, peers] = free_addresses()[0].map(|address| address.to_string());
     let text = format!(

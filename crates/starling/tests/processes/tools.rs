@@ -2,7 +2,7 @@
 
 use resp::Reply;
 
-use crate::client::Client;
+use crate::client::{Client, text};
 use crate::cluster::{Cluster, TIMEOUT};
 use crate::lone::Lone;
 use crate::waiting::until;
@@ -12,8 +12,7 @@ fn say(client: &mut Client, line: &str) -> String {
     fn flat(reply: &Reply) -> String {
         match reply {
             Reply::Array(all) => all.iter().map(flat).collect::<Vec<_>>().join(" "),
-            Reply::Integer(number) => number.to_string(),
-            _ => String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned(),
+            other => text(other),
         }
     }
     let reply = client.call(&line.split(' ').collect::<Vec<_>>()).unwrap();
@@ -70,8 +69,7 @@ fn redis_insight_commands_work() {
 #[test]
 fn waiters_for_two_keys_are_served_in_order_and_named_in_the_slow_log() {
     let node = Lone::start("");
-    let connect = || Client::connect(node.address.parse().unwrap()).unwrap();
-    let (client, mut waiters) = (&mut connect(), [connect(), connect(), connect()]);
+    let (client, mut waiters) = (&mut node.client(), [node.client(), node.client(), node.client()]);
     say(client, "CONFIG SET slowlog-log-slower-than 0");
     for round in 0..10 {
         for (before, waiter) in waiters.iter_mut().enumerate() {

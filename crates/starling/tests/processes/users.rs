@@ -6,35 +6,11 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use resp::Reply;
-use tempfile::TempDir;
-
-use crate::client::Client;
+use crate::client::{Client, text};
 use crate::cluster::{Cluster, TIMEOUT, starling};
-use crate::lone::Lone;
+use crate::lone::{Lone, PASSWORD};
 use crate::waiting::until;
 use crate::web::ask;
-
-const PASSWORD: &str = "correct-horse";
-
-fn guarded() -> (TempDir, Lone) {
-    let directory = TempDir::new().unwrap();
-    let path = directory.path().join("password");
-    fs::write(&path, format!("{PASSWORD}\n")).unwrap();
-    let node = Lone::start(&format!("password_file = {path:?}\n"));
-    (directory, node)
-}
-
-fn connect(address: &str) -> Client {
-    Client::connect(address.parse().unwrap()).unwrap()
-}
-
-fn text(reply: &Reply) -> String {
-    match reply {
-        Reply::Integer(number) => number.to_string(),
-        reply => String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned(),
-    }
-}
 
 #[track_caller]
 fn check(client: &mut Client, line: &str, expected: &str) {
@@ -44,15 +20,15 @@ fn check(client: &mut Client, line: &str, expected: &str) {
 }
 
 fn admin(node: &Lone) -> Client {
-    let mut admin = connect(&node.address);
+    let mut admin = node.client();
     check(&mut admin, &format!("AUTH {PASSWORD}"), "OK");
     admin
 }
 
 #[test]
 fn every_protocol_requires_the_password() {
-    let (_directory, node) = guarded();
-    let mut client = connect(&node.address);
+    let (_directory, node) = Lone::guarded("");
+    let mut client = node.client();
     for line in [
         "GET k",
         "SET k v",
@@ -91,7 +67,7 @@ fn every_protocol_requires_the_password() {
     check(&mut client, "GET k", "NOAUTH ");
 
     // Everything that was sent behind a login waits for it, in order.
-    let mut client = connect(&node.address);
+    let mut client = node.client();
     let auth = ["AUTH", "default", PASSWORD];
     [&auth[..], &["GET", "k"], &["PING"]].iter().for_each(|args| client.send(args).unwrap());
     let replies: Vec<String> = (0..3).map(|_| text(&client.receive().unwrap())).collect();
@@ -100,14 +76,14 @@ fn every_protocol_requires_the_password() {
 
 #[test]
 fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
-    let (_directory, node) = guarded();
+    let (_directory, node) = Lone::guarded("");
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER u on >p ~q +blpop +subscribe &news", "OK");
-    let mut listener = connect(&node.address);
+    let mut listener = node.client();
     check(&mut listener, "AUTH u p", "OK");
     check(&mut listener, "SUBSCRIBE other", "NOPERM No permissions to access a channel");
     listener.call(&["SUBSCRIBE", "news"]).unwrap();
-    let mut waiter = connect(&node.address);
+    let mut waiter = node.client();
     check(&mut waiter, "AUTH u p", "OK");
     check(&mut waiter, "BLPOP other 0", "NOPERM No permissions to access a key");
     waiter.send(&["BLPOP", "q", "0"]).unwrap();
@@ -129,7 +105,7 @@ fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
 
 #[test]
 fn rules_hold_over_redis_and_http_and_through_restarts() {
-    let (_directory, mut node) = guarded();
+    let (_directory, mut node) = Lone::guarded("");
     let mut admin = admin(&node);
     check(
         &mut admin,
@@ -146,7 +122,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     check(&mut admin, "SET news:1 hello", "OK");
     check(&mut admin, "SET secret hidden", "OK");
 
-    let mut reader = connect(&node.address);
+    let mut reader = node.client();
     check(&mut reader, "AUTH reader peek", "OK");
     check(&mut reader, "GET news:1", "hello");
     for (line, expected) in [
@@ -164,7 +140,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     check(&mut reader, "GET secret", "NOPERM ");
     check(&mut reader, "EXEC", "EXECABORT ");
 
-    let mut writer = connect(&node.address);
+    let mut writer = node.client();
     check(&mut writer, "AUTH writer poke", "OK");
     check(&mut writer, "SET news:1 again", "OK");
     check(&mut writer, "SET news:1 x GET", "NOPERM No permissions to access a key");
@@ -192,7 +168,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     }
 
     node.restart();
-    let mut reader = connect(&node.address);
+    let mut reader = node.client();
     check(&mut reader, "AUTH reader peek", "OK");
     check(&mut reader, "GET secret", "NOPERM ");
     for hidden in [PASSWORD, "peek", "poke"] {
@@ -257,7 +233,7 @@ fn an_acl_change_applies_to_all_nodes_and_open_connections() {
 
 #[test]
 fn the_cli_authenticates() {
-    let (directory, node) = guarded();
+    let (directory, node) = Lone::guarded("");
     let password = directory.path().join("password");
     let run = |words: &[&str], file: Option<&Path>| {
         let mut command = starling();
@@ -273,11 +249,11 @@ fn the_cli_authenticates() {
 
 #[test]
 fn restricted_users_cannot_administer_or_read_through_writes() {
-    let (_directory, node) = guarded();
+    let (_directory, node) = Lone::guarded("");
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER shop on >p ~shop:* %W~drop:* +@all -@dangerous db=0", "OK");
     check(&mut admin, "RPUSH drop:list hidden", "1");
-    let mut shop = connect(&node.address);
+    let mut shop = node.client();
     check(&mut shop, "AUTH shop p", "OK");
     for line in ["STARLING NODE LEAVE 1", "STARLING KEYSPACE db0 READ one", "WATCH other"] {
         check(&mut shop, line, "NOPERM ");
@@ -308,7 +284,7 @@ fn restricted_users_cannot_administer_or_read_through_writes() {
 
 #[test]
 fn passwords_reach_neither_the_slow_log_nor_monitors_nor_other_accounts() {
-    let (_directory, node) = guarded();
+    let (_directory, node) = Lone::guarded("");
     let (mut monitor, mut admin) = (admin(&node), admin(&node));
     check(&mut admin, "CONFIG SET slowlog-log-slower-than 0", "OK");
     check(&mut monitor, "MONITOR", "OK");
