@@ -6,6 +6,8 @@
 mod opinions;
 mod traffic;
 
+use std::collections::BTreeMap;
+
 use gossip::{
     Body, ClusterHash, Config, Event, Generation, Gossip, Heartbeat, Identity, Incarnation,
     Liveness, Message, Millis, NodeId, Outbox, Output,
@@ -13,8 +15,6 @@ use gossip::{
 
 pub(crate) use opinions::Opinions;
 pub(crate) use traffic::Traffic;
-
-use crate::wheel::Wheel;
 
 const CLUSTER: ClusterHash = ClusterHash(7);
 const START_MS: u64 = 1_000_000;
@@ -33,7 +33,7 @@ struct SimNode {
     inbox: Vec<Message>,
     /// Extra latency for all its messages.
     slow_ms: u64,
-    /// Its earliest wake-up in the timer wheel.
+    /// Its earliest wake-up on the agenda.
     wakes_at: u64,
 }
 
@@ -49,7 +49,8 @@ pub(crate) struct Cluster {
     pub(crate) rng: fastrand::Rng,
     pub(crate) lost_percent: f64,
     nodes: Vec<SimNode>,
-    wheel: Wheel<Due>,
+    /// Events by the millisecond: one entry for each would cost more than the nodes do.
+    agenda: BTreeMap<u64, Vec<Due>>,
     pub(crate) opinions: Opinions,
     pub(crate) traffic: Traffic,
     /// The watched writer, and when each other node learned of its change.
@@ -65,7 +66,7 @@ impl Cluster {
             rng: fastrand::Rng::with_seed(seed),
             lost_percent: 0.0,
             nodes: Vec::with_capacity(count),
-            wheel: Wheel::new(START_MS),
+            agenda: BTreeMap::new(),
             opinions: Opinions::new(count),
             traffic: Traffic::default(),
             watched: None,
@@ -142,11 +143,7 @@ impl Cluster {
     }
 
     fn pass_millisecond(&mut self) {
-        loop {
-            let dues = self.wheel.take();
-            if dues.is_empty() {
-                break;
-            }
+        while let Some(dues) = self.agenda.remove(&self.now) {
             for due in dues {
                 match due {
                     Due::Wake(at) => self.wake(at),
@@ -154,7 +151,6 @@ impl Cluster {
                 }
             }
         }
-        self.wheel.turn();
         self.now += 1;
     }
 
@@ -197,7 +193,7 @@ impl Cluster {
         let wanted = sim_node.gossip.next_deadline().0.max(sim_node.asleep_until).max(self.now);
         if wanted < sim_node.wakes_at {
             sim_node.wakes_at = wanted;
-            self.wheel.put(wanted, Due::Wake(at));
+            self.agenda.entry(wanted).or_default().push(Due::Wake(at));
         }
     }
 
@@ -235,8 +231,7 @@ impl Cluster {
         }
         let slow = self.nodes[from].slow_ms + self.nodes[to].slow_ms;
         let at = self.now + self.rng.u64(DELAY_MS) + slow;
-        assert!(self.wheel.reaches(at), "the delay is in range");
-        self.wheel.put(at, Due::Arrive(to, Box::new(message)));
+        self.agenda.entry(at).or_default().push(Due::Arrive(to, Box::new(message)));
     }
 
     /// Lets a node write, and watches which nodes learn of it.

@@ -16,7 +16,6 @@ mod metadata;
 mod page;
 mod placement;
 mod section;
-mod wheel;
 
 pub use page::replace;
 pub use section::{Section, Target};
