@@ -45,6 +45,6 @@ pub use page::{Page, page};
 pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
 pub use profile::Profile;
-pub use run::{Failure, Report, Violation, measure, replay, run, run_plan};
+pub use run::{Report, Violation, measure, replay, run_plan};
 pub use setup::{Delay, Noise, Setup};
 pub use shrink::shrink;

@@ -5,7 +5,6 @@ use std::fmt;
 use crate::check;
 use crate::measures::Measures;
 use crate::plan::Plan;
-use crate::profile::Profile;
 use crate::trace::Trace;
 use crate::world::{START, World};
 
@@ -39,47 +38,11 @@ pub struct Report {
     pub trace_hash: u64,
 }
 
-/// A seed that failed, and everything that is needed to see it again.
-#[derive(Clone, Debug)]
-pub struct Failure {
-    /// The profile's name.
-    pub profile: &'static str,
-    /// The plan that failed.
-    pub plan: Plan,
-    /// What was broken.
-    pub violation: Violation,
-}
-
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (seconds, millis) = (self.at_ms / 1000, self.at_ms % 1000);
         write!(f, "{}: {} (at {seconds}.{millis:03} s)", self.checker, self.text)
     }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { profile, plan, violation } = self;
-        let (commands, faults) = (plan.ask_count(), plan.fault_count());
-        writeln!(f, "{violation}")?;
-        writeln!(f, "  seed {} of `{profile}`; {commands} commands, {faults} faults", plan.seed)?;
-        write!(
-            f,
-            "  replay: STARLING_PROFILE={profile} STARLING_SEED={} cargo test -p sim seed -- \
-             --nocapture",
-            plan.seed
-        )
-    }
-}
-
-/// Runs one seed of a profile.
-///
-/// # Errors
-/// The first violation, and how to reproduce it.
-pub fn run(seed: u64, profile: Profile) -> Result<Report, Box<Failure>> {
-    let plan = Plan::draw(seed, profile.setup(seed));
-    run_plan(&plan)
-        .map_err(|violation| Box::new(Failure { profile: profile.name, plan, violation }))
 }
 
 /// Executes a plan.

@@ -4,7 +4,7 @@
 //! to replay it; add `STARLING_TRACE=1` for every event. `STARLING_FIRST_SEED` sets the first seed
 //! (default 0).
 
-use sim::{Failure, Plan, Profile, Report, replay, run, run_plan, shrink};
+use sim::{Plan, Profile, Report, Violation, replay, run_plan, shrink};
 
 /// How many seeds of each profile are run twice, to check that the runs are the same.
 const REPEATED_SEEDS: u64 = 5;
@@ -18,8 +18,8 @@ fn profile(name: &str) -> Profile {
 }
 
 /// Shrinks a failure, prints it and panics.
-fn fail(failure: &Failure) -> ! {
-    let (plan, violation) = shrink(&failure.plan, &failure.violation, 300);
+fn fail(name: &str, failed: &Plan, found: &Violation) -> ! {
+    let (plan, violation) = shrink(failed, found, 300);
     println!("shrunk to {} commands and {} faults:", plan.ask_count(), plan.fault_count());
     let mut lines = Vec::new();
     let outcome = replay(&plan, |line| lines.push(line.to_owned()));
@@ -27,11 +27,13 @@ fn fail(failure: &Failure) -> ! {
     assert_eq!(outcome.err(), Some(violation), "a smaller plan fails as it did before");
     let skipped = if number("STARLING_TRACE").is_some() { 0 } else { lines.len().max(60) - 60 };
     lines.iter().skip(skipped).for_each(|line| println!("{line}"));
-    panic!("{failure}");
+    let replay = format!("STARLING_PROFILE={name} STARLING_SEED={}", failed.seed);
+    panic!("{found}\n  replay: {replay} cargo test -p sim seed -- --nocapture");
 }
 
 fn pass(name: &str, seed: u64) -> Report {
-    run(seed, profile(name)).unwrap_or_else(|failure| fail(&failure))
+    let plan = Plan::draw(seed, profile(name).setup(seed));
+    run_plan(&plan).unwrap_or_else(|violation| fail(name, &plan, &violation))
 }
 
 fn check(name: &str, count: u64, promised_percent: usize) {
@@ -386,7 +388,7 @@ fn a_node_comes_back_after_thirty_days() {
         let plan = Plan::away(seed);
         match run_plan(&plan) {
             Ok(report) => assert!(report.promised_count * 3 > report.attempted_count),
-            Err(violation) => fail(&Failure { profile: "away", plan, violation }),
+            Err(violation) => fail("away", &plan, &violation),
         }
     }
 }
