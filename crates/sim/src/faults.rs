@@ -178,8 +178,8 @@ impl Fault {
                 nodes.iter().for_each(|node| world.machines[*node].clock.jump(by_ms));
             }
             Self::Wipe { node, ref is_under_way, .. } => {
-                if may_wipe(world, node) {
-                    is_under_way.set(true);
+                is_under_way.set(may_wipe(world, node));
+                if is_under_way.get() {
                     world.keep_down(node, Crash::Process);
                     world.machines[node].wipe();
                     world.record_data_loss(node);
@@ -294,4 +294,23 @@ fn links_out_of(nodes: &[usize], setup: &Setup) -> Vec<(usize, usize)> {
 
 fn both_ways(ways: Vec<(usize, usize)>) -> Vec<(usize, usize)> {
     ways.into_iter().flat_map(|(from, to)| [(from, to), (to, from)]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::trace::Trace;
+
+    /// Shrinking runs the same faults again, after a run that stopped in the middle of them.
+    #[test]
+    fn a_skipped_wipe_does_not_end_the_wipe_of_an_earlier_run() {
+        let setup = Setup { datacenters: vec![1], ..Setup::default() };
+        let wipe = Fault::Wipe { node: 0, span_ms: 1, is_under_way: Cell::new(false) };
+        wipe.inject(&mut World::start(1, &setup, Trace::new(None)));
+        let mut world = World::start(1, &setup, Trace::new(None));
+        world.machines[0].clock.jump(1);
+        wipe.inject(&mut world);
+        wipe.end(&mut world);
+        assert_eq!(world.data_loss_count, 0);
+    }
 }
