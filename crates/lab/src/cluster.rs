@@ -6,6 +6,8 @@
 mod opinions;
 mod traffic;
 
+use std::collections::BTreeMap;
+
 use causality::NodeId;
 use gossip::{
     Body, ClusterHash, Config, Event, Generation, Gossip, Heartbeat, Identity, Incarnation,
@@ -15,24 +17,11 @@ use gossip::{
 pub(crate) use opinions::Opinions;
 pub(crate) use traffic::Traffic;
 
-use crate::wheel::Wheel;
-
 const CLUSTER: ClusterHash = ClusterHash(7);
 const START_MS: u64 = 1_000_000;
 
-/// What the network does to messages.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Links {
-    pub(crate) least_ms: u64,
-    pub(crate) most_ms: u64,
-    pub(crate) lost_percent: f64,
-}
-
-impl Default for Links {
-    fn default() -> Self {
-        Self { least_ms: 1, most_ms: 20, lost_percent: 0.0 }
-    }
-}
+/// How long a message takes.
+const DELAY_MS: std::ops::RangeInclusive<u64> = 1..=20;
 
 /// One node.
 #[derive(Debug)]
@@ -45,7 +34,7 @@ struct SimNode {
     inbox: Vec<Message>,
     /// Extra latency for all its messages.
     slow_ms: u64,
-    /// Its earliest wake-up in the timer wheel.
+    /// Its earliest wake-up on the agenda.
     wakes_at: u64,
 }
 
@@ -59,9 +48,10 @@ enum Due {
 pub(crate) struct Cluster {
     now: u64,
     pub(crate) rng: fastrand::Rng,
-    pub(crate) links: Links,
+    pub(crate) lost_percent: f64,
     nodes: Vec<SimNode>,
-    wheel: Wheel<Due>,
+    /// Events by the millisecond: one entry for each would cost more than the nodes do.
+    agenda: BTreeMap<u64, Vec<Due>>,
     pub(crate) opinions: Opinions,
     pub(crate) traffic: Traffic,
     /// The watched writer, and when each other node learned of its change.
@@ -75,9 +65,9 @@ impl Cluster {
         let mut cluster = Self {
             now: START_MS,
             rng: fastrand::Rng::with_seed(seed),
-            links: Links::default(),
+            lost_percent: 0.0,
             nodes: Vec::with_capacity(count),
-            wheel: Wheel::new(START_MS),
+            agenda: BTreeMap::new(),
             opinions: Opinions::new(count),
             traffic: Traffic::default(),
             watched: None,
@@ -154,11 +144,7 @@ impl Cluster {
     }
 
     fn pass_millisecond(&mut self) {
-        loop {
-            let dues = self.wheel.take();
-            if dues.is_empty() {
-                break;
-            }
+        while let Some(dues) = self.agenda.remove(&self.now) {
             for due in dues {
                 match due {
                     Due::Wake(at) => self.wake(at),
@@ -166,7 +152,6 @@ impl Cluster {
                 }
             }
         }
-        self.wheel.turn();
         self.now += 1;
     }
 
@@ -181,10 +166,10 @@ impl Cluster {
             let inbox = std::mem::take(&mut sim_node.inbox);
             // As a driver does: deadlines are looked at before sockets are.
             if sim_node.gossip.next_deadline().0 <= now {
-                self.give(at, Event::Woken);
+                self.handle(at, Event::Woken);
             }
             for message in inbox {
-                self.give(at, Event::Received(message));
+                self.handle(at, Event::Received(message));
             }
         }
         self.schedule(at);
@@ -200,7 +185,7 @@ impl Cluster {
             sim_node.inbox.push(message);
             return;
         }
-        self.give(at, Event::Received(message));
+        self.handle(at, Event::Received(message));
         self.schedule(at);
     }
 
@@ -209,11 +194,11 @@ impl Cluster {
         let wanted = sim_node.gossip.next_deadline().0.max(sim_node.asleep_until).max(self.now);
         if wanted < sim_node.wakes_at {
             sim_node.wakes_at = wanted;
-            self.wheel.put(wanted, Due::Wake(at));
+            self.agenda.entry(wanted).or_default().push(Due::Wake(at));
         }
     }
 
-    fn give(&mut self, at: usize, event: Event) {
+    fn handle(&mut self, at: usize, event: Event) {
         let mut outbox = std::mem::take(&mut self.outbox);
         self.nodes[at].gossip.handle(Millis(self.now), event, &mut outbox);
         for output in outbox.drain(..) {
@@ -241,13 +226,12 @@ impl Cluster {
 
     fn send(&mut self, from: usize, to: usize, message: Message) {
         let message = self.traffic.sent(message);
-        if self.rng.f64() * 100.0 < self.links.lost_percent {
+        if self.rng.f64() * 100.0 < self.lost_percent {
             return;
         }
         let slow = self.nodes[from].slow_ms + self.nodes[to].slow_ms;
-        let at = self.now + self.rng.u64(self.links.least_ms..=self.links.most_ms) + slow;
-        assert!(self.wheel.reaches(at), "the delay is in range");
-        self.wheel.put(at, Due::Arrive(to, Box::new(message)));
+        let at = self.now + self.rng.u64(DELAY_MS) + slow;
+        self.agenda.entry(at).or_default().push(Due::Arrive(to, Box::new(message)));
     }
 
     /// Lets a node write, and watches which nodes learn of it.
@@ -316,9 +300,9 @@ fn identity(at: usize) -> Identity {
 mod tests {
     use super::*;
 
-    fn flight() -> (u64, u64, Vec<u64>) {
+    fn run() -> (u64, u64, Vec<u64>) {
         let mut cluster = Cluster::warm(5, 40, &defaults());
-        cluster.links.lost_percent = 5.0;
+        cluster.lost_percent = 5.0;
         cluster.run(5_000);
         cluster.write(3, b"new");
         cluster.run(20_000);
@@ -327,8 +311,8 @@ mod tests {
 
     #[test]
     fn gossip_is_deterministic_and_reaches_all_nodes() {
-        let first = flight();
-        assert_eq!(first, flight());
+        let first = run();
+        assert_eq!(first, run());
         assert_eq!(first.2.len(), 39);
     }
 
@@ -339,12 +323,12 @@ mod tests {
         cluster.kill(7);
         cluster.slow_down(8, 200);
         cluster.run(30_000);
-        assert!(cluster.opinions.is_down_for_all(7, cluster.up_count()));
-        assert_eq!(cluster.opinions.declared_down().iter().filter(|(_, at)| *at != 7).count(), 0);
+        assert!(cluster.opinions.is_down_for(7, cluster.up_count()));
+        assert_eq!(cluster.opinions.declared_down.iter().filter(|(_, at)| *at != 7).count(), 0);
         cluster.pause(9, 30_000);
         cluster.run(29_000);
-        assert!(cluster.opinions.is_down_for_all(9, cluster.up_count() - 1));
+        assert!(cluster.opinions.is_down_for(9, cluster.up_count() - 1));
         cluster.run(20_000);
-        assert!(!cluster.opinions.is_down_for_any(9));
+        assert!(!cluster.opinions.is_down_for(9, 1));
     }
 }

@@ -11,7 +11,7 @@ use api::{Level, Outcome, SessionId, Staleness};
 use causality::Millis;
 use fastrand::Rng;
 
-use crate::actions::{self, Action, Kind, Place};
+use crate::actions::{self, Action, Kind, Place, Seen};
 use crate::setup::Setup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +32,8 @@ pub(crate) struct Record {
     pub(crate) is_sloppy: bool,
     /// When and what was answered.
     pub(crate) answer: Option<(Millis, Outcome)>,
+    /// What a read has returned; `None` if it failed, or if its reply is malformed.
+    pub(crate) seen: Option<Seen>,
     /// The minimum number of owners that have it; 0 unless it was acknowledged.
     copies: u32,
     /// Nodes that have lost theirs since.
@@ -47,10 +49,10 @@ pub(crate) struct History {
     by_place: BTreeMap<Place, Vec<RecordId>>,
     keys: Vec<Place>,
     /// Items that a client tried to take out of a place.
-    taken: BTreeSet<(Place, u64)>,
+    removed: BTreeSet<(Place, u64)>,
     clears: BTreeMap<Place, Vec<RecordId>>,
     /// Items whose expiry a client tried to change, with those attempts.
-    ends: BTreeMap<u64, Vec<RecordId>>,
+    extensions: BTreeMap<u64, Vec<RecordId>>,
     now: Millis,
     /// Records before this one are on every owner, as far as they are on any.
     settled: usize,
@@ -133,9 +135,9 @@ impl History {
         self.by_place.entry(action.place()).or_default().push(id);
         match action {
             Action::Put { place: place @ Place::Key(..), .. } => self.keys.push(place),
-            Action::Remove { place, item } => drop(self.taken.insert((place, item))),
+            Action::Remove { place, item } => drop(self.removed.insert((place, item))),
             Action::Clear { place } => self.clears.entry(place).or_default().push(id),
-            Action::Extend { item, .. } => self.ends.entry(item).or_default().push(id),
+            Action::Extend { item, .. } => self.extensions.entry(item).or_default().push(id),
             _ => {}
         }
         self.records.push(Record {
@@ -147,6 +149,7 @@ impl History {
             asked: self.now,
             is_sloppy: false,
             answer: None,
+            seen: None,
             copies: 0,
             lost_by: Vec::new(),
             settled: Vec::new(),
@@ -175,6 +178,9 @@ impl History {
             }
             _ => setup.copies(record.levels.1),
         };
+        if record.action.is_read() {
+            record.seen = actions::seen(record.action.place(), &outcome);
+        }
         record.answer = Some((now, outcome));
     }
 
@@ -214,7 +220,7 @@ impl History {
         &self.records
     }
 
-    pub(crate) fn promised_count(&self) -> usize {
+    pub(crate) fn success_count(&self) -> usize {
         self.records.iter().filter(|record| record.succeeded_at().is_some()).count()
     }
 
@@ -227,11 +233,27 @@ impl History {
         self.by_place.get(&place).into_iter().flatten().map(|id| self.record(*id))
     }
 
+    /// Every insert into a place, with its item.
+    pub(crate) fn puts(&self, place: Place) -> impl Iterator<Item = (&Record, u64)> + '_ {
+        self.of(place).filter_map(|record| match record.action {
+            Action::Put { item, .. } => Some((record, item)),
+            _ => None,
+        })
+    }
+
+    /// Every write of a register, with its number.
+    pub(crate) fn writes(&self, place: Place) -> impl Iterator<Item = (&Record, u64)> + '_ {
+        self.of(place).filter_map(|record| match record.action {
+            Action::Write { number, .. } => Some((record, number)),
+            _ => None,
+        })
+    }
+
     /// Returns whether a client tried to remove an inserted item.
     pub(crate) fn may_be_removed(&self, put: &Record) -> bool {
         let Action::Put { place, item, .. } = put.action else { return false };
         // A clear that was sent earlier may still execute later.
-        self.taken.contains(&(place, item))
+        self.removed.contains(&(place, item))
             || self.clears_of(place).any(|clear| !clear.is_before(put))
     }
 
@@ -254,7 +276,7 @@ impl History {
 
     /// Every attempt to change an item's expiry.
     pub(crate) fn extensions(&self, item: u64) -> impl Iterator<Item = &Record> + '_ {
-        self.ends.get(&item).into_iter().flatten().map(|id| self.record(*id))
+        self.extensions.get(&item).into_iter().flatten().map(|id| self.record(*id))
     }
 
     /// The earliest and latest possible expiry of an item; `None` means never.
@@ -282,12 +304,7 @@ impl History {
 
     /// Some item that was put into a place.
     pub(crate) fn item_in(&self, place: Place, rng: &mut Rng) -> Option<u64> {
-        let item = |record: &Record| match record.action {
-            Action::Put { item, .. } => Some(item),
-            _ => None,
-        };
-        let items: Vec<u64> = self.of(place).filter_map(item).collect();
-        (!items.is_empty()).then(|| items[rng.usize(0..items.len())])
+        rng.choice(self.puts(place).map(|(_, item)| item).collect::<Vec<_>>())
     }
 
     /// One of the most recent single-item keys, at random.

@@ -5,8 +5,8 @@
 //! production nodes over the durable store on simulated disks, and checkers verify the replies to
 //! clients. A plan that fails can be shrunk, traced, and run again.
 //!
-//! To add a fault: one file in `faults/` and one line in its list. To add a checker: one file in
-//! `check/` and one line in its list.
+//! To add a fault: a variant in `faults.rs`. To add a checker: a file in `check/`, and its call in
+//! `check.rs`.
 
 mod actions;
 mod applications;
@@ -23,7 +23,6 @@ mod machine;
 mod measures;
 mod mutation;
 mod network;
-mod observed;
 mod operator;
 mod page;
 mod plan;
@@ -46,6 +45,6 @@ pub use page::{Page, page};
 pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
 pub use profile::Profile;
-pub use run::{Failure, Report, Violation, measure, replay, run, run_plan};
+pub use run::{Report, Violation, measure, replay, run_plan};
 pub use setup::{Delay, Noise, Setup};
 pub use shrink::shrink;

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 
 use causality::{Clock as Known, Incarnation, NodeId};
 use fastrand::Rng;
-use node::{Admission, Loss, MemberChange, ReplicaHealth};
+use node::{Admission, Event, Loss, MemberChange, ReplicaHealth};
 use placement::MemberState;
 use storage::Crash;
 use wire::Roster;
 
 use crate::clock::Clock;
 use crate::machine::{Machine, SimStore};
-use crate::world::{Due, RESTART_MS, START, World};
+use crate::world::{Due, START, World};
 
 /// The delay before a refused change is retried.
 const AGAIN_MS: u64 = 500;
@@ -44,44 +44,37 @@ pub(crate) struct Orders {
 
 impl World<'_> {
     /// Begins a change, if the world allows it now.
-    pub(crate) fn begin_change(&mut self, change: Change, rng: &mut Rng) -> Result<(), String> {
+    pub(crate) fn begin_change(&mut self, change: Change, rng: &mut Rng) {
         let mut present = self.present();
         present.retain(|at| !self.orders.dismissed.contains(&self.machines[*at].id));
-        let Some(at) = rng.choice(present.iter()).copied() else { return Ok(()) };
-        let left = self.count_beside(at);
+        let Some(at) = rng.choice(present.iter()).copied() else { return };
+        let is_spare = self.count_beside(at) >= usize::from(self.setup.replication);
+        let is_replaced = change == Change::Replace;
         match change {
-            Change::Join => {
-                let datacenter = self.datacenter(at);
-                self.admit(at, datacenter, None, rng.u64(..1 << 60))
-            }
-            Change::Leave if left >= usize::from(self.setup.replication) => {
+            Change::Join => self.admit(at, self.machines[at].datacenter, None, rng.u64(..1 << 60)),
+            Change::Leave if is_spare => {
                 let by = present[rng.usize(0..present.len())];
                 let id = self.machines[at].id;
                 if self.order(by, &MemberChange::Leave(id)).is_some() {
                     self.orders.dismissed.insert(id);
                 }
-                Ok(())
             }
-            Change::Replace | Change::Remove if self.may_lose(at) => {
-                let is_replaced = change == Change::Replace;
-                if !is_replaced && left < usize::from(self.setup.replication) {
-                    return Ok(());
-                }
+            Change::Replace | Change::Remove if self.may_lose(at) && (is_replaced || is_spare) => {
                 self.lose(at);
                 self.orders.lost = Some((at, is_replaced));
-                self.remove_lost_member()
+                self.remove_lost_member();
             }
-            _ => Ok(()),
+            _ => {}
         }
     }
 
     /// Removes or replaces the lost machine's member, retrying until a node accepts the change.
-    pub(crate) fn remove_lost_member(&mut self) -> Result<(), String> {
-        let Some((lost, is_replaced)) = self.orders.lost else { return Ok(()) };
+    pub(crate) fn remove_lost_member(&mut self) {
+        let Some((lost, is_replaced)) = self.orders.lost else { return };
         let (id, present) = (self.machines[lost].id, self.present());
         if self.is_forgotten(id) {
             self.orders.lost = None;
-            return Ok(());
+            return;
         }
         for by in present {
             let process = self.machines[by].process.as_ref();
@@ -92,17 +85,16 @@ impl World<'_> {
                 self.orders.dismissed.insert(id);
             } else if is_replaced && state != Some(MemberState::Joining) {
                 let seed = u64::from(id.0) << 40;
-                self.admit(by, self.datacenter(lost), Some(id), seed)?;
+                self.admit(by, self.machines[lost].datacenter, Some(id), seed);
             } else {
                 self.remove(by, id, Loss::Refused);
             }
             if self.orders.dismissed.contains(&id) {
                 self.orders.lost = None;
-                return Ok(());
+                return;
             }
         }
         self.after(AGAIN_MS, Due::RemoveLostMember);
-        Ok(())
     }
 
     /// Whether all nodes are up and none knows a member: those that admitted it lost their disks
@@ -139,34 +131,38 @@ impl World<'_> {
             if held.iter().flatten().any(|one| has_all(&one)) {
                 continue;
             }
-            let who = self.name(at);
-            self.trace.log(self.now, &who, || format!("is asked to accept shard {shard} as it is"));
-            let (out, is_accepted) = self.machines[at].accept(self.now, shard, self.setup);
+            self.log(at, || format!("is asked to accept shard {shard} as it is"));
+            let mut is_accepted = false;
+            let out = self.machines[at].turn(self.now, self.setup, |node, clock, out| {
+                is_accepted = node.accept_rows(clock, shard).is_ok();
+                out.is_checkpoint_due |= is_accepted;
+                node.handle(clock, Event::Woken, out);
+            });
             self.turned(at, out, true);
             if !is_accepted {
                 // The remaining rows are unreadable, so wipe the disk.
                 self.crash(at, Crash::Process);
-                self.machines[at].wipe();
-                self.record_data_loss(at);
-                self.after(RESTART_MS, Due::Restart(at));
+                self.replace_disk(at);
             }
         }
     }
 
     /// Force-removes a lost member, which may have had the only copy of data that others wait for.
     pub(crate) fn accept_losses(&mut self) {
-        let present = self.present();
-        let Some(by) = present.first() else { return };
-        let members = self.machines[*by].process.as_ref().map(|node| node.members());
-        let is_waited_for = |id: NodeId| {
-            let machine = self.machines.get(self.index(id));
-            machine.is_some_and(|machine| machine.is_lost)
-        };
-        let mut members = members.into_iter().flatten();
-        let lost = members.find(|member| !member.state.is_out() && is_waited_for(member.id));
-        if let Some(lost) = lost {
-            self.remove(*by, lost.id, Loss::Accepted);
+        if let Some(&by) = self.present().first()
+            && let Some(process) = &self.machines[by].process
+            && let Some(lost) = self.lost_member(process)
+        {
+            self.remove(by, lost, Loss::Accepted);
         }
+    }
+
+    /// A member that a node still counts on, though its machine is lost.
+    fn lost_member(&self, process: &node::Node<SimStore>) -> Option<NodeId> {
+        // An admitted node may not have started yet.
+        let is_lost = |id| self.machines.get(self.index(id)).is_some_and(|machine| machine.is_lost);
+        let members = process.members().into_iter().filter(|member| !member.state.is_out());
+        members.map(|member| member.id).find(|id| is_lost(*id))
     }
 
     /// Describes an unfinished membership change, if any.
@@ -199,10 +195,10 @@ impl World<'_> {
         None
     }
 
-    /// Returns whether a machine's node takes part, as far as it knows.
-    pub(crate) fn is_member(&self, at: usize) -> bool {
-        let process = self.machines[at].process.as_ref();
-        process.is_some_and(|process| !process.own_state().is_out())
+    /// The running nodes that take part, as far as they know.
+    pub(crate) fn members(&self) -> Vec<usize> {
+        let members = self.processes().filter(|process| !process.own_state().is_out());
+        members.map(|process| self.index(process.id())).collect()
     }
 
     /// Returns whether one of two nodes knows the other, so that they link.
@@ -216,15 +212,10 @@ impl World<'_> {
 
     /// The running members that are active.
     fn present(&self) -> Vec<usize> {
-        self.standing_at(MemberState::Active)
-    }
-
-    /// The running members that consider themselves in this state.
-    fn standing_at(&self, wanted: MemberState) -> Vec<usize> {
         let is_present = |at: &usize| {
             let machine = &self.machines[*at];
             let state = machine.process.as_ref().map(|node| node.own_state());
-            machine.paused == 0 && state == Some(wanted)
+            machine.paused == 0 && state == Some(MemberState::Active)
         };
         (0..self.machines.len()).filter(is_present).collect()
     }
@@ -236,7 +227,7 @@ impl World<'_> {
             *other != at
                 && !machine.is_lost
                 && !self.orders.dismissed.contains(&machine.id)
-                && self.datacenter(*other) == self.datacenter(at)
+                && machine.datacenter == self.machines[at].datacenter
         };
         (0..self.machines.len()).filter(is_beside).count()
     }
@@ -244,45 +235,29 @@ impl World<'_> {
     /// Allows losing one owner of three, and only after any earlier loss is repaired. Losing two
     /// could destroy acknowledged writes.
     fn may_lose(&self, at: usize) -> bool {
-        let mut present = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let is_missed = |process: &node::Node<SimStore>| {
-            process.members().iter().any(|member| {
-                // An admitted node may not have started yet.
-                let machine = self.machines.get(self.index(member.id));
-                let is_lost = machine.is_some_and(|machine| machine.is_lost);
-                is_lost && !member.state.is_out()
-            })
-        };
         self.setup.replication >= 3
             && self.orders.lost.is_none()
             && self.count_beside(at) + 1 >= usize::from(self.setup.replication)
-            && !present.any(is_missed)
+            && self.processes().all(|process| self.lost_member(process).is_none())
     }
 
     fn lose(&mut self, at: usize) {
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || "is lost permanently".into());
+        self.log(at, || "is lost permanently".into());
         self.machines[at].is_lost = true;
         self.crash(at, Crash::Power);
         self.record_data_loss(at);
     }
 
     /// Lets a node in, perhaps in the place of another, and starts its machine.
-    fn admit(
-        &mut self,
-        by: usize,
-        datacenter: usize,
-        replaces: Option<NodeId>,
-        seed: u64,
-    ) -> Result<(), String> {
+    fn admit(&mut self, by: usize, datacenter: usize, replaces: Option<NodeId>, seed: u64) {
         let number = u32::try_from(self.machines.len() + 1).unwrap_or(u32::MAX);
         let (id, place) = (NodeId(number), format!("dc{datacenter}"));
-        let Some(roster) = self.order(by, &admission(id, &place, replaces)) else { return Ok(()) };
+        let Some(roster) = self.order(by, &admission(id, &place, replaces)) else { return };
         self.orders.dismissed.extend(replaces);
         let clock = Clock::new(START, 0, 0);
-        let machine = Machine::admitted((id, place), roster, seed | u64::from(number), clock);
-        self.add_machine(machine, datacenter);
-        self.boot(self.machines.len() - 1)
+        let seed = seed | u64::from(number);
+        self.machines.push(Machine::new(id, datacenter, Some(roster), seed, clock));
+        self.boot(self.machines.len() - 1);
     }
 
     /// Orders a removal. A node that has only begun to join may be gone at once.
@@ -296,9 +271,12 @@ impl World<'_> {
     /// Submits a change to a node and returns its roster if accepted. A node that crashes meanwhile
     /// may still have stored the change.
     fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
-        let who = self.name(by);
-        let (out, answer) = self.machines[by].order(self.now, change, self.setup);
-        self.trace.log(self.now, &who, || match &answer {
+        let mut answer = None;
+        let out = self.machines[by].turn(self.now, self.setup, |node, clock, out| {
+            answer = Some(node.change_members(clock, change).map(|(_, roster)| roster));
+            node.handle(clock, Event::Woken, out);
+        });
+        self.log(by, || match &answer {
             Some(Ok(_)) => format!("is asked to {}", describe(change)),
             Some(Err(error)) => format!("refuses to {}: {error}", describe(change)),
             None => format!("crashes when asked to {}", describe(change)),

@@ -5,7 +5,6 @@ use std::fmt;
 use crate::check;
 use crate::measures::Measures;
 use crate::plan::Plan;
-use crate::profile::Profile;
 use crate::trace::Trace;
 use crate::world::{START, World};
 
@@ -39,17 +38,6 @@ pub struct Report {
     pub trace_hash: u64,
 }
 
-/// A seed that failed, and everything that is needed to see it again.
-#[derive(Clone, Debug)]
-pub struct Failure {
-    /// The profile's name.
-    pub profile: &'static str,
-    /// The plan that failed.
-    pub plan: Plan,
-    /// What was broken.
-    pub violation: Violation,
-}
-
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (seconds, millis) = (self.at_ms / 1000, self.at_ms % 1000);
@@ -57,43 +45,18 @@ impl fmt::Display for Violation {
     }
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { profile, plan, violation } = self;
-        let (commands, faults) = (plan.ask_count(), plan.fault_count());
-        writeln!(f, "{violation}")?;
-        writeln!(f, "  seed {} of `{profile}`; {commands} commands, {faults} faults", plan.seed)?;
-        write!(
-            f,
-            "  replay: STARLING_PROFILE={profile} STARLING_SEED={} cargo test -p sim seed -- \
-             --nocapture",
-            plan.seed
-        )
-    }
-}
-
-/// Runs one seed of a profile.
-///
-/// # Errors
-/// The first violation, and how to reproduce it.
-pub fn run(seed: u64, profile: Profile) -> Result<Report, Box<Failure>> {
-    let plan = Plan::draw(seed, profile.setup(seed));
-    run_plan(&plan)
-        .map_err(|violation| Box::new(Failure { profile: profile.name, plan, violation }))
-}
-
 /// Executes a plan.
 ///
 /// # Errors
 /// The first violation.
 pub fn run_plan(plan: &Plan) -> Result<Report, Violation> {
-    follow(plan, Trace::new(START, None), None)
+    execute(plan, Trace::new(None), None)
 }
 
 /// Executes a plan and measures it, even if it fails.
 pub fn measure(plan: &Plan) -> (Result<Report, Violation>, Measures) {
     let mut measures = Measures::default();
-    let outcome = follow(plan, Trace::new(START, None), Some(&mut measures));
+    let outcome = execute(plan, Trace::new(None), Some(&mut measures));
     (outcome, measures)
 }
 
@@ -102,52 +65,48 @@ pub fn measure(plan: &Plan) -> (Result<Report, Violation>, Measures) {
 /// # Errors
 /// The first violation.
 pub fn replay(plan: &Plan, lines: impl FnMut(&str)) -> Result<Report, Violation> {
-    follow(plan, Trace::new(START, Some(Box::new(lines))), None)
+    execute(plan, Trace::new(Some(Box::new(lines))), None)
 }
 
-fn follow(
+fn execute(
     plan: &Plan,
     trace: Trace<'_>,
     measures: Option<&mut Measures>,
 ) -> Result<Report, Violation> {
-    let setup = &plan.setup;
-    let stuck = |text| Violation { checker: "startup", at_ms: 0, text };
-    let mut world = World::start(plan.seed, setup, trace).map_err(stuck)?;
+    let mut world = World::start(plan.seed, &plan.setup, trace);
     if measures.is_some() {
         world.measure();
     }
-    let outcome = live(&mut world, plan);
+    let outcome = run_steps(&mut world, plan);
     if let (Some(measures), Some(meter)) = (measures, world.meter.take()) {
-        *measures = meter.finish(world.network.stats.lost);
+        *measures = meter.finish(world.network.lost_count);
     }
     outcome
 }
 
 /// The run from the first command to the last check.
-fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
+fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     let setup = &plan.setup;
     for step in &plan.steps {
-        let at = START.plus(step.at_ms);
-        let outcome = world.run_until(at).and_then(|()| world.act(step));
-        outcome.map_err(|text| world.violation("startup", text))?;
-        broken(world)?;
+        world.run_until(START.plus(step.at_ms));
+        world.act(step);
+        world.verdict()?;
     }
-    let outcome = world.run_until(START.plus(setup.duration_ms));
-    outcome.map_err(|text| world.violation("startup", text))?;
-    broken(world)?;
+    world.run_until(START.plus(setup.duration_ms));
+    world.verdict()?;
     world.collect_status();
-    let converged_after_ms = calm(world)?;
+    let converged_after_ms = heal(world)?;
     // Latent corruption can ruin a disk this late, once for each corrupted disk.
     while !world.check_end()? {
-        calm(world)?;
+        heal(world)?;
     }
     let (done_count, begun_count) = world.applications.counts();
     if setup.applications {
-        world.end_applications()?;
+        world.end_applications();
     }
-    broken(world)?;
+    world.verdict()?;
     Ok(Report {
-        promised_count: world.history.promised_count() + done_count,
+        promised_count: world.history.success_count() + done_count,
         attempted_count: world.history.records().len() + begun_count,
         event_count: world.event_count,
         span_ms: world.now.0 - START.0,
@@ -157,21 +116,15 @@ fn live(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     })
 }
 
-fn broken(world: &mut World<'_>) -> Result<(), Violation> {
-    world.violation.take().map_or(Ok(()), Err)
-}
-
 /// Ends all faults and waits until the nodes are equal.
-fn calm(world: &mut World<'_>) -> Result<u64, Violation> {
-    let outcome = world.end_all_faults();
-    outcome.map_err(|text| world.violation("startup", text))?;
+fn heal(world: &mut World<'_>) -> Result<u64, Violation> {
+    world.end_all_faults();
     let start = world.now;
     let timeout_ms = world.setup.timeout_ms;
     let mut left = None;
     while world.now.0 - start.0 < timeout_ms {
-        let outcome = world.run_for(250);
-        outcome.map_err(|text| world.violation("startup", text))?;
-        broken(world)?;
+        world.run_for(250);
+        world.verdict()?;
         // Pending calls must finish first.
         left = match world.is_asked() {
             true => Some("a command got no reply".into()),

@@ -6,21 +6,19 @@ use std::rc::Rc;
 use api::Outcome;
 use causality::{Millis, NodeId};
 use fastrand::Rng;
-use node::{Event, MemberConfig, Outbox, RequestId};
+use node::{Event, Node, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
-use crate::check::Checkers;
+use crate::check::{self, Checkers, Observed};
 use crate::clients::Open;
 use crate::clock::Clock;
 use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
-use crate::links::Believed;
-use crate::machine::{Machine, StartError};
+use crate::machine::{Machine, SimStore, StartError};
 use crate::measures::Meter;
-use crate::network::{Arrival, Link, Network};
-use crate::observed::Observed;
+use crate::network::{Arrival, Network};
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
 use crate::run::Violation;
@@ -34,14 +32,17 @@ pub(crate) const START: Millis = Millis(1_700_000_000_000);
 /// How long a process that died is down.
 pub(crate) const RESTART_MS: u64 = 300;
 
+/// The name of the violation when a process starts that must not, or fails to start.
+pub(crate) const STARTUP: &str = "startup";
+
 /// The interval between convergence checks.
 const SURVEY_MS: u64 = 1_000;
 
 /// A scheduled event.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) enum Due {
     /// A fault is over.
-    End(Rc<dyn Fault>),
+    End(Rc<Fault>),
     /// The ends of a link find out that it is broken.
     Notice(usize, usize),
     /// Two nodes try to connect.
@@ -63,7 +64,8 @@ pub(crate) struct World<'a> {
     pub(crate) network: Network,
     pub(crate) history: History,
     pub(crate) trace: Trace<'a>,
-    pub(crate) believed: Believed,
+    /// The links that a node believes to be up, as (node, peer).
+    pub(crate) believed: BTreeSet<(usize, usize)>,
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
     pub(crate) event_count: u64,
@@ -74,13 +76,11 @@ pub(crate) struct World<'a> {
     /// The nodes that have lost data.
     pub(crate) with_data_loss: BTreeSet<NodeId>,
     pub(crate) data_loss_count: usize,
-    datacenters: Vec<usize>,
-    checkers: Checkers,
+    /// `None` while they are at work, and during the final reads.
+    checkers: Option<Checkers>,
     pub(crate) orders: Orders,
     pub(crate) open: BTreeMap<RequestId, Open>,
-    pub(crate) busy: BTreeSet<u32>,
     wakes: BTreeSet<(Millis, usize)>,
-    wake_of: Vec<Option<Millis>>,
     agenda: BTreeMap<(Millis, u64), Due>,
     agenda_count: u64,
     pub(crate) checked: Option<Outcome>,
@@ -89,26 +89,23 @@ pub(crate) struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    pub(crate) fn start(seed: u64, setup: &'a Setup, trace: Trace<'a>) -> Result<Self, String> {
+    pub(crate) fn start(seed: u64, setup: &'a Setup, trace: Trace<'a>) -> Self {
         let mut rng = Rng::with_seed(seed.rotate_left(32) ^ 0x0301_d0f7_4e00_0000);
-        let (members, datacenters) = members(setup);
-        let machines = members.iter().map(|member| {
+        let machines = setup.founders().map(|(id, datacenter)| {
             let skew = i64::try_from(setup.skew_ms).unwrap_or(i64::MAX) / 2;
             let drift = i64::from(setup.drift_ppm);
             let clock = Clock::new(START, rng.i64(-skew..=skew), rng.i64(-drift..=drift));
-            let name = (member.id, member.datacenter.clone());
-            Machine::new(name, members.clone(), rng.u64(..), clock)
+            Machine::new(id, datacenter, None, rng.u64(..), clock)
         });
         let machines: Vec<Machine> = machines.collect();
         let mut world = Self {
             setup,
             now: START,
             network: Network::new(rng.u64(..), setup.noise),
-            wake_of: vec![None; machines.len()],
             machines,
             history: History::default(),
             trace,
-            believed: Believed::new(),
+            believed: BTreeSet::new(),
             sessions: Sessions::default(),
             applications: Applications::default(),
             event_count: 0,
@@ -116,11 +113,9 @@ impl<'a> World<'a> {
             violation: None,
             with_data_loss: BTreeSet::new(),
             data_loss_count: 0,
-            datacenters,
-            checkers: Checkers::new(),
+            checkers: Some(Checkers::default()),
             orders: Orders::default(),
             open: BTreeMap::new(),
-            busy: BTreeSet::new(),
             wakes: BTreeSet::new(),
             agenda: BTreeMap::new(),
             agenda_count: 0,
@@ -128,81 +123,81 @@ impl<'a> World<'a> {
             equal_since: None,
         };
         for at in 0..world.machines.len() {
-            world.boot(at)?;
+            world.boot(at);
         }
         world.after(SURVEY_MS, Due::Survey);
-        Ok(world)
+        world
     }
 
     /// Advances time, stopping events at the first violation.
-    pub(crate) fn run_for(&mut self, span_ms: u64) -> Result<(), String> {
-        self.run_until(self.now.plus(span_ms))
+    pub(crate) fn run_for(&mut self, span_ms: u64) {
+        self.run_until(self.now.plus(span_ms));
     }
 
-    pub(crate) fn run_until(&mut self, end: Millis) -> Result<(), String> {
+    pub(crate) fn run_until(&mut self, end: Millis) {
         while self.violation.is_none()
             && let Some(due) = self.next_due()
             && due <= end
         {
             self.now = due.max(self.now);
             self.history.set_now(self.now);
-            self.step()?;
+            self.step();
         }
         self.now = end.max(self.now);
         self.history.set_now(self.now);
-        Ok(())
     }
 
     /// Does one step of a plan.
-    pub(crate) fn act(&mut self, step: &Step) -> Result<(), String> {
+    pub(crate) fn act(&mut self, step: &Step) {
         match &step.act {
-            Act::Ask { client, seed } => {
-                self.ask(*client, &mut Rng::with_seed(*seed));
-                Ok(())
-            }
+            Act::Ask { client, seed } => self.ask(*client, &mut Rng::with_seed(*seed)),
             Act::Inject(fault) => {
                 let span_ms = fault.span_ms();
                 self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
-                fault.inject(self)?;
+                fault.inject(self);
                 if let Some(meter) = &mut self.meter {
                     let from_ms = self.now.0 - START.0;
                     let words = format!("{fault:?}");
                     meter.measures.faults.push((from_ms, from_ms + span_ms, words));
                 }
                 self.after(span_ms, Due::End(Rc::clone(fault)));
-                Ok(())
             }
         }
     }
 
     /// Starts a machine's process and links it with the others.
-    pub(crate) fn boot(&mut self, at: usize) -> Result<(), String> {
+    pub(crate) fn boot(&mut self, at: usize) {
         let machine = &self.machines[at];
         if machine.is_up() || machine.held > 0 || machine.is_lost {
-            return Ok(());
+            return;
         }
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || "starts".into());
+        self.log(at, || "starts".into());
         match self.machines[at].start(self.now, self.setup) {
-            Ok(()) => {}
-            Err(StartError::Broken(what)) => return Err(format!("n{}: {what}", at + 1)),
-            Err(StartError::Refused) => {
-                self.after(RESTART_MS, Due::Restart(at));
-                return Ok(());
+            Ok(()) => {
+                self.reschedule_wake(at);
+                for other in (0..self.machines.len()).filter(|other| *other != at) {
+                    self.connect(at, other);
+                }
             }
+            Err(StartError::Broken(what)) => self.fail(STARTUP, format!("n{}: {what}", at + 1)),
+            Err(StartError::Refused) => self.after(RESTART_MS, Due::Restart(at)),
             Err(StartError::Damaged) => {
-                self.trace.log(self.now, &who, || "is damaged and gets an empty disk".into());
-                self.machines[at].wipe();
-                self.record_data_loss(at);
-                self.after(RESTART_MS, Due::Restart(at));
-                return Ok(());
+                self.log(at, || "is damaged and gets an empty disk".into());
+                self.replace_disk(at);
             }
         }
-        self.reschedule_wake(at);
-        for other in (0..self.machines.len()).filter(|other| *other != at) {
-            self.connect(at, other);
-        }
-        Ok(())
+    }
+
+    /// Gives a machine that is down an empty disk, and restarts it.
+    pub(crate) fn replace_disk(&mut self, at: usize) {
+        self.machines[at].wipe();
+        self.record_data_loss(at);
+        self.after(RESTART_MS, Due::Restart(at));
+    }
+
+    /// Records a violation, unless there is one already. No event is handled after it.
+    pub(crate) fn fail(&mut self, checker: &'static str, text: String) {
+        self.violation = self.violation.take().or(Some(self.violation(checker, text)));
     }
 
     /// Ends a machine's process; the fault that keeps it down restarts it.
@@ -227,7 +222,7 @@ impl<'a> World<'a> {
         self.data_loss_count += 1;
         self.equal_since = None;
         self.sessions.reset_all();
-        self.observe(&Observed::DataLost { at });
+        self.observe(Observed::DataLost { at });
     }
 
     /// Schedules an event.
@@ -237,29 +232,25 @@ impl<'a> World<'a> {
     }
 
     /// Ends all active faults and restarts every node.
-    pub(crate) fn end_all_faults(&mut self) -> Result<(), String> {
-        let is_end = |due: &Due| matches!(due, Due::End(_));
-        let ends = self.agenda.iter().filter(|(_, due)| is_end(due));
-        let ends: Vec<_> = ends.map(|(at, due)| (*at, due.clone())).collect();
-        for (at, due) in ends {
-            self.agenda.remove(&at);
-            self.now_due(due)?;
+    pub(crate) fn end_all_faults(&mut self) {
+        let ends = self.agenda.extract_if(.., |_, due| matches!(due, Due::End(_)));
+        for (_, due) in ends.collect::<Vec<_>>() {
+            self.now_due(due);
         }
         for at in 0..self.machines.len() {
             // The restart cancels any torn write that is still armed.
             self.crash(at, Crash::Process);
-            self.boot(at)?;
+            self.boot(at);
         }
-        Ok(())
     }
 
     /// Reschedules a machine's next wake-up.
     pub(crate) fn reschedule_wake(&mut self, at: usize) {
         let wake = self.machines[at].wakes_at(self.now);
-        if wake == self.wake_of[at] {
+        if wake == self.machines[at].scheduled_wake {
             return;
         }
-        if let Some(old) = std::mem::replace(&mut self.wake_of[at], wake) {
+        if let Some(old) = std::mem::replace(&mut self.machines[at].scheduled_wake, wake) {
             self.wakes.remove(&(old, at));
         }
         if let Some(new) = wake {
@@ -267,26 +258,20 @@ impl<'a> World<'a> {
         }
     }
 
-    pub(crate) fn datacenter(&self, at: usize) -> usize {
-        self.datacenters[at]
-    }
-
-    pub(crate) fn add_machine(&mut self, machine: Machine, datacenter: usize) {
-        self.machines.push(machine);
-        self.datacenters.push(datacenter);
-        self.wake_of.push(None);
-    }
-
-    pub(crate) fn link(&self, from: usize, to: usize) -> Link {
-        (self.machines[from].id, self.machines[to].id)
+    /// The running nodes.
+    pub(crate) fn processes(&self) -> impl Iterator<Item = &Node<SimStore>> {
+        self.machines.iter().filter_map(|machine| machine.process.as_ref())
     }
 
     pub(crate) fn index(&self, id: NodeId) -> usize {
         id.0 as usize - 1
     }
 
-    pub(crate) fn name(&self, at: usize) -> String {
-        if self.trace.is_enabled() { format!("n{}", self.machines[at].id.0) } else { String::new() }
+    /// Traces a line about a node, if tracing is on.
+    pub(crate) fn log(&mut self, at: usize, what: impl FnOnce() -> String) {
+        if self.trace.is_enabled() {
+            self.trace.log(self.now, &format!("n{}", at + 1), what);
+        }
     }
 
     fn next_due(&self) -> Option<Millis> {
@@ -295,42 +280,36 @@ impl<'a> World<'a> {
         [agenda, wake, self.network.next_due()].into_iter().flatten().min()
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    fn step(&mut self) {
         if let Some(first) = self.agenda.first_entry()
             && first.key().0 <= self.now
         {
             let due = first.remove();
-            return self.now_due(due);
-        }
-        if let Some(Arrival { from, to, message }) = self.network.next_arrival(self.now) {
-            let at = self.index(to);
-            self.observe(&Observed::Arrived { from: self.index(from), at, message: &message });
-            self.event(at, Event::Received { from, message });
-            return Ok(());
-        }
-        if let Some((_, at)) = self.wakes.first().copied() {
+            self.now_due(due);
+        } else if let Some(Arrival { from, to, message }) = self.network.next_arrival(self.now) {
+            self.observe(Observed::Arrived { from, at: to, message: &message });
+            self.event(to, Event::Received { from: self.machines[from].id, message });
+        } else if let Some((_, at)) = self.wakes.first().copied() {
             self.event(at, Event::Woken);
         }
-        Ok(())
     }
 
-    fn now_due(&mut self, due: Due) -> Result<(), String> {
+    fn now_due(&mut self, due: Due) {
         match due {
             Due::End(fault) => {
                 self.trace.log(self.now, "fault", || format!("{fault:?} is over"));
-                fault.end(self)?;
+                fault.end(self);
             }
             Due::Notice(left, right) => self.notice(left, right),
             Due::Connect(left, right) => self.connect(left, right),
-            Due::Restart(at) => self.boot(at)?,
-            Due::RemoveLostMember => self.remove_lost_member()?,
+            Due::Restart(at) => self.boot(at),
+            Due::RemoveLostMember => self.remove_lost_member(),
             Due::Sample => self.sample(),
             Due::Survey => {
                 self.survey();
                 self.after(SURVEY_MS.max(self.setup.exchange_interval_ms), Due::Survey);
             }
         }
-        Ok(())
     }
 
     /// Lets a node handle an event, now or when it is no longer paused.
@@ -344,11 +323,11 @@ impl<'a> World<'a> {
         let line = self.trace.is_enabled().then(|| describe::event(&event)).flatten();
         self.trace.sum(&[self.now.0, at as u64, describe::number(&event)]);
         let brought = self.meter.as_ref().map(|meter| meter.brought(at, &event));
-        let out = self.machines[at].turn(self.now, event, self.setup);
+        let out = self.machines[at]
+            .turn(self.now, self.setup, |node, clock, out| node.handle(clock, event, out));
         if let Some(line) = line.filter(|_| was_up) {
-            let who = self.name(at);
             let then = out.as_ref().map_or_else(|| ", and crashes".into(), describe::outbox);
-            self.trace.log(self.now, &who, || line + &then);
+            self.log(at, || line + &then);
         }
         if let (Some(meter), Some(process)) = (&mut self.meter, &self.machines[at].process) {
             for ((shard, dot), path) in brought.into_iter().flatten() {
@@ -374,62 +353,53 @@ impl<'a> World<'a> {
     }
 
     fn deliver(&mut self, at: usize, out: Outbox) {
-        let from = self.machines[at].id;
-        for (to, message) in out.sends {
-            self.observe(&Observed::Sent { at, message: &message });
+        for (id, message) in out.sends {
+            let to = self.index(id);
+            self.observe(Observed::Sent { at, message: &message });
             if let Some(meter) = &mut self.meter {
-                meter.sent(self.now, at, (from, to), &message);
+                meter.sent(self.now, (at, to), &message);
             }
-            self.trace.sum(&[u64::from(to.0), message.kind() as u64]);
-            let is_near = self.datacenters[at] == self.datacenters[self.index(to)];
+            self.trace.sum(&[u64::from(id.0), message.kind() as u64]);
+            let is_near = self.machines[at].datacenter == self.machines[to].datacenter;
             let delay = if is_near { &self.setup.near } else { &self.setup.far };
-            self.network.send(self.now, delay, Arrival { from, to, message });
+            self.network.send(self.now, delay, Arrival { from: at, to, message });
         }
         for node::Reply { request, outcome, is_sloppy } in out.replies {
             self.reply(request, outcome, is_sloppy);
         }
-        self.observe(&Observed::Turned { at });
+        self.observe(Observed::Turned { at });
     }
 
-    pub(crate) fn observe(&mut self, observed: &Observed<'_>) {
-        if self.violation.is_some() {
-            return;
+    pub(crate) fn observe(&mut self, observed: Observed<'_>) {
+        if self.violation.is_none()
+            && let Some(mut checkers) = self.checkers.take()
+        {
+            self.violation = checkers.observe(self, observed).err();
+            self.checkers = Some(checkers);
         }
-        let mut checkers = std::mem::take(&mut self.checkers);
-        self.violation = checkers.observe(self, observed).err();
-        self.checkers = checkers;
     }
 
     /// Checks what must hold in the end; false if a lost disk has interrupted that.
     pub(crate) fn check_end(&mut self) -> Result<bool, Violation> {
-        let mut checkers = std::mem::take(&mut self.checkers);
-        let outcome = checkers.end(self);
+        let checkers = self.checkers.take();
+        let outcome = check::final_reads(self);
         self.checkers = checkers;
         outcome
     }
 
     /// Handles a crash: disconnects the clients and notifies the peers.
     fn died(&mut self, at: usize, crash: Crash) {
-        let who = self.name(at);
-        self.trace.log(self.now, &who, || format!("crashed: {crash:?}"));
+        self.log(at, || format!("crashed: {crash:?}"));
         self.reschedule_wake(at);
-        self.network.forget(self.machines[at].id);
+        self.network.forget(at);
         self.applications.disconnect(at);
-        let gone = self.open.iter().filter(|(_, open)| open.at == at);
-        let gone: Vec<RequestId> = gone.map(|(request, _)| *request).collect();
-        for request in gone {
-            if let Some(open) = self.open.remove(&request) {
-                self.busy.remove(&open.client);
-            }
-        }
+        self.open.retain(|_, open| open.at != at);
         for other in (0..self.machines.len()).filter(|other| *other != at) {
             self.believed.remove(&(at, other));
             match crash {
                 Crash::Process => {
                     self.notice(at, other);
-                    let is_cut = self.network.is_cut(self.link(at, other))
-                        || self.network.is_cut(self.link(other, at));
-                    if self.setup.coordination.has_primaries && !is_cut {
+                    if self.setup.coordination.has_primaries && !self.network.is_cut(at, other) {
                         let gone = self.machines[at].id;
                         self.event(other, Event::Gone(gone));
                     }
@@ -438,22 +408,4 @@ impl<'a> World<'a> {
             }
         }
     }
-}
-
-/// The members, and the datacenter of each.
-fn members(setup: &Setup) -> (Vec<MemberConfig>, Vec<usize>) {
-    let mut members = Vec::new();
-    let mut datacenters = Vec::new();
-    for (datacenter, count) in setup.datacenters.iter().enumerate() {
-        for _ in 0..*count {
-            let number = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
-            members.push(MemberConfig {
-                id: NodeId(number),
-                datacenter: format!("dc{datacenter}"),
-                rack: format!("r{number}"),
-            });
-            datacenters.push(datacenter);
-        }
-    }
-    (members, datacenters)
 }
