@@ -376,7 +376,8 @@ impl Generator {
     }
 
     fn cell(&mut self) -> OwnedCellAddress {
-        let family = Family::from_byte(self.rng.u8(2..=15)).unwrap();
+        let families: Vec<Family> = (2..=15).filter_map(Family::from_byte).collect();
+        let family = families[self.rng.usize(..families.len())];
         let mut column = family.column(&self.short());
         if self.rng.u8(..16) == 0 {
             // A family of a later release.
