@@ -67,6 +67,8 @@ pub enum Mutation {
     PrimaryNotCaughtUp,
     /// A node that has just started votes and counts as if it had never voted.
     VotesForgotten,
+    /// A write whose reply depends on the order of calls runs although there is no primary.
+    AnsweredWithoutPrimary,
     /// Owners count for a write without what the primary had before.
     GapsCount,
     /// A primary answers for longer than the others wait.

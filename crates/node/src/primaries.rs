@@ -20,7 +20,8 @@
 //! nor counts for writes until every other owner has reported its terms (one of them cast the same
 //! vote), or for [`FORGOTTEN_MS`]: by then a primary that it helped to replace has lost its
 //! majority, and knows it. Without a majority in reach there is no primary, and calls run as if
-//! their order were [`CallOrder::Near`](api::CallOrder::Near).
+//! their order were [`CallOrder::Near`](api::CallOrder::Near), apart from those that
+//! [`route::needs_primary`] names.
 
 mod claims;
 mod election;

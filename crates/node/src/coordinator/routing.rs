@@ -15,9 +15,9 @@ use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::{RequestId, Requester};
 use crate::mutation::Mutation;
-use crate::primaries::route::Route;
+use crate::primaries::route::{Route, needs_primary};
 
-/// For how long a call waits for a primary; then it runs as if there were none.
+/// For how long a call waits for a primary; then it runs as if there were none, if it may.
 const TIMEOUT_MS: u64 = 1_500;
 
 /// Held calls start until their number and the elements that they touch reach this; the rest
@@ -155,7 +155,10 @@ impl Coordinator {
                 self.fail(incoming.requester, CallError::NoPrimary);
             } else if route != Route::Later {
                 self.dispatch(cx, incoming, route, None);
-            } else if since.plus(TIMEOUT_MS) <= cx.now && cx.serves(incoming.shard) {
+            } else if since.plus(TIMEOUT_MS) <= cx.now
+                && cx.serves(incoming.shard)
+                && !needs_primary(cx, incoming.shard, &incoming.call)
+            {
                 self.coordinate(cx, incoming, AckPolicy::NoPrimary);
             } else {
                 self.parked.push(Parked { incoming, since });
@@ -187,6 +190,9 @@ impl Coordinator {
         }
         if role.is_ordered() {
             self.on_forward_as_primary(cx, incoming, from, role);
+        } else if needs_primary(cx, shard, &incoming.call) {
+            // The sender reaches no majority, but this node does.
+            self.on_forward_as_primary(cx, incoming, from, Role::Proxy(None));
         } else if cx.serves(shard) {
             let ack_policy = local_ack_policy(cx, &incoming.call);
             self.coordinate(cx, incoming, ack_policy);

@@ -4,10 +4,12 @@
 //! with an unknown result.
 
 use api::streams::StreamOperation;
-use api::{Call, CallOrder, Operation, Staleness};
+use api::{Call, CallOrder, Level, Operation, Staleness};
 use causality::NodeId;
 
 use super::{Primaries, SILENCE_MS, is_majority, near};
+use crate::cluster::levels::Requirement;
+use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
@@ -54,7 +56,7 @@ impl Primaries {
                 true if is_atomic && !self.leads_all(cx.now) => Route::Later,
                 true if is_atomic && self.is_reconciling(cx.now) => Route::Later,
                 true => Route::Here,
-                false => Route::Near,
+                false => without_primary(cx, shard, call),
             };
         }
         let me = cx.config.me;
@@ -67,7 +69,7 @@ impl Primaries {
                 return Route::Primary(holder);
             }
             _ if !is_majority(cx, shard, |node| node == me || is_responsive(cx, node)) => {
-                return Route::Near;
+                return without_primary(cx, shard, call);
             }
             _ => {}
         }
@@ -98,6 +100,30 @@ impl Primaries {
         };
         (0..cx.topology.shard_count()).map(owners).collect()
     }
+}
+
+fn without_primary(cx: &Context, shard: u16, call: &Call) -> Route {
+    if needs_primary(cx, shard, call) { Route::Later } else { Route::Near }
+}
+
+/// Whether a call must wait for a primary, however long there is none: its effect or its reply
+/// depends on earlier writes, and a majority of the datacenter could acknowledge it. Any other
+/// owner might then answer from stale data, and hand an id or a lock out twice.
+pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
+    let operation = &call.operation;
+    let is_ordered = cx.has_primaries() && call.order == CallOrder::Primary;
+    if !is_ordered || !operation.is_write() || operation.is_blind() && !operation.reads_content() {
+        return false;
+    }
+    if cx.is_mutated(Mutation::AnsweredWithoutPrimary) || cx.is_mutated(Mutation::PrimaryBypassed) {
+        return false;
+    }
+    let owners = cx.topology.owners(shard);
+    let majority = Requirement::new(Level::LocalQuorum, &owners);
+    // In a sloppy quorum, fallback nodes answer for the owners that are down.
+    let is_replaced = |node| cx.is_sloppy() && cx.liveness(node) == Liveness::Down;
+    Requirement::new(call.write, &owners).implies(&majority)
+        && is_majority(cx, shard, |node| cx.is_reachable(node) && !is_replaced(node))
 }
 
 /// Whether a linked peer has sent a message recently.

@@ -418,3 +418,31 @@ fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
     let first = net.ask(id(2), ordered("{k}first", Operation::Get));
     assert_eq!(first, Outcome::Value(b"1".to_vec()), "the later write was acknowledged");
 }
+
+/// A node wakes from a pause in which it has missed an id, while the third node has no primary.
+/// Returns the id that it missed, and the one that it issues at once.
+fn ids_around_a_pause(mutation: Option<Mutation>) -> [Outcome; 2] {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        config.coordination.has_primaries = true;
+        config.request_timeout_ms = 2_000;
+    });
+    net.mutate(mutation);
+    net.run(3_000);
+    let next = || ordered("ids", Operation::Increment { by: 1 });
+    net.freeze(id(1));
+    [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
+    net.run(2_000);
+    let missed = net.ask(id(2), next());
+    net.kill(id(2));
+    net.run(2_000);
+    net.stop_dropping();
+    net.thaw(id(1));
+    [missed, net.ask(id(1), next())]
+}
+
+#[test]
+fn a_node_that_wakes_from_a_pause_issues_no_id_without_a_primary() {
+    assert_eq!(ids_around_a_pause(None), [1, 2].map(Outcome::Integer));
+    let [missed, next] = ids_around_a_pause(Some(Mutation::AnsweredWithoutPrimary));
+    assert_eq!(missed, next, "the mutation duplicates an id");
+}

@@ -375,6 +375,8 @@ fn named_seeds() {
         // Checker bug: both owners of a shard lost their disks between two final reads, which were
         // then compared.
         ("mixed", 1_225_417_463),
+        // A node woke from a pause, had heard from no majority, and ran an INCR without a primary.
+        ("applications", 3_000_001_246),
     ];
     for (name, seed) in named {
         pass(name, seed);
