@@ -162,7 +162,8 @@ impl ClusterClock {
             Some(SavedTime { ahead_ms, is_certain: false }) => (ahead_ms, Trust::Own),
             None => (latest.map_or(wall, |latest| distance(latest).max(wall)), Trust::Own),
         };
-        let is_doubted = clocks.kept.is_none() && latest.is_some();
+        // A restart of the process must not confirm a date that was doubted.
+        let is_doubted = trust != Trust::Agreed && latest.is_some();
         Self {
             time,
             wall,

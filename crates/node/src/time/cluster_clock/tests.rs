@@ -202,6 +202,24 @@ fn after_a_full_outage_time_follows_wall_clocks_but_is_uncertain() {
 }
 
 #[test]
+fn a_restart_does_not_confirm_a_doubted_date() {
+    let mut cluster = Cluster::new(8, &[HOUR_MS; 3]);
+    let latest = Some(Millis(cluster.now));
+    cluster.nodes.iter_mut().for_each(|node| node.start(START, None, latest));
+    cluster.rounds(5);
+    let now = cluster.now;
+    for node in &mut cluster.nodes {
+        let kept = node.clock.take_unsaved();
+        node.start(now, kept, latest);
+    }
+    cluster.rounds(5);
+    assert_eq!(cluster.are_certain(), [false; 3], "nothing may be removed by this date yet");
+    cluster.set_walls(0);
+    cluster.rounds(3);
+    cluster.check(0, 50);
+}
+
+#[test]
 fn a_restarted_process_resumes_from_its_saved_time() {
     let mut cluster = Cluster::new(4, &[0; 3]);
     cluster.rounds(5);
