@@ -88,6 +88,8 @@ pub struct Outbox {
     pub is_checkpoint_due: bool,
     /// The driver must keep this for the next process, with the state of the monotonic clock.
     pub saved_time: Option<SavedTime>,
+    /// The store failed while this shard applied an operation: the driver must stop the node.
+    pub failed_shard: Option<u16>,
 }
 
 impl Outbox {
@@ -103,6 +105,7 @@ impl Outbox {
             incarnation,
             is_checkpoint_due,
             saved_time,
+            failed_shard,
         } = self;
         commands.clear();
         sends.clear();
@@ -112,7 +115,7 @@ impl Outbox {
         waits.clear();
         answered.clear();
         notices.clear();
-        (*incarnation, *is_checkpoint_due, *saved_time) = (None, false, None);
+        (*incarnation, *is_checkpoint_due, *saved_time, *failed_shard) = (None, false, None, None);
     }
 }
 

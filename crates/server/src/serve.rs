@@ -83,6 +83,9 @@ pub enum ServeError {
     /// The store failed: unacknowledged writes may be lost.
     #[error("the store failed, so the node stopped: {0}")]
     Store(#[from] StoreError),
+    /// A logged operation could not be applied. The next start applies it from the log.
+    #[error("the disk failed while a write to shard {0} was applied, so the node stopped")]
+    Shard(u16),
     /// Durable data is corrupt, and no checkpoint covers it. Nothing was served.
     #[error(
         "the store is damaged ({what}): remove {store} to have this node fetch everything from \

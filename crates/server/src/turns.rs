@@ -230,8 +230,12 @@ impl<'a> Turns<'a> {
     }
 
     /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
+    /// Fails if a replica has failed.
     fn persist_notes(&mut self, out: &mut Outbox) -> Result<(), ServeError> {
         take(&mut out.notices).into_iter().for_each(|notice| self.shared.config.log.warn(notice));
+        if let Some(shard) = out.failed_shard {
+            return Err(ServeError::Shard(shard));
+        }
         if let Some(incarnation) = out.incarnation {
             self.identity.set_incarnation(incarnation)?;
             self.shared.peers.set_incarnation(incarnation);

@@ -11,6 +11,7 @@ type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     shards: BTreeMap<u16, Shard>,
+    do_reads_fail: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,11 @@ impl MemoryStore {
         Self::default()
     }
 
+    /// Makes reads of single rows fail, as on a bad sector, or succeed again.
+    pub const fn fail_reads(&mut self, do_reads_fail: bool) {
+        self.do_reads_fail = do_reads_fail;
+    }
+
     /// Counts the entries that the log of a shard holds.
     #[must_use]
     pub fn entry_count(&self, shard: u16) -> usize {
@@ -40,6 +46,10 @@ impl MemoryStore {
 
 impl Store for MemoryStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
+        if self.do_reads_fail {
+            let source = std::io::ErrorKind::Other.into();
+            return Err(StoreError::Disk { doing: "reading a row", source });
+        }
         Ok(self.columns(row).and_then(|columns| columns.get(row.column)).map(Vec::as_slice))
     }
 

@@ -12,6 +12,9 @@ pub(crate) enum ShardState {
     Absent,
     /// Its rows are untrusted: it still serves its log to peers, and will be rebuilt.
     Quarantined,
+    /// The store failed while it applied an operation. Only a restart, which replays the log,
+    /// mends it.
+    Failed,
     /// A snapshot sync is running: the replica takes no reads and no other changes.
     Syncing,
     /// It is fetched from other owners, which answer meanwhile. It takes writes.
@@ -47,6 +50,8 @@ impl Context {
         };
         if condition == Condition::Quarantined && !self.is_mutated(Mutation::DamagedServed) {
             ShardState::Quarantined
+        } else if condition == Condition::Broken {
+            ShardState::Failed
         } else if condition == Condition::Fetching {
             ShardState::Syncing
         } else if self.transfers.lacks(shard) {
@@ -91,6 +96,12 @@ impl Context {
     pub(crate) fn quarantined_shards(&self) -> Vec<u16> {
         let is_quarantined = |(_, one): &(u16, &Replica)| one.condition() == Condition::Quarantined;
         self.replicas.iter().filter(is_quarantined).map(|(shard, _)| shard).collect()
+    }
+
+    /// Tells the driver to stop if a replica has failed.
+    pub(crate) fn report_failed_shard(&mut self) {
+        let failed = self.replicas.iter().find(|(_, one)| one.condition() == Condition::Broken);
+        self.out.failed_shard = failed.map(|(shard, _)| shard);
     }
 
     /// Whether the rows of a shard are untrusted.

@@ -13,6 +13,7 @@ type Task = fn(&mut Node<dyn Store>);
 
 /// The tasks that run once in an exchange round, in this order.
 const EACH_ROUND: &[Task] = &[
+    |Node { cx, .. }| cx.report_failed_shard(),
     |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
     |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),

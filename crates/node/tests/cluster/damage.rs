@@ -247,3 +247,17 @@ fn every_damage_mutation_is_caught() {
         println!("{mutation:?}: {}", caught.expect("the mutation is caught"));
     }
 }
+
+#[test]
+fn a_replica_that_could_not_apply_a_write_serves_no_more_and_is_reported() {
+    let mut net = start(1, None);
+    let fail_reads =
+        |net: &mut Net, fails| net.nodes.get_mut(&id(3)).unwrap().store_mut().fail_reads(fails);
+    fail_reads(&mut net, true);
+    assert_eq!(net.ask(id(1), call("k0", set(100))), Outcome::Done);
+    net.run(100);
+    fail_reads(&mut net, false);
+    net.run(5_000);
+    assert_eq!(net.ask(id(3), at(Level::One, "k0", Operation::Get)), value(100));
+    assert_eq!(net.failed, [(id(3), net.shard_of("k0"))].into());
+}

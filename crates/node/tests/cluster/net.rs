@@ -60,6 +60,8 @@ pub struct Net {
     pub reused_dots: BTreeSet<(ShardId, Dot)>,
     /// Operator notices, by node.
     pub notices: Vec<(NodeId, Notice)>,
+    /// The nodes that have asked to be stopped, with the shard that failed.
+    pub failed: BTreeMap<NodeId, u16>,
     rng: fastrand::Rng,
     /// This node does not answer requests for missing operations.
     pub withheld: Option<NodeId>,
@@ -175,6 +177,7 @@ impl Net {
             ops_by_dot: BTreeMap::new(),
             reused_dots: BTreeSet::new(),
             notices: Vec::new(),
+            failed: BTreeMap::new(),
             rng: fastrand::Rng::with_seed(seed),
             withheld: None,
         };
@@ -524,6 +527,7 @@ impl Net {
             self.replies.insert(request, (outcome, is_sloppy));
         }
         self.waits.extend(out.waits);
+        self.failed.extend(out.failed_shard.map(|shard| (to, shard)));
         if let Some(incarnation) = out.incarnation {
             self.configs.get_mut(&to).unwrap().incarnation = incarnation;
         }
