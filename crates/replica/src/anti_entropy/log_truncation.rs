@@ -61,8 +61,8 @@ impl Replica {
         self.state.applied.iter().all(is_pruned)
     }
 
-    /// Forgets an actor's log entries up to a counter, also when some owner still misses them: the
-    /// log has outgrown its budget, and that owner will need a snapshot sync.
+    /// Forgets an actor's log entries up to a counter. An owner that still misses any of them will
+    /// need a snapshot sync.
     ///
     /// # Errors
     /// The store failed; the truncation point may have moved.
