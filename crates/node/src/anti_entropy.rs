@@ -1,6 +1,6 @@
 //! Anti-entropy: repairs what replication has missed.
 //!
-//! The [`exchange`] compares clocks every second, [`read_repair`] the keys that are read, and
+//! The [`exchange`] compares clocks every round, [`read_repair`] the keys that are read, and
 //! [`verification`] the rows themselves. A replica that is too far behind takes a snapshot
 //! ([`snapshot_sync`]).
 
@@ -109,7 +109,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether a whole shard is being caught up.
+    /// Whether a shard is catching up: a fetch or a snapshot sync is running or queued.
     pub(crate) fn is_catching_up(&self, shard: u16) -> bool {
         self.exchange.fetches.is_asked(shard) || self.snapshot_syncs.has(shard)
     }

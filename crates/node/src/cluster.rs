@@ -1,6 +1,6 @@
 //! Membership and placement: which nodes there are, which shards they own, and how shards move.
 //!
-//! All components read this state, so it lies in the [`Context`](crate::context::Context).
+//! All components read this state, so it is kept in the [`Context`](crate::context::Context).
 
 pub(crate) mod bootstrap;
 pub(crate) mod changes;

@@ -46,11 +46,11 @@ impl Default for GossipConfig {
 /// Which nodes may take part in a write while owners are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum QuorumMode {
-    /// Owners alone; what a fallback node keeps counts at the level `any` and nowhere else.
+    /// Only owners count; a write stored by a fallback node counts only at the level `any`.
     #[default]
     Strict,
-    /// The next healthy nodes in the placement's order take the place of owners that are down, and
-    /// count. That reads and writes overlap is then no longer promised.
+    /// The next healthy nodes in placement order substitute for owners that are down, and count
+    /// towards the level. Reads and writes are then not guaranteed to overlap.
     Sloppy,
 }
 
@@ -82,17 +82,17 @@ pub struct CoordinationConfig {
     pub ops_given_max: u64,
     /// How many calls may wait for other nodes at once; more are refused.
     pub calls_max: usize,
-    /// How many bytes they may take.
+    /// How many bytes the waiting calls may occupy.
     pub call_bytes_max: usize,
     /// How many elements of a key one operation may scan.
     pub command_reads_max: usize,
-    /// How many it may write or remove one by one.
+    /// How many elements one operation may write or remove individually.
     pub command_writes_max: usize,
     /// Whether a write crosses once to each remote datacenter, where a relay passes it on.
     pub relays: bool,
     /// What owners do when a read finds them stale.
     pub read_repair: ReadRepair,
-    /// How many of a thousand reads at one owner compare with the others in the background.
+    /// How many single-owner reads per thousand start a background read repair.
     pub read_repair_per_mille: u32,
     /// Whether one owner in each datacenter runs the calls on a shard, unless a call opts out; the
     /// same on all nodes.
@@ -134,7 +134,7 @@ pub struct Config {
     /// The nodes that founded the cluster, this one included. Used only by a founder without saved
     /// membership state.
     pub members: Vec<MemberConfig>,
-    /// The cluster: contexts, tokens and gossip of another one are refused.
+    /// The cluster's id: contexts, tokens and gossip of another cluster are refused.
     pub cluster: u64,
     /// The key that authenticates contexts and tokens, the same on all nodes.
     pub secret: ContextKey,
@@ -159,7 +159,7 @@ pub struct Config {
 pub struct VerificationConfig {
     /// Each shard is compared with each other owner once in this time; 0: only on demand.
     pub period_ms: u64,
-    /// Bytes asked for and answered, each second; fewer than 16 count as 16.
+    /// Bytes of requests and responses per second; fewer than 16 count as 16.
     pub bytes_per_second: u64,
     /// Requests per second; fewer than 16 count as 16.
     pub requests_per_second: u64,

@@ -32,7 +32,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) now: Instant,
     /// The driver's outbox, while an event is handled.
     pub(crate) out: Outbox,
-    /// Emitted and not yet delivered.
+    /// Effects that were emitted and not yet delivered.
     pub(crate) effects: Vec<Effect>,
     pub(crate) clock: ClusterClock,
     /// The driver's monotonic clock in microseconds, if it has set it.
@@ -71,7 +71,7 @@ pub(crate) struct Counts {
     pub(crate) incarnations_begun: u64,
 }
 
-/// Operations applied here that were minted elsewhere, by how they came.
+/// Counts of remote operations applied here, by how they arrived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delivered {
     /// Sent by the coordinator of the write.
@@ -89,7 +89,7 @@ pub struct Delivered {
 pub struct LeftoverCounts {
     /// Keys scanned.
     pub passed: u64,
-    /// Operations minted to remove what deleted and expired keys have left.
+    /// Operations minted to remove the leftovers of deleted and expired keys.
     pub removed: u64,
 }
 
@@ -170,7 +170,7 @@ impl Context {
         self.config.coordination.quorum == QuorumMode::Sloppy
     }
 
-    /// How long so many rounds of gossip take.
+    /// The duration of `rounds` gossip rounds.
     pub(crate) const fn rounds_ms(&self, rounds: u64) -> u64 {
         self.config.gossip.interval_ms.saturating_mul(rounds)
     }

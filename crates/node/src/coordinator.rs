@@ -88,7 +88,7 @@ impl Coordinator {
         self.calls.latencies.rotate(now);
     }
 
-    /// Lets a call wait for a primary.
+    /// Parks a call until its shard has a primary; fails it with `Busy` if too many are pending.
     fn park(&mut self, cx: &mut Context, incoming: IncomingCall) {
         if self.is_full(cx) {
             self.fail(incoming.requester, CallError::Busy);

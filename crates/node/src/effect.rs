@@ -15,13 +15,13 @@ use crate::fallbacks::ReplicaKind;
 pub(crate) enum Effect {
     /// A client's write was applied here, and goes to the other owners.
     Replicate(Write),
-    /// A background task has written. No hints are kept: the exchange brings what is lost.
+    /// A background task has written. No hints are kept: the exchange repairs lost messages.
     Broadcast { batch: Batch, ops: Ops },
     /// Operations of other nodes were applied: calls and operations may have waited for them.
     Applied { shard: u16 },
     /// Acknowledges a write to its coordinator, after the writes that it has unblocked.
     Acknowledge { origin: NodeId, batch: Batch, outcome: Outcome },
-    /// Operations have waited long for those that they supersede.
+    /// Operations have waited too long for the operations that they supersede.
     DependenciesMissing { origin: NodeId, shard: u16, ops: Ops },
     /// A read at one owner was chosen for read repair in the background.
     ReadSampled { shard: u16, keys: Vec<KeyOf> },
@@ -31,23 +31,23 @@ pub(crate) enum Effect {
     DamageSuspected { shard: u16 },
     /// A replica has begun a snapshot sync, and cannot be read meanwhile.
     SyncBegan { shard: u16 },
-    /// Snapshot syncs may have ended, for which messages and repairs wait. Also comes each round.
+    /// Snapshot syncs may have ended: waiting messages and repairs retry. Also emitted each round.
     SyncsEnded,
     /// A replica was handed off and deleted.
     ShardDropped { shard: u16 },
-    /// A node is no member any more.
+    /// A node is no longer a member.
     MemberRemoved(NodeId),
     /// This node mints as a new actor, whose counters start over.
     IncarnationBegan,
-    /// Shards have other owners.
+    /// The owners of shards have changed.
     OwnersChanged,
     /// This node has adopted another view.
     ViewChanged,
     /// A peer has announced the same view as this node's, so its answers count.
     ViewConfirmed,
-    /// This node gives up being primary of a shard that it owns no more.
+    /// This node gives up being primary of a shard that it no longer owns.
     Released { shard: u16 },
-    /// This node is primary of a shard no more.
+    /// This node is no longer primary of a shard.
     Deposed { shard: u16 },
     /// Another node was voted out as primary, and may never answer what was forwarded to it.
     PrimaryReplaced { former: NodeId, shard: u16 },

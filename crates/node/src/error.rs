@@ -14,9 +14,9 @@ pub enum OpenError {
     /// A shard could not be opened from what the store holds.
     #[error("shard {shard} cannot be opened: {source}")]
     Shard {
-        /// The shard.
+        /// The shard's number.
         shard: u16,
-        /// Why.
+        /// The replica's error.
         source: ReplicaError,
     },
     /// The log since the last checkpoint could not be read.

@@ -36,11 +36,11 @@ pub enum Event {
     },
     /// A link to a peer is ready for messages.
     LinkUp(NodeId),
-    /// The link to a peer is gone; what was on the way may be lost.
+    /// The link to a peer is gone; messages in flight may be lost.
     LinkDown(NodeId),
     /// The process of a peer is gone: its machine refuses connections.
     Gone(NodeId),
-    /// The deadline has come.
+    /// The time from `Node::next_deadline` has come.
     Woken,
 }
 
@@ -51,7 +51,7 @@ pub struct Reply {
     pub request: RequestId,
     /// The result.
     pub outcome: Outcome,
-    /// Fallback nodes took part, or fewer owners than the level names.
+    /// Whether fallback nodes took part, or fewer owners than the level requires.
     pub is_sloppy: bool,
 }
 
@@ -60,9 +60,9 @@ pub struct Reply {
 pub struct WaitProgress {
     /// The session that waits.
     pub session: SessionId,
-    /// Which of its waits.
+    /// The wait's id, as returned by `begin_wait`.
     pub wait: u64,
-    /// How many owners have everything, in the shard where they are fewest.
+    /// How many owners have all the writes: the minimum over the shards written to.
     pub reached: u64,
 }
 
@@ -73,7 +73,7 @@ pub struct Outbox {
     pub sends: Vec<(NodeId, Message)>,
     /// Answers to clients.
     pub replies: Vec<Reply>,
-    /// New counts of waits. Like answers, they hold once the turn is flushed.
+    /// Updated counts of waits. Like replies, they are valid only once the turn is flushed.
     pub waits: Vec<WaitProgress>,
     /// Transactions answered in this turn, here or to a peer, and whether each met its level.
     pub answered: Vec<(TransactionId, bool)>,
@@ -81,19 +81,19 @@ pub struct Outbox {
     pub commands: Vec<AtomicCommand>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
-    /// The node is in another incarnation from now on: the driver must keep its incarnation durably
-    /// before it does anything else about this turn, and start the node with it from then on.
+    /// The node has begun a new incarnation. The driver must persist it before acting on anything
+    /// else in this turn, and use it for later starts.
     pub incarnation: Option<Incarnation>,
     /// The store must make a checkpoint before the messages of this turn leave.
     pub is_checkpoint_due: bool,
-    /// The driver must keep this for the next process, with the state of the monotonic clock.
+    /// The driver must persist this for the next process, with the state of the monotonic clock.
     pub saved_time: Option<SavedTime>,
     /// The store failed while this shard applied an operation: the driver must stop the node.
     pub failed_shard: Option<u16>,
 }
 
 impl Outbox {
-    /// Empties it for the next turn, keeping capacity for at most this many messages and replies.
+    /// Empties it for the next turn, keeping capacity for at most `count_max` messages and replies.
     pub fn clear(&mut self, count_max: usize) {
         let Self {
             sends,
@@ -122,7 +122,7 @@ impl Outbox {
 /// A transaction that the driver must run now.
 #[derive(Debug)]
 pub struct AtomicCommand {
-    /// Its name in [`Outbox::answered`].
+    /// Its id in [`Outbox::answered`].
     pub id: TransactionId,
     /// The command, as encoded by the surface that received it.
     pub command: Vec<u8>,

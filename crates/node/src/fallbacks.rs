@@ -1,14 +1,13 @@
 //! Fallback replicas: they hold writes for absent owners, in shards that this node does not own.
 //!
 //! A fallback replica is a replica like any other, with rows, log and clock of its own, beside
-//! those of the shards that the node owns: its data survives a restart, is read while no owner can
-//! be, and is handed to the owners by hints. Operations come from a coordinator that asks this node
-//! to stand in, or are minted here when no owner can be reached.
+//! those of the shards that the node owns: its data survives a restart, is read while no owner is
+//! reachable, and reaches the owners as hints. Operations come from a coordinator that chose this
+//! node as a fallback node, or are minted here when no owner can be reached.
 //!
 //! Invariants: a fallback replica mints as an [`actor`] that no other replica of its shard ever
-//! had; it ends only when every operation has reached the owners that it is kept for,
-//! and the actor is sealed; an operation that no owner is known to hold is kept for as long as that
-//! takes.
+//! had; it is closed only when every operation has reached the owners that it is kept for, and the
+//! actor is sealed; an operation that no owner is known to hold never expires.
 
 pub(crate) mod actor;
 pub(crate) mod late;
@@ -25,7 +24,7 @@ use crate::config::Config;
 use crate::error::OpenError;
 use actor::{fallback_actor, is_fallback_actor};
 
-/// What a hint costs besides its operation.
+/// The bytes accounted for a hint in addition to its operation.
 const HINT_SIZE: u32 = 64;
 
 /// How long a replacement actor is used before it is sealed. The time doubles with each one, up to
@@ -61,7 +60,7 @@ pub(crate) struct Fallbacks {
     actor: Actor,
     /// The shards in which `actor` is sealed or being sealed.
     spent: BTreeSet<u16>,
-    /// From when on `actor` may be sealed.
+    /// The earliest time at which `actor` may be sealed.
     seal_from: Instant,
     seal_delay_ms: u64,
     /// A fallback replica is stored under its shard's number plus this.
@@ -112,7 +111,7 @@ impl Fallbacks {
         self.open.get_mut(&shard).map(|fallback| &mut fallback.replica)
     }
 
-    /// Returns whether an operation has still to reach an owner.
+    /// Returns whether an operation has yet to be delivered to an owner.
     pub(crate) fn owes(&self, shard: u16, dot: Dot, owner: NodeId) -> bool {
         let owed = self.open.get(&shard).and_then(|fallback| fallback.owed.get(&dot));
         owed.is_some_and(|owed| owed.to.contains(&owner))
@@ -135,7 +134,7 @@ impl Fallbacks {
         })
     }
 
-    /// Returns whether any of the owners that took an operation counts as having it.
+    /// Returns whether an operation is no longer owed, or has a holder for which `counts` is true.
     pub(crate) fn is_held(&self, shard: u16, dot: Dot, counts: impl Fn(Holder) -> bool) -> bool {
         let owed = self.open.get(&shard).and_then(|fallback| fallback.owed.get(&dot));
         owed.is_none_or(|owed| owed.held_by.iter().any(|holder| counts(*holder)))
@@ -177,7 +176,7 @@ impl Fallbacks {
         Ok(&mut fallback.replica)
     }
 
-    /// Notes that an operation has to reach owners.
+    /// Records that an operation must be delivered to the owners in `to`.
     pub(crate) fn owe(&mut self, op_ref: OpRef, mut to: Vec<NodeId>, holder: Option<Holder>) {
         let Some(fallback) = self.open.get_mut(&op_ref.shard) else { return };
         let owed = fallback.owed.entry(op_ref.dot).or_insert_with(|| {
@@ -255,7 +254,7 @@ impl Fallbacks {
             .find(|actor| !sealed.contains(actor))
     }
 
-    /// Ends minting as an actor in a shard, unless it is too early; returns whether it has ended.
+    /// Stops minting as `actor` in a shard, unless it is too early; returns whether it has stopped.
     pub(crate) fn stop_minting(&mut self, now: Instant, shard: u16, actor: Actor) -> bool {
         if actor == self.actor && self.seal_from <= now {
             self.spent.insert(shard);
@@ -295,7 +294,7 @@ fn logged_ops(replica: &Replica, store: &mut dyn Store) -> Result<Vec<OwnedOp>, 
     Ok(ops)
 }
 
-/// Which replica here has a hint's operation.
+/// The kind of local replica that has a hint's operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplicaKind {
     /// The replica of an owned shard.

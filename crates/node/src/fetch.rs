@@ -14,7 +14,7 @@ use crate::context::Context;
 pub(crate) const UNAWAITED: RequestId = RequestId(0);
 
 /// How many bytes of operations the exchange takes at a time for a shard. It is large, because the
-/// peer looks through all that is missing each time.
+/// peer scans all missing operations for each request.
 const EXCHANGE_BUDGET: u32 = 1024 * 1024;
 
 /// How many bytes of operations any other request takes at a time.
@@ -49,7 +49,7 @@ pub(crate) enum Fetched {
     SnapshotNeeded,
 }
 
-/// Asks a peer for all that is missing of a shard.
+/// Asks a peer for all missing operations of a shard.
 pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
@@ -58,7 +58,7 @@ pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
     cx.send(peer, Message::OpsRequest { shard: ShardId(shard), request, query });
 }
 
-/// Asks a peer for all that is missing of some keys; `repair` says what it does if it is behind.
+/// Asks a peer for the missing operations on some keys; `repair` is what it does if it is stale.
 pub(crate) fn fetch_keys(
     cx: &mut Context,
     fetch: Fetch,

@@ -1,16 +1,16 @@
-//! The ledger: the convergence of every write, measured.
+//! The ledger: measures how long each write takes to converge.
 //!
 //! The node that mints a write tracks it until every owner of the shard has confirmed that it has
 //! applied it: by acknowledging it, or by a clock that covers it. Nothing is sampled, no write has
 //! a timer of its own, and the cost is one step per write and one per acknowledgement.
 //!
 //! Invariants: a write is reported converged only when every owner in the current placement has
-//! confirmed that it has it, never by estimate; and each is reported in the end, because clocks
-//! close what acknowledgements have missed.
+//! confirmed it, never by estimate; and every write is eventually reported, because clocks confirm
+//! what lost acknowledgements did not. A write is *open* until then.
 //!
-//! A time is an upper bound: from minting to the moment its coordinator gets the confirmation, on
-//! one clock. How old writes are when they arrive is measured too, at the receiver; that is closer
-//! to the truth and wrong by the skew of the two clocks. Both are reported, and never mixed.
+//! Convergence times are upper bounds: from minting until the coordinator gets the confirmation, on
+//! one clock. The receiver also measures each write's age on arrival, which is closer to the truth
+//! but off by the clock skew. Both are reported, and never mixed.
 
 pub(crate) mod histogram;
 mod incarnations;
@@ -46,7 +46,7 @@ struct PeerStats {
 /// The ledger of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    /// By shard and by this node's actor that minted them.
+    /// The open writes, by shard and minting actor.
     open: Incarnations,
     peers: BTreeMap<NodeId, PeerStats>,
     watched: usize,
@@ -99,7 +99,7 @@ impl Ledger {
         self.note_converged(count, 0);
     }
 
-    /// An owner has applied the operations of a request.
+    /// Records that an owner has acknowledged the operations of a request.
     pub(crate) fn acknowledged(
         &mut self,
         now: Micros,
@@ -117,7 +117,7 @@ impl Ledger {
         self.close(now, owner, &[closed]);
     }
 
-    /// The request of a write is answered: its level was met.
+    /// Records how long a write took to meet its level.
     pub(crate) fn level_met(&mut self, now: Micros, shard: u16, request: wire::RequestId) {
         let minted = self.open.incarnations_mut(shard).find_map(|open| open.minted_at(request));
         if let Some(minted) = minted {
@@ -203,12 +203,12 @@ impl Ledger {
         owners_count <= OWNERS_MAX
     }
 
-    /// Returns whether a shard has open writes.
+    /// Returns whether a shard has writes that some owner has not confirmed.
     pub(crate) fn is_open(&self, shard: u16) -> bool {
         !self.open.of_shard(shard).is_empty()
     }
 
-    /// Notes how old an operation was when its coordinator's message brought it.
+    /// Records an operation's age when it arrives from its coordinator.
     #[inline]
     pub(crate) fn arrived(&mut self, now: Millis, from: NodeId, minted: HybridTime) {
         self.lag.arrived(now, minted);
@@ -216,7 +216,7 @@ impl Ledger {
         self.peers.entry(from).or_default().ages.record(age_ms * 1_000);
     }
 
-    /// Notes that a write has reached an owner, and perhaps the last one.
+    /// Records that writes have reached an owner; they have converged if it was the last one.
     fn close(&mut self, now: Micros, owner: NodeId, closed: &[Closed]) {
         for closed in closed {
             let stats = self.peers.entry(owner).or_default();

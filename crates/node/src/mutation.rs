@@ -1,5 +1,5 @@
-//! Known-wrong variants of the node's rules, each behind a switch that only the test suite can
-//! set: a rule that no test can break is not known to be tested.
+//! Known-wrong variants of the node's rules, each behind a switch that only the test suite can set:
+//! if no test fails when a rule is broken, the rule is not tested.
 //!
 //! Without the feature `mutation` `Context::is_mutated` is constantly false.
 
@@ -19,7 +19,7 @@ pub enum Mutation {
     ViewSettledEarly,
     /// A node that is cut off while members change is forgotten as an owner at once.
     UnreachableOwnerDropped,
-    /// The id of a node that was removed is given again.
+    /// The id of a removed node is reused.
     IdReused,
     /// A member that seems to be down is removed.
     DetectorRemoves,
@@ -31,13 +31,13 @@ pub enum Mutation {
     WriteAnsweredEarly,
     /// A read is answered without asking any other owner.
     ReadAnsweredEarly,
-    /// A read that asked other owners is answered without what they gave.
+    /// A read ignores the operations that other owners have sent.
     ReadResponsesIgnored,
     /// Owners that were too busy to apply a write count for its level.
     BusyCounts,
     /// An owner acknowledges operations that it dropped.
     AcknowledgedUnapplied,
-    /// An acknowledgement counts for whichever call waits longest.
+    /// An acknowledgement counts for the oldest pending call.
     AcknowledgementOfAnyCall,
     /// A write that too few owners have in time is answered with success.
     TimeoutIsSuccess,
@@ -63,25 +63,25 @@ pub enum Mutation {
     PrimaryBypassed,
     /// Owners acknowledge a write as in order, whichever primary they follow.
     TermsIgnored,
-    /// A new primary begins without what its voters have.
+    /// A new primary starts without fetching what its voters have.
     PrimaryNotCaughtUp,
     /// A node that has just started votes and counts as if it had never voted.
     VotesForgotten,
     /// A write whose reply depends on the order of calls runs although there is no primary.
     AnsweredWithoutPrimary,
-    /// Owners count for a write without what the primary had before.
+    /// Owners count for a write although they lack the primary's earlier operations.
     GapsCount,
-    /// A primary answers for longer than the others wait.
+    /// A primary's lease outlasts the election timeout.
     LeaseTooLong,
-    /// Readers of streams are given every entry that is here.
+    /// Stream readers get every local entry, also those beyond the watermark.
     WatermarkIgnored,
-    /// A watermark is made of the fence of the reader's datacenter alone.
+    /// A watermark uses only the fence of the reader's datacenter.
     FencedLocally,
-    /// Removals are answered and not made.
+    /// Removals are acknowledged but not executed.
     RemovalNotMade,
     /// Removals are not sent to other owners; the next exchange brings them.
     RemovalNotSent,
-    /// Removals that an exchange brings are left out.
+    /// Removals fetched from peers are discarded.
     FetchedRemovalDropped,
     /// Strings are written without their expiry.
     ExpiryForgotten,
@@ -101,7 +101,7 @@ pub enum Mutation {
     RepeatedAnswerCounts,
     /// Fallback nodes count although only owners may.
     FallbacksCountAsOwners,
-    /// One node takes the place of several owners, and counts for each.
+    /// One fallback node substitutes for several owners, and counts for each.
     OneFallbackForAll,
     /// Fallback replicas are forgotten at a restart.
     FallbacksForgotten,
@@ -111,21 +111,21 @@ pub enum Mutation {
     FallbackActorReused,
     /// Hints expire although no owner is known to have their operation.
     LastCopyHintExpires,
-    /// An owner that seems to be up counts as having what it took, though it may be dead by now.
+    /// A hint may expire because an owner that has it seems up, although it may have died.
     HolderPresumed,
     /// A read counts a peer although some of its operations were refused.
     RefusalForgotten,
     /// Hints are dropped when they are sent, not when they are acknowledged.
     HintDroppedWhenSent,
-    /// What is not acknowledged in time is not hinted.
+    /// Writes that are not acknowledged in time are not hinted.
     TimeoutNotHinted,
     /// A forwarded write is retried at another owner when the first is lost.
     LostWriteRetried,
-    /// A write supersedes also what its context does not name.
+    /// A write also supersedes versions that its context does not name.
     ContextIgnored,
     /// Local levels are met in any datacenter.
     LocalMetElsewhere,
-    /// A removal takes away what its coordinator happens to have.
+    /// A removal has no read phase, so it removes only the versions that its coordinator has.
     RemovalReadsLocalOnly,
     /// Actors of earlier incarnations stay in clocks for ever.
     ActorsNeverRetired,
@@ -135,23 +135,23 @@ pub enum Mutation {
     ChangedKeyNotReread,
     /// Actors are retired while fallback nodes hold what they minted.
     RetiredDespiteHints,
-    /// What has expired by this node's clock is removed, whatever others may have done meanwhile.
+    /// Keys are purged once expired by this node's clock, even if other owners have extended them.
     ReapedByClock,
-    /// Floors of counters go with their entries, also where a copy of the entry may still come.
+    /// A counter's floors are removed with its entries, even if a copy may still arrive.
     FloorsForgotten,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
-    /// Rows that differ are taken for equal.
+    /// Rows that differ are reported as equal.
     DifferenceUnseen,
     /// Two owners are made equal by removing what one of them has lost.
     RepairedByRemoval,
-    /// A version that a peer holds is taken back without proof that it was lost.
+    /// A version is restored from a peer without proof that it was lost.
     RepairedUnproven,
     /// Lost versions are restored without being counted or reported.
     RepairedUncounted,
-    /// A shard whose rows are untrusted is read and written all the same.
+    /// A shard whose rows are untrusted is still read and written.
     DamagedServed,
-    /// A damaged shard is emptied before another owner has what is here.
+    /// A damaged shard is emptied before another owner has all its operations.
     EmptiedWithoutCopy,
     /// Verification ignores its rate limit.
     VerificationUnpaced,
@@ -161,7 +161,7 @@ pub enum Mutation {
     SessionFetchesKeysOnly,
     /// A truncated answer is treated as complete.
     TruncationIgnored,
-    /// An operation is applied before what it supersedes has come.
+    /// An operation is applied before those that it supersedes have arrived.
     DependenciesIgnored,
     /// The acknowledgement of a relay counts for all its targets.
     RelayCountsForAll,
@@ -183,7 +183,7 @@ pub enum Mutation {
     ReadNeverHedged,
     /// A peer's request is handled even after its timeout.
     DeadlineIgnored,
-    /// A founder that has lost its disk takes itself for new.
+    /// A founder that has lost its disk assumes that the cluster is new.
     DiskLossIgnored,
     /// Operations that a seal excludes keep their old dots.
     RemintSkipped,
@@ -197,7 +197,7 @@ pub enum Mutation {
 
 #[cfg(feature = "mutation")]
 impl Mutation {
-    /// Every wrong rule of membership.
+    /// Wrong rules of membership.
     pub const OF_MEMBERS: [Self; 5] = [
         Self::DroppedEarly,
         Self::LevelInOldOwnersOnly,
@@ -206,7 +206,7 @@ impl Mutation {
         Self::DetectorRemoves,
     ];
 
-    /// Every wrong rule of calls, exchanges and snapshot syncs.
+    /// Wrong rules of calls, exchanges and snapshot syncs.
     pub const OF_CALLS: [Self; 23] = [
         Self::WriteAnsweredEarly,
         Self::ReadAnsweredEarly,
@@ -233,16 +233,16 @@ impl Mutation {
         Self::SnapshotSyncEarly,
     ];
 
-    /// A wrong rule of snapshot syncs that shows where messages arrive twice.
+    /// A wrong rule of snapshot syncs that is caught only if messages are duplicated.
     pub const OF_ECHOES: [Self; 1] = [Self::SnapshotResponseMismatched];
 
-    /// Wrong rules of snapshot syncs that show where there are many.
+    /// Wrong rules of snapshot syncs that are caught only in runs with many syncs.
     pub const OF_SNAPSHOT_SYNCS: [Self; 1] = [Self::SnapshotSyncUnsaved];
 
-    /// The wrong rules of housekeeping.
+    /// The wrong rules of retiring actors.
     pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];
 
-    /// The wrong rules of what deleted and expired keys leave behind.
+    /// The wrong rules of the cleanup after deleted and expired keys.
     pub const OF_LEFTOVERS: [Self; 3] =
         [Self::ReapedByClock, Self::FloorsForgotten, Self::RetiredDespiteHints];
 

@@ -44,7 +44,7 @@ pub struct Node<S: ?Sized> {
     startup: Startup,
     /// When the background tasks ran last.
     timers_ran: Instant,
-    /// The last field, since the size of its store is not known where it is used.
+    /// Must be the last field, because the store may be unsized.
     pub(crate) cx: Context<S>,
 }
 
@@ -126,7 +126,7 @@ impl Node<dyn Store> {
         self.cx.clock.set_wall(now, wall);
     }
 
-    /// Sets the driver's monotonic clock, in microseconds since any moment near the epoch of its
+    /// Sets the driver's monotonic clock, in microseconds since any point near the epoch of its
     /// wall clock. If it is never set, durations are measured in whole milliseconds.
     pub const fn set_steady_time(&mut self, now: Micros) {
         self.cx.steady = Some(now);

@@ -17,13 +17,13 @@ pub enum Notice {
         /// The other owner.
         peer: NodeId,
     },
-    /// Versions that were lost here are back.
+    /// Versions that were lost here have been restored.
     Restored {
         /// The shard.
         shard: u16,
         /// The peer that sent them.
         peer: NodeId,
-        /// How many.
+        /// The number of versions restored.
         count: u64,
     },
     /// Two owners still differ after every possible repair.
@@ -37,7 +37,7 @@ pub enum Notice {
     Damaged {
         /// The shard.
         shard: u16,
-        /// Whether what is left is used, and repaired from others.
+        /// Whether the remaining rows stay in use while the lost ones are restored from peers.
         is_usable: bool,
     },
     /// A shard whose rows were untrusted was emptied: another owner has everything, and it is
@@ -59,17 +59,17 @@ pub enum Notice {
         shard: u16,
         /// The peer that has them.
         peer: NodeId,
-        /// How many they are, at most.
+        /// An upper bound on the number of those operations.
         unknown: u64,
     },
-    /// Operations were here of an incarnation that the others have retired without them, as after
+    /// This node had operations of an incarnation that the others retired without them, as after
     /// restoring a backup. They were minted again, so that every owner accepts them.
     Reminted {
         /// The shard.
         shard: u16,
         /// The peer that sent the seals.
         peer: NodeId,
-        /// How many.
+        /// The number of operations minted again.
         count: u64,
     },
     /// A peer has retired this node's current incarnation. The node begins a new one.
@@ -79,17 +79,17 @@ pub enum Notice {
         /// The peer.
         peer: NodeId,
     },
-    /// The members know of a later incarnation of this node than it does. It begins a new one.
+    /// The members know a later incarnation of this node than its current one. It begins a new one.
     IncarnationOutdated {
         /// The later incarnation.
         reported: Incarnation,
     },
     /// This node started alone, but peers know it as a member of their cluster: its disk was lost.
     MembershipLost {
-        /// How many others there are or were.
+        /// The number of other members, including former ones.
         count: usize,
     },
-    /// This node is no member any more.
+    /// This node is no longer a member.
     Removed,
     /// A notice about clocks.
     Clock(ClockNotice),

@@ -1,23 +1,22 @@
 //! How likely a read is to see the latest write: probabilistically bounded staleness.
 //!
-//! The model of Bailis et al. (2012), adapted to this protocol. An owner of the key takes a write,
-//! has it at once, and sends it to the others; it is answered when as many as its level names have
-//! acknowledged. Another owner takes the read, in any datacenter, and answers from what it has and
-//! what the first others return, as many as the level names. The legs of these paths are drawn
-//! independently, each as half of a measured round trip. The model knows no hints, no read repair
-//! and no exchange, so it is pessimistic, except when owners stall together. A pure function: same
-//! samples and same random numbers, same prediction.
+//! The model of Bailis et al. (2012), adapted to this protocol. An owner of the key applies a write
+//! at once and sends it to the others; it replies when enough owners for its level have
+//! acknowledged. An owner in any datacenter takes the read, and answers from the first responses
+//! that meet its level. Each one-way latency is drawn independently, as half of a measured round
+//! trip. The model ignores hints, read repair and the exchange, so it is pessimistic, except when
+//! owners stall together. It is a pure function of the samples and the random numbers.
 
 use crate::ledger::histogram::Histogram;
 
-/// Where an owner of a key is. The writer's datacenter is 0.
+/// The datacenter of an owner. The writer's datacenter is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Datacenter(pub usize);
 
-/// Another owner than the writer.
+/// An owner other than the writer.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer<'a> {
-    /// Where it is.
+    /// Its datacenter.
     pub datacenter: Datacenter,
     /// Round trips between it and the writer, in microseconds.
     pub trips: &'a Histogram,
@@ -28,7 +27,7 @@ pub struct Peer<'a> {
 pub struct Quorum {
     /// Only those in this datacenter count; otherwise all do.
     pub within: Option<Datacenter>,
-    /// How many.
+    /// The number of answers required.
     pub answers: usize,
 }
 
@@ -39,7 +38,7 @@ pub struct Scenario<'a> {
     pub peers: &'a [Peer<'a>],
     /// The write quorum.
     pub write: Quorum,
-    /// Where the owner is that takes the read.
+    /// The datacenter of the owner that takes the read.
     pub reader: Datacenter,
     /// The read quorum.
     pub read: Quorum,
@@ -59,7 +58,7 @@ pub struct Prediction {
 }
 
 impl Prediction {
-    /// Returns how likely a read sees the last write when it starts so long after the answer.
+    /// Returns the probability that a read sees a write if it starts `micros` after the reply.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "there are few draws")]
     pub fn seen_after(&self, micros: u64) -> f64 {
@@ -187,7 +186,7 @@ impl Owners {
         (arrivals, responses[quorum.answers - 1])
     }
 
-    /// The owners that answer a read: when the response arrives, when the request did, and which.
+    /// The responses to a read, as (response arrival, request arrival, owner), earliest first.
     fn read(
         &self,
         reader: usize,

@@ -3,8 +3,8 @@
 //!
 //! An owner is primary under a term that a majority of the shard's owners in the datacenter has
 //! voted for. They acknowledge its writes as in order only as long as they know of no later term,
-//! so of two nodes that take themselves for primary only one can answer. Operations are applied and
-//! merged as all others are: a term decides which node answers, and never what is kept.
+//! so of two nodes that each believe they are primary only one can answer. Operations are applied
+//! and merged as all others are: a term decides which node answers, and never what is kept.
 //!
 //! ```text
 //! a majority votes -> the new primary fetches what they have -> it claims its shards, now and then
@@ -19,7 +19,7 @@
 //! Votes are not persisted. A node that has just started may have voted before, so it neither votes
 //! nor counts for writes until every other owner has reported its terms (one of them cast the same
 //! vote), or for [`FORGOTTEN_MS`]: by then a primary that it helped to replace has lost its
-//! majority, and knows it. Without a majority in reach there is no primary, and calls run as if
+//! majority, and knows it. Without a reachable majority there is no primary, and calls run as if
 //! their order were [`CallOrder::Near`](api::CallOrder::Near), apart from those that
 //! [`route::needs_primary`] names.
 
@@ -60,8 +60,8 @@ const IDLE_MS: u64 = 100;
 pub struct PrimaryCounts {
     /// Shards of which this node became primary.
     pub won: u64,
-    /// Shards of which it is primary no more, because others voted for another node, or too few
-    /// could be reached.
+    /// Shards of which it stopped being primary, because others voted for another node or too few
+    /// were reachable.
     pub lost: u64,
     /// Shards that it has handed over to another node.
     pub handed_over: u64,
@@ -86,14 +86,14 @@ struct ShardPrimary {
     acknowledged: Vec<(NodeId, Dot)>,
 }
 
-/// Whether the holder of a term is known to be primary no more.
+/// Whether the holder of a term is known to have stopped being primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Vacancy {
     #[default]
     No,
-    /// Its process is gone, since a moment.
+    /// Its process has been known to be gone since this time.
     Gone(Instant),
-    /// It has given the shard up, since a moment, perhaps for another node.
+    /// It gave the shard up at this time, perhaps naming a successor.
     Released(Instant, Option<NodeId>),
 }
 
@@ -106,7 +106,7 @@ enum Role {
     /// It has requested votes for this term. Until it wins it keeps following the old term: a
     /// partitioned node asks repeatedly, and that must not depose a primary.
     Candidate { count: u64, since: Instant, votes: Nodes },
-    /// It was voted for, and fetches what the others have.
+    /// It has won the vote, and is fetching what the other owners have.
     CatchingUp { since: Instant, answered: Nodes },
     /// It is primary. Claims from `first_claim` on were made under the current term.
     Primary { confirmed: Instant, first_claim: RequestId, handing_to: Option<NodeId> },
@@ -117,9 +117,9 @@ enum Role {
 enum Purpose {
     /// To become primary.
     CatchUp,
-    /// To have what the primary has.
+    /// To catch up with the primary.
     Follow,
-    /// To have all of what a former primary has written.
+    /// To get the remaining writes of a former primary.
     Reconcile,
 }
 
@@ -135,9 +135,9 @@ struct CatchUpTarget {
 /// The primaries of the datacenter's shards, as this node knows them.
 #[derive(Debug, Default)]
 pub(crate) struct Primaries {
-    /// By shard; none when there are no primaries in this cluster.
+    /// Indexed by shard; empty if the cluster has no primaries.
     shards: Vec<ShardPrimary>,
-    /// From when on any vote that this node cast before its start is known or harmless.
+    /// The time from which any vote that this node cast before its start is known or harmless.
     sure_from: Instant,
     /// The peers that have reported their terms since this node started.
     reported_by: BTreeSet<NodeId>,
@@ -147,13 +147,13 @@ pub(crate) struct Primaries {
     late_votes_count: u32,
     /// The last claims, and when they were made.
     claims: VecDeque<(RequestId, Instant)>,
-    /// When the last claim was made that a node has confirmed.
+    /// By node, when the latest claim that it has confirmed was made.
     confirmed: BTreeMap<NodeId, Instant>,
-    /// When the links to nodes broke last.
+    /// By node, when its link last broke.
     unlinked: BTreeMap<NodeId, Instant>,
     /// The followers, by shard, that have caught up with this node as primary.
     in_sync: BTreeSet<(NodeId, u16)>,
-    /// Acknowledgements of owners that may still have lacked something: owner, shard, call.
+    /// Acknowledgements that count once their owner has caught up: (owner, shard, request).
     early: BTreeSet<(NodeId, u16, RequestId)>,
     /// By follower and shard: the latest write that it acknowledged out of order.
     unordered: BTreeMap<(NodeId, u16), RequestId>,
@@ -166,13 +166,13 @@ pub(crate) struct Primaries {
     covering: BTreeMap<u16, CatchUpTarget>,
     /// Whether this node is about to stop.
     is_leaving: bool,
-    /// Changes whenever a shard has another primary.
+    /// Changes whenever a shard gets another primary.
     version: u64,
     pub(crate) counts: PrimaryCounts,
 }
 
 impl ShardPrimary {
-    /// From when on this node may vote for a node other than the term's holder.
+    /// The earliest time at which this node may vote for a node other than the term's holder.
     fn free_from(&self, sure_from: Instant) -> Instant {
         let free = match self.vacancy {
             _ if self.term.count == 0 => Instant(0),
@@ -283,7 +283,7 @@ impl Primaries {
         (state.term.count > 0 && state.vacancy == Vacancy::No).then_some(state.term.node)
     }
 
-    /// An operation of this node that a majority of the datacenter has, with all before it.
+    /// The latest operation of this node that a local majority has, along with all earlier ones.
     pub(crate) fn committed_through(&self, cx: &Context, shard: u16) -> Option<Dot> {
         let (state, actor) = (self.state(shard)?, cx.replicas.get(shard)?.actor());
         // An owner that is not in sync may lack earlier writes of other actors.
@@ -298,7 +298,7 @@ impl Primaries {
         own().map(|(_, dot)| *dot).filter(is_committed).max()
     }
 
-    /// Changes whenever a shard has another primary.
+    /// Returns a number that changes whenever a shard gets another primary.
     pub(crate) const fn primaries_version(&self) -> u64 {
         self.version
     }

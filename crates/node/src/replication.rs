@@ -39,8 +39,7 @@ impl Replication {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Sends a write to the owners in reach and to its fallback nodes, and keeps hints for the
-    /// rest.
+    /// Sends a write to the reachable owners and its fallback nodes; keeps hints for other owners.
     pub(crate) fn send_write(&mut self, cx: &mut Context, write: &Write) {
         let Batch { shard, request } = write.batch;
         let op_refs: OpRefs =
@@ -64,7 +63,7 @@ impl Replication {
         self.hints.sent(request, op_refs, sent, write.deadline);
     }
 
-    /// Sends operations to the owners in reach, and keeps no hints.
+    /// Sends operations to the reachable owners, and keeps no hints.
     pub(crate) fn broadcast(&mut self, cx: &mut Context, batch: Batch, ops: &Ops) {
         let mut owners = cx.topology.others(batch.shard.0).to_vec();
         owners.retain(|owner| cx.is_reachable(owner.node));

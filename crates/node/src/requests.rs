@@ -70,7 +70,7 @@ impl<T> ByRequest<T> {
         Some(value)
     }
 
-    /// All of them, the oldest first.
+    /// Iterates over the entries, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (RequestId, &T)> {
         let slots = (self.first..).zip(&self.slots);
         slots.filter_map(|(number, index)| Some((RequestId(number), index.as_deref()?)))
@@ -81,10 +81,10 @@ impl<T> ByRequest<T> {
     }
 }
 
-/// Requests by the moment at which something is due, the next one first.
+/// Requests ordered by deadline, earliest first.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
-    /// In their order; the first one is never empty.
+    /// Sorted by deadline; the first slot is never empty.
     due: VecDeque<Due>,
     empty_count: usize,
 }
@@ -132,7 +132,7 @@ impl Deadlines {
         self.due.front().map(|due| due.at)
     }
 
-    /// All of them, in their order.
+    /// Iterates over the requests, earliest deadline first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Instant, RequestId)> {
         self.due.iter().filter(|due| !due.is_empty).map(|due| due.at)
     }

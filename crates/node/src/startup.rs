@@ -30,8 +30,8 @@ use crate::replication::dependencies::WaitingOps;
 /// How often members that have not answered are asked: a link may drop messages.
 const ASK_EVERY_MS: u64 = 250;
 
-/// How many retries. Links take a few round trips, also between continents, so this allows 1.5
-/// seconds. It is a count and not a deadline, because a paused process receives no answers.
+/// The number of retries. Connecting takes a few round trips, possibly between continents, so this
+/// allows 1.5 seconds. It is not a deadline, because a paused process receives no answers.
 const ASKS_COUNT: u8 = 5;
 
 /// The most calls that wait.

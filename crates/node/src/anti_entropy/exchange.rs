@@ -1,12 +1,12 @@
 //! The exchange schedule: clocks are compared with every peer at every round.
 //!
 //! A round carries one hash over the clocks of the shards that the two nodes compare. While nothing
-//! is missing, that is all. Otherwise the hashes of the shards follow, and each side asks for what
-//! it misses, shard by shard, from one peer at a time. Equal hashes also prove what the peer has:
-//! logs are pruned by that, and the ledger closes writes.
+//! is missing, that is all. Otherwise the per-shard hashes follow, and each side asks for what it
+//! lacks, shard by shard, from one peer at a time. Equal hashes also prove what the peer has: logs
+//! are pruned, and the ledger marks writes as converged.
 //!
-//! Clocks are compared as they were a moment ago (the lag), so that operations in flight are not
-//! taken for missing ones. The moment travels with the round: both sides cut at the same place.
+//! Clocks are compared as of a recent time (now minus the lag), so that operations in flight are
+//! not mistaken for missing ones. That time is sent with the round, so both sides use one cutoff.
 
 mod fetches;
 mod offers;
@@ -39,15 +39,15 @@ const BYTES_MAX: u64 = 16 << 20;
 /// Statistics of the exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExchangeCounts {
-    /// Operations that were missing.
+    /// Missing operations that were fetched and applied.
     pub applied: u64,
-    /// Operations that came although they were here already.
+    /// Fetched operations that had already been applied.
     pub duplicates: u64,
-    /// Rounds after which the shards were compared one by one.
+    /// Rounds in which the clock of some shard differed.
     pub rounds_differing: u64,
 }
 
-/// The state of the schedule.
+/// The open fetches, snapshot offers and statistics of the exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
     pub(crate) fetches: OpenFetches,
@@ -197,9 +197,9 @@ const fn moment(cx: &Context) -> Moment {
     Moment { now: cx.now, waited_ms: cx.waited_ms }
 }
 
-/// A peer with an equal clock has everything that is here.
+/// Records that a peer's clocks were equal as of `moment`: each side has the other's writes.
 fn note_equal(cx: &mut Context, peer: NodeId, shards: Vec<u16>, moment: Millis) {
-    // A peer's clock may be ahead, but it cannot have what is not written yet.
+    // The peer's time may be ahead of ours, but it cannot have writes from the future.
     let until = moment.min(cx.time());
     if let Some(peer) = cx.peers.get_mut(&peer) {
         peer.shards_differing = 0;

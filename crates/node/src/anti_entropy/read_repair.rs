@@ -2,7 +2,7 @@
 //!
 //! A key request carries the requester's clock and its hash sums around the keys. From these the
 //! receiver sees whether it may be stale itself, and if so requests the keys in turn. Operations
-//! with evidence travel both ways; merged state never does. Repairing before the response makes
+//! with evidence travel both ways; merged state never does. Repairing before responding makes
 //! quorum reads monotonic: a quorum has what one read returned, so the next read finds it through
 //! any owner.
 //!
@@ -28,13 +28,13 @@ use crate::mutation::Mutation;
 /// The most concurrent repairs; the rest is left to the exchange.
 const REPAIRS_MAX: usize = 1_024;
 
-/// The same for repairs that a read waits for; further reads get no answer from this owner.
+/// The limit for repairs that a read waits for; further reads get no answer from this owner.
 const BLOCKING_REPAIRS_MAX: usize = 16_384;
 
-/// What reads have repaired.
+/// Statistics of read repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairCounts {
-    /// Reads at one owner that compared in the background.
+    /// Single-owner reads that started a background comparison.
     pub sampled: u64,
     /// How often a peer's read suggested that this replica was stale.
     pub behind: u64,
@@ -46,7 +46,7 @@ pub struct RepairCounts {
 #[derive(Debug, Default)]
 pub(crate) struct ReadRepairs {
     open: BTreeMap<RequestId, OpenRepair>,
-    /// Requests of blocking repairs that are sent again.
+    /// Failed fetches of blocking repairs, to be retried.
     failed: Vec<Fetch>,
     pub(crate) counts: RepairCounts,
 }
@@ -56,7 +56,7 @@ pub(crate) struct ReadRepairs {
 struct OpenRepair {
     keys: Vec<KeyOf>,
     repair: Repair,
-    /// How many have not answered.
+    /// How many peers have not answered yet.
     left: usize,
     deadline: Instant,
     /// The answer to a peer that waits for this repair.
@@ -145,7 +145,7 @@ impl ReadRepairs {
         self.open_repair(cx, shard, &[peer], open);
     }
 
-    /// Tries blocking repairs again that have failed, unless their shard still takes a snapshot.
+    /// Retries the failed fetches of blocking repairs, except in shards with a snapshot sync.
     pub(crate) fn retry(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
         self.failed.retain(|fetch| self.open.contains_key(&fetch.request));
         let due: Vec<Fetch> =
@@ -184,7 +184,7 @@ impl ReadRepairs {
         let request = fetch.request;
         let Some(open) = self.open.get_mut(&request) else { return };
         if open.owed.is_some() && !matches!(fetched, Fetched::Completely { .. }) {
-            // This replica still lacks what the read would show, so it must not count for it yet.
+            // This replica still lacks data that the read would return, so it must not answer yet.
             return self.failed.push(fetch);
         }
         open.left -= 1;

@@ -26,7 +26,7 @@ use crate::effect::Effect;
 use crate::fetch::UNAWAITED;
 use crate::mutation::Mutation;
 
-/// How many bytes of cells travel at a time.
+/// The most bytes of cells requested at once.
 const CELLS_BUDGET: u32 = 1024 * 1024;
 
 /// How long a snapshot sync may stall before it is given up.
@@ -38,7 +38,7 @@ const RESEND_MS: u64 = 2_000;
 /// The most concurrent snapshot syncs.
 const SNAPSHOT_SYNCS_MAX: usize = 8;
 
-/// The most messages that wait for snapshot syncs to end; a peer sends what is dropped again.
+/// The most messages delayed until their shard has synced; peers resend any that are dropped.
 const DELAYED_MAX: usize = 4_096;
 
 /// The running and queued snapshot syncs, at most one per shard.
@@ -67,11 +67,11 @@ enum Step {
     /// The source was asked for a snapshot.
     #[default]
     Asked,
-    /// The trees are walked.
+    /// The hash trees are being walked to find the ranges that differ.
     Walking { staged: StagedSnapshot, walk: Walk },
-    /// Cells are fetched, range by range; in the last range, after a cell.
+    /// Cells are being fetched, last range first; `after` is the cursor within that range.
     Fetching { staged: StagedSnapshot, ranges: Vec<HashRange>, after: Option<OwnedCellAddress> },
-    /// Everything is here, to be published.
+    /// All cells are staged and ready to be published.
     Complete { staged: StagedSnapshot },
 }
 

@@ -1,11 +1,10 @@
 //! Verification: every two owners of a shard check that equal clocks mean equal rows.
 //!
 //! Each owner compares each shard it owns with each other owner once per period: one message each
-//! way while all is well. Where clocks are equal and rows are not, rows were lost: the hash trees
+//! way if nothing differs. Where clocks are equal and rows are not, rows were lost: the hash trees
 //! are walked to the ranges that differ, the versions there are listed, and each side sends those
 //! that the other has lost. Nothing is ever removed. A shard that is written to all the time never
-//! shows two equal clocks; it is walked too, and the log distinguishes operations in flight from
-//! losses.
+//! has equal clocks; it is walked too, and the log distinguishes operations in flight from losses.
 //!
 //! Invariants: every repair is counted and reported; a node asks for no more than its budget, which
 //! shrinks while clients wait; one comparison of a shard at a time.
@@ -46,9 +45,9 @@ pub(crate) struct Verification {
     notices: Vec<Notice>,
     /// Versions restored since the last notice, by shard and source.
     restored: BTreeMap<(u16, NodeId), u64>,
-    /// The next deadline.
+    /// When verification must run next.
     wake: Instant,
-    /// When the pairs are gathered again.
+    /// When the list of (shard, owner) pairs is next refreshed.
     next_follow: Instant,
 }
 

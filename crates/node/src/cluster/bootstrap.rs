@@ -81,7 +81,7 @@ pub(super) fn refill(cx: &mut Context) {
     }
 }
 
-/// Opens the shards that are owned from now on, and notes those that no longer are.
+/// Opens newly owned shards, and starts the handoff of those that are no longer owned.
 pub(super) fn shards_changed(cx: &mut Context) {
     let me = cx.config.me;
     let mut owned: BTreeSet<u16> = cx.topology.shards_of(me).into_iter().collect();
@@ -101,7 +101,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
         let actor = Actor::new(me, cx.config.incarnation);
         match Replica::open(shard, actor, Settings::default(), &mut cx.store) {
             Ok(replica) => drop(cx.replicas.insert(shard, replica)),
-            // The store fails: the driver will learn of it when it ends the turn.
+            // The store has failed; the driver finds out when it ends the turn.
             Err(_) => continue,
         }
     }

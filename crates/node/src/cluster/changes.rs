@@ -30,7 +30,7 @@ pub struct Admission {
     pub datacenter: String,
     /// The rack it is in.
     pub rack: String,
-    /// How much it is to own, relative to others; 100 is usual.
+    /// Its share of the shards, relative to other nodes; 100 is usual.
     pub weight: u32,
     /// Where clients connect.
     pub redis: String,
@@ -45,18 +45,18 @@ pub struct Admission {
 pub enum Loss {
     /// A change that could lose anything is refused.
     Refused,
-    /// What only removed nodes hold may be lost.
+    /// Data that only the removed nodes hold may be lost.
     Accepted,
 }
 
 /// A change of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// A node joins, perhaps in the place of another.
+    /// A node joins, possibly replacing another.
     Admit(Admission),
     /// A member gives up its shards, and is removed when others have them.
     Leave(NodeId),
-    /// A member that does not come back is removed when others have its shards.
+    /// A member that is permanently down is removed once others have its shards.
     Remove(NodeId, Loss),
 }
 
@@ -97,7 +97,7 @@ pub enum ChangeError {
     /// No owner would be left.
     #[error("no node would be left to own the shards")]
     NoOwnerLeft,
-    /// This node cannot compute what the change would mean.
+    /// This node cannot compute the placement after the change.
     #[error("{0}")]
     Placement(String),
 }
@@ -105,9 +105,9 @@ pub enum ChangeError {
 /// How many owners each shard has in a datacenter, now and after a change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Copies {
-    /// Now.
+    /// The number of owners now.
     pub before: usize,
-    /// After the change.
+    /// The number of owners after the change.
     pub after: usize,
 }
 
@@ -120,7 +120,7 @@ pub struct Forecast {
     pub tallies: BTreeMap<NodeId, Tally>,
     /// Copies of shards that have to be fetched.
     pub copies: u64,
-    /// About how many live versions that makes, going by the shards that this node holds.
+    /// The estimated number of live versions in those copies, from this node's average shard.
     pub elements: u64,
     /// Shards of which too few owners are up to be sure that nothing is lost.
     pub endangered: Vec<u16>,
@@ -197,8 +197,8 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
     }
 }
 
-/// Whether a joining node is a member already. It may have lost its disk, or look for the others at
-/// old addresses; while it is up, another node uses its id.
+/// Whether a joining node is already a member. It may have lost its disk, or know only outdated
+/// addresses. If the member is up and this is no repeated join, another node is using its id.
 fn is_admitted(cx: &Context, admission: &Admission) -> bool {
     let member = cx.membership.roster.view.get(admission.id);
     let is_same = |member: &Member| {
@@ -259,8 +259,8 @@ fn remove(
     leave(view, node)
 }
 
-/// A change waits for the one before it, unless it removes a node that is down: the one before may
-/// wait for just that node.
+/// Checks that the previous change is complete. Removing a node that is down is exempt: the
+/// previous change may be waiting for that very node.
 fn check_may_begin(cx: &Context, now: Instant, out: Option<NodeId>) -> Result<(), ChangeError> {
     let replaces_down_node = out.is_some_and(|node| cx.liveness(node) == Liveness::Down);
     let view = &cx.membership.roster.view;

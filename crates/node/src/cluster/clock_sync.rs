@@ -15,7 +15,7 @@ const READ_EVERY_MS: u64 = 5_000;
 /// A peer's clock readings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerClock {
-    /// When it was asked.
+    /// When the request was sent.
     pub(crate) sent_at: Instant,
     pub(crate) time: u64,
     pub(crate) wall: u64,

@@ -1,13 +1,13 @@
 //! Incarnations: a node that finds its store rolled back begins a new one.
 //!
 //! A dot names one operation for ever, so a node must not mint as an actor of which peers know more
-//! than it does. The store detects most restored backups and lost log tails; peers detect the rest:
-//! they still have what the node minted since. The evidence is a clock that names dots of this
-//! node's own actor which it does not know, a peer by which that actor is retired, or a later
-//! incarnation in the roster.
+//! dots than it does. The store detects most restored backups and lost log tails; peers detect the
+//! rest, because they still have what the node minted since. The evidence is a peer's clock with
+//! unknown dots of this node's actor, a peer that has retired that actor, or a later incarnation in
+//! the roster.
 //!
-//! Invariants: after such evidence the old actor mints nothing; the new incarnation is above all
-//! that the node has seen of itself, and the driver persists it ([`crate::Outbox::incarnation`])
+//! Invariants: after such evidence the old actor mints nothing; the new incarnation is above all of
+//! its own that the node has seen, and the driver persists it ([`crate::Outbox::incarnation`])
 //! before any output of the turn leaves; no reads are served until the node has caught up with the
 //! other owners.
 
@@ -23,7 +23,7 @@ use crate::mutation::Mutation;
 use crate::notice::Notice;
 use crate::time::notice::ClockNotice;
 
-/// How far a node's write times may be ahead of cluster time: they follow peers' times that far.
+/// How far write times may be ahead of cluster time; they follow peers' timestamps by that much.
 const AHEAD_MS_MAX: u64 = 1_000;
 
 /// Seconds from 1970 to 2020, where incarnations begin.
@@ -32,7 +32,7 @@ const EPOCH_SECONDS: u64 = 1_577_836_800;
 /// The last incarnation derived from the time, in 2053; there is room for a million after it.
 const LAST_MOMENT: u32 = LAST_INCARNATION - (1 << 20);
 
-/// The most incarnations that are left out between two.
+/// The largest step from one incarnation to the next, unless the time gives a higher one.
 const INCARNATION_STEP_MAX: u64 = 256;
 
 /// Begins a new incarnation if a peer's clock has dots of this node's actor that are unknown here.
@@ -48,7 +48,7 @@ pub(crate) fn detect_rollback(cx: &mut Context, peer: NodeId, shard: u16, clock:
     if here.is_some_and(|here| here.covers(shown)) || cx.is_mutated(Mutation::RollbackIgnored) {
         return;
     }
-    // Of the incarnations that the clock names, none may be used again.
+    // No incarnation that appears in the clock may be reused.
     let above = last_incarnation_in(cx, clock).unwrap_or_default();
     let unknown = shown.highest().saturating_sub(here.map_or(0, Counters::highest));
     cx.out.notices.push(Notice::RolledBack { shard, peer, unknown });
@@ -89,7 +89,7 @@ pub(super) fn check_write_times(cx: &mut Context) {
     }
 }
 
-/// Resets expiry horizons that lie in the future: peers may still have the removed data, and new
+/// Resets expiry horizons that are in the future: peers may still have the removed data, and new
 /// writes must not count as expired.
 pub(super) fn check_horizons(cx: &mut Context) {
     if !cx.clock.is_agreed() {
@@ -103,7 +103,7 @@ pub(super) fn check_horizons(cx: &mut Context) {
     }
 }
 
-/// Begins a new incarnation without doubting the local data.
+/// Begins a new incarnation, and keeps serving the local data.
 pub(crate) fn advance_incarnation(cx: &mut Context) {
     switch_incarnation(cx, Incarnation::default());
     announce_incarnation(cx);
@@ -142,7 +142,7 @@ fn switch_incarnation(cx: &mut Context, above: Incarnation) {
     cx.out.is_checkpoint_due = true;
 }
 
-/// An incarnation above all that are known of, here or elsewhere.
+/// Returns an incarnation above `above` and above every one known locally.
 fn next_incarnation(cx: &Context, above: Incarnation) -> Incarnation {
     let clocks = cx.replicas.values().map(replica::Replica::whole_clock);
     let clocks = clocks.chain(cx.fallbacks.clocks().map(|(_, clock)| clock));
@@ -151,7 +151,7 @@ fn next_incarnation(cx: &Context, above: Incarnation) -> Incarnation {
     incarnation_after(known, cx.time())
 }
 
-/// The last of this node's incarnations that a clock names.
+/// The highest of this node's incarnations that appears in a clock.
 pub(crate) fn last_incarnation_in(cx: &Context, clock: &Clock) -> Option<Incarnation> {
     let mine = clock.iter().map(|(actor, _)| actor);
     let mine = mine.filter(|actor| actor.node() == cx.config.me);
@@ -159,17 +159,16 @@ pub(crate) fn last_incarnation_in(cx: &Context, clock: &Clock) -> Option<Incarna
     incarnations.filter(|incarnation| incarnation.0 <= LAST_INCARNATION).max()
 }
 
-/// Returns the incarnation that begins at a moment: incarnations are counted in seconds, so that a
-/// node does not reuse one that it has no record of.
+/// Returns the incarnation for a start at `now`. Incarnations count seconds, so that a node does
+/// not reuse one that it has no record of.
 #[must_use]
 pub fn incarnation_at(now: Millis) -> Incarnation {
     let seconds = (now.0 / 1_000).saturating_sub(EPOCH_SECONDS);
     Incarnation(u32::try_from(seconds).unwrap_or(LAST_MOMENT).clamp(1, LAST_MOMENT))
 }
 
-/// Returns the incarnation that follows one, which may lie in the future because a clock was wrong.
-/// A restored backup does not know which incarnations have followed since, so it must not count on
-/// by ones.
+/// Returns an incarnation after `known`, which may be in the future if a clock was wrong. The step
+/// varies, because a restored backup does not know which incarnations were used since.
 #[must_use]
 pub fn incarnation_after(known: Incarnation, now: Millis) -> Incarnation {
     let step = u32::try_from(now.0 % INCARNATION_STEP_MAX).unwrap_or_default() + 1;

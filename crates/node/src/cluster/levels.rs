@@ -19,7 +19,7 @@ pub(crate) struct Owner {
 /// Whether an owner can take part in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OwnerStatus {
-    /// It is an owner in the current view, or may be: it counts when it answers.
+    /// It is, or may be, an owner in the current view: it counts when it answers.
     Current,
     /// It was an owner in an earlier view and has adopted a later one. It serves no more reads
     /// under the earlier view, so it counts as having acknowledged a write.
@@ -49,7 +49,7 @@ pub(crate) type Nodes = SmallVec<[NodeId; 6]>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Requirement {
     level: Level,
-    /// The level must be met in each: while shards move, among the old and the new owners.
+    /// The owner sets that must each meet the level: while shards move, the old and the new owners.
     sets: SmallVec<[Owners; 1]>,
     /// Owners that have taken part.
     answered: Nodes,
@@ -100,7 +100,7 @@ impl Requirement {
         self.answered.retain(|answered| *answered != node);
     }
 
-    /// Notes that an owner has taken part; others do not count.
+    /// Records an owner's answer; nodes that are not owners are ignored.
     pub(crate) fn answered(&mut self, node: NodeId) {
         let is_owner = self.sets.iter().flat_map(|set| set.iter()).any(|owner| owner.node == node);
         if is_owner && !self.answered.contains(&node) {
@@ -113,7 +113,7 @@ impl Requirement {
         self.answered.contains(&node)
     }
 
-    /// Returns whether enough owners have taken part, of those that count at the moment.
+    /// Returns whether enough owners have answered, counting only those for which `counts` holds.
     pub(crate) fn is_met_among(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         meet_level(self.level, &self.sets, |node| self.answered.contains(&node) && counts(node))
     }
@@ -148,13 +148,13 @@ impl Requirement {
         }
     }
 
-    /// The first set in which the level is not met, or the first: what an error is about.
+    /// The set that an error describes: the first that misses the level, or else the first of all.
     fn lacking(&self, participates: impl Fn(&Owner) -> bool) -> &[Owner] {
         let unmet = self.sets.iter().find(|set| !is_met_in(self.level, set, &participates));
         unmet.or(self.sets.first()).map_or(&[], |set| set)
     }
 
-    /// How many owners must take part in all.
+    /// How many owners must answer in total.
     pub(crate) fn needed_count(&self) -> usize {
         let counted = |set: &Owners| needed_in(self.level, set);
         self.sets.iter().map(counted).max().unwrap_or(0)
@@ -211,16 +211,16 @@ const fn needed(level: Level, owners: usize) -> usize {
 /// Whose acknowledgements count for a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AckPolicy {
-    /// Those of every owner that has applied it.
+    /// Every owner that has applied the write counts.
     All,
-    /// In this datacenter, those of owners that follow no primary: the write has none.
+    /// The write has no primary: in this datacenter, only owners that follow none count.
     NoPrimary,
-    /// In this datacenter, those of owners that follow this node as primary, and have all that it
-    /// had before.
+    /// This node is the primary: in this datacenter, only owners that follow it and have all its
+    /// earlier operations count.
     WithPrimary,
 }
 
-/// A node that stores writes in the place of an owner that is down.
+/// A node that stores writes on behalf of an owner that is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FallbackNode {
     pub(crate) node: NodeId,

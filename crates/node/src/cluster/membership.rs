@@ -10,7 +10,7 @@ use super::roster::SavedMembership;
 use super::topology::Topology;
 use crate::config::{Config, Origin};
 
-/// What this node knows of the others.
+/// This node's roster, base view and gossip state.
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub(crate) gossip: Gossip,

@@ -4,7 +4,7 @@ use causality::{Instant, Millis};
 use placement::ViewHash;
 
 impl Peer {
-    /// Notes that everything that the peer minted in a shard up to a moment is here.
+    /// Notes that everything the peer minted in a shard up to `moment` has been applied here.
     pub(crate) fn note_complete(&mut self, shard: u16, moment: Millis) {
         let (until, at) = (&mut self.complete_until, usize::from(shard));
         if until.len() <= at {
@@ -23,7 +23,7 @@ pub(crate) struct Peer {
     pub(crate) last_heard: Instant,
     /// The last time it was certainly up; a message may arrive long after it was sent.
     pub(crate) lived_until: Instant,
-    /// By its last report, it holds no write older than this for another owner.
+    /// As last reported, it holds no write older than this on behalf of another owner.
     pub(crate) handed_over: Millis,
     /// Shards that differed from ours when clocks were compared last.
     pub(crate) shards_differing: usize,
@@ -31,6 +31,6 @@ pub(crate) struct Peer {
     pub(crate) view: Option<ViewHash>,
     /// Since when it has seemed to be down.
     pub(crate) absent_since: Option<Instant>,
-    /// By shard: everything that it has minted until then is here.
+    /// By shard, the time up to which all its operations have been applied here.
     pub(crate) complete_until: Vec<Millis>,
 }

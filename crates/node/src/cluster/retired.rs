@@ -29,7 +29,7 @@ fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
         return;
     }
     if cx.transfers.is_bootstrapping(shard) {
-        // What this node has minted in the shard before may not all be here.
+        // Some of this node's earlier dots in the shard may be missing here.
         begin_incarnation_for(cx, shard);
     }
     let time = cx.time();

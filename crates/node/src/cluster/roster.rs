@@ -103,7 +103,7 @@ pub(super) fn put_contact(roster: &mut Roster, id: NodeId, contact: Contact) -> 
     Change::Changed
 }
 
-/// The other members, the removed ones apart.
+/// The other members, except removed ones.
 pub(crate) fn other_members(roster: &Roster, me: NodeId) -> impl Iterator<Item = NodeId> {
     let members = roster.view.members().filter(|member| !member.state.is_out());
     members.map(|member| member.id).filter(move |id| *id != me)

@@ -56,7 +56,7 @@ pub(crate) fn on_reports_request(
         let status = match cx.health(shard.0) {
             None => ReplicaStatus::Absent,
             Some(ReplicaHealth::Healthy) => ReplicaStatus::Ready,
-            // The operations count, the rows do not.
+            // Its clock is valid, but its rows cannot be relied on.
             Some(_) => ReplicaStatus::Bootstrap,
         };
         ShardReport {

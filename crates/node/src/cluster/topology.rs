@@ -35,7 +35,7 @@ pub(crate) struct Topology {
     base: Arc<Placement>,
     gainers: BTreeSet<NodeId>,
     datacenters: BTreeMap<NodeId, String>,
-    /// Whether this node has been the only member from the first.
+    /// Whether this node has always been the only member.
     history: History,
     spreads_primaries: bool,
     rows: Vec<Row>,
@@ -53,16 +53,16 @@ struct Row {
     sets: Vec<Owners>,
     /// The union of the sets, without nodes that are owners only in settled earlier views.
     everyone: Vec<NodeId>,
-    /// The same, with their datacenters.
+    /// The nodes of `everyone`, with their datacenters.
     all: Owners,
-    /// The same, without this node.
+    /// The owners of `all`, without this node.
     others: Owners,
     /// The readers in this datacenter, in order of preference as primary.
     candidates: Vec<NodeId>,
 }
 
 impl Topology {
-    /// Computes the owners by a view.
+    /// Computes the owners under a view.
     pub(crate) fn new(config: &Config, view: &View) -> Result<Self, String> {
         let Config { me, shard_count, replication: copies, coordination, .. } = *config;
         let shards = ShardCount::new(u32::from(shard_count)).map_err(|error| error.to_string())?;
@@ -138,7 +138,7 @@ impl Topology {
         }
     }
 
-    /// Owners that may still serve reads under earlier views, since too few have moved on.
+    /// Owners that may still serve reads under an earlier view, which too few nodes have left.
     pub(crate) fn unheard(&self) -> impl Iterator<Item = NodeId> {
         let owners = self.rows.iter().flat_map(|row| &row.sets).flat_map(|set| set.iter());
         owners.filter(|owner| owner.status == OwnerStatus::Unconfirmed).map(|owner| owner.node)
@@ -149,7 +149,7 @@ impl Topology {
         self.earlier.is_empty()
     }
 
-    /// Returns the change that a view would bring about from what is owned today.
+    /// Returns the transition from the current owners to those under `view`.
     pub(crate) fn change_to(&self, view: &View) -> Result<Transition, String> {
         Ok(Transition { old: Arc::clone(&self.present.old), new: self.transition(view)?.new })
     }
@@ -173,7 +173,7 @@ impl Topology {
         self.shards.get()
     }
 
-    /// The shards that a node owns, before or after.
+    /// The shards that a node owns, before or after the current change.
     pub(crate) fn shards_of(&self, node: NodeId) -> Vec<u16> {
         let rows = (0..).zip(&self.rows);
         rows.filter(|(_, row)| row.everyone.contains(&node)).map(|(shard, _)| shard).collect()
@@ -200,7 +200,7 @@ impl Topology {
         self.row(shard).others.iter().map(|owner| owner.node).collect()
     }
 
-    /// The same, with their datacenters.
+    /// All other owners, old or new, with their datacenters.
     pub(crate) fn others(&self, shard: u16) -> Owners {
         Owners::clone(&self.row(shard).others)
     }
@@ -217,7 +217,7 @@ impl Topology {
         self.present.old.successors(ShardId(shard), datacenter)
     }
 
-    /// All owners, before or after.
+    /// All owners, old or new.
     pub(crate) fn everyone(&self, shard: u16) -> &[NodeId] {
         &self.row(shard).everyone
     }
@@ -231,7 +231,7 @@ impl Topology {
         self.row(shard).readers.iter().any(|owner| owner.node == node)
     }
 
-    /// Whether a node owns a shard, before or after.
+    /// Whether a node owns a shard, before or after the current change.
     pub(crate) fn is_owner(&self, shard: u16, node: NodeId) -> bool {
         self.everyone(shard).contains(&node)
     }
@@ -320,7 +320,7 @@ impl Topology {
     }
 
     /// Orders the owners of each shard by preference as primary. Where all shards have the same
-    /// ones, the same node comes first, so that whatever keys a command names have one primary.
+    /// owners, the same node comes first, so that all keys of any command have one primary.
     fn rank_candidates(&mut self) {
         for row in &mut self.rows {
             let near = row.readers.iter().filter(|owner| owner.is_local);
@@ -353,7 +353,7 @@ impl Topology {
         let mut everyone: Vec<NodeId> = nodes_in(&now).chain(nodes_in(&after)).collect();
         let mut sets = vec![Owners::from(&now[..])];
         add(&mut sets, after);
-        // Of two views with the same owners the later one counts: fewer have moved on from it.
+        // If two views have the same owners, the later one counts: fewer nodes have left it.
         for (earlier, is_needed) in self.earlier.iter().zip(are_needed).rev() {
             for mut owners in tables(&earlier.transition) {
                 if !earlier.is_settled {
@@ -377,7 +377,7 @@ impl Topology {
     }
 }
 
-/// Adds a set of owners unless it is known; returns whether it was not.
+/// Adds a set of owners unless it is already present; returns whether it was added.
 fn add(sets: &mut Vec<Owners>, owners: Vec<Owner>) -> bool {
     let is_new = !sets.iter().any(|known| nodes_in(known).eq(nodes_in(&owners)));
     if is_new {
@@ -390,7 +390,7 @@ fn nodes_in(owners: &[Owner]) -> impl Iterator<Item = NodeId> {
     owners.iter().map(|owner| owner.node)
 }
 
-/// The owners of a shard by a table.
+/// The owners of a shard in a placement.
 fn nodes(table: &Placement, shard: u16) -> Vec<NodeId> {
     table.owners(ShardId(shard)).collect()
 }

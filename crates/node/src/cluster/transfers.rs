@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
 
-/// The shards on the move at this node.
+/// The shards that are moving to or from this node.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     /// Peers have not yet confirmed that the store holds this node's latest state.
@@ -12,12 +12,12 @@ pub(crate) struct Transfers {
     pub(super) bootstrapping: BTreeMap<u16, Bootstrap>,
     /// Shards being handed off, with the clocks that their owners reported under the current view.
     pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
-    /// Those of them that were complete when the handoff began.
+    /// The leaving shards that were complete when their handoff began.
     pub(super) left_complete: BTreeSet<u16>,
-    /// Those that are dropped next, and whether a checkpoint records that. A later incarnation may
-    /// still consider itself an owner of them, and has to know that it holds nothing.
+    /// The shards to drop next, and whether a checkpoint has recorded that. A later incarnation may
+    /// still consider itself their owner, and must know that it has none of their data.
     pub(super) given_up: BTreeMap<u16, bool>,
-    /// Whether some can be dropped in the next turn.
+    /// Whether some of those shards can be dropped in the next turn.
     pub(super) may_go: bool,
     pub(super) progress: Progress,
 }
@@ -36,7 +36,7 @@ impl Transfers {
         self.bootstrapping.is_empty() && !self.is_unconfirmed
     }
 
-    /// Whether the node has just started, and members may know more than it does.
+    /// Whether the node has just started, and peers have not yet confirmed its stored state.
     pub(crate) const fn is_unconfirmed(&self) -> bool {
         self.is_unconfirmed
     }
@@ -45,7 +45,7 @@ impl Transfers {
         self.is_unconfirmed || self.lacks(shard)
     }
 
-    /// Whether others own a shard that is still held here.
+    /// Whether a shard is being handed off: it is still stored here, but no longer owned.
     pub(crate) fn is_leaving(&self, shard: u16) -> bool {
         self.leaving.contains_key(&shard)
     }
@@ -65,12 +65,12 @@ impl Transfers {
         self.leaving.values_mut().for_each(|reports| drop(reports.remove(&node)));
     }
 
-    /// What a later incarnation would have to fetch.
+    /// The shards that the next incarnation would have to bootstrap.
     pub(crate) fn lacking(&self) -> Vec<u16> {
         self.bootstrapping.keys().chain(self.given_up.keys()).copied().collect()
     }
 
-    /// Counts bytes that a snapshot sync has brought.
+    /// Counts bytes received by a snapshot sync.
     pub(crate) fn fetched(&mut self, bytes: u64) {
         self.progress.bytes_done += bytes;
     }
@@ -111,9 +111,9 @@ pub struct Progress {
     pub elements_total: u64,
     /// Live versions that are here.
     pub elements_done: u64,
-    /// Bytes of keys and values that snapshot syncs have brought.
+    /// Bytes of keys and values received by snapshot syncs.
     pub bytes_done: u64,
-    /// When it began.
+    /// When the current bootstrap began.
     pub since: Instant,
     /// Shards that others own and that are still kept here.
     pub shards_to_drop: u64,

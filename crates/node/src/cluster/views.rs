@@ -85,8 +85,8 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
     }
 }
 
-/// Whether others know this node from an incarnation that it does not remember, as a member of a
-/// cluster that it does not know: its disk was lost, and it has founded a separate cluster.
+/// Whether this node has lost its disk and founded a separate cluster: the peer's roster has an
+/// incarnation of it that it does not remember, and members that it does not know.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
     let incarnation = roster::incarnation_of(theirs, cx.config.me);
     let actor = Actor::new(cx.config.me, incarnation);

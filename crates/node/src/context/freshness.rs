@@ -1,16 +1,16 @@
-//! Bounded staleness: up to which moment this replica provably has every owner's writes.
+//! Bounded staleness: the time up to which this replica provably has every owner's writes.
 //!
-//! When the exchange finds two owners' clocks equal as of a moment, this replica has everything
+//! When the exchange finds two owners' clocks equal as of some time, this replica has everything
 //! that the peer minted until then: the peer's hybrid clock never goes back, so nothing older
-//! follows. The oldest such moment over all other owners bounds the staleness of a local read, up
-//! to clock skew. An unreachable owner freezes the bound; it is never left out.
+//! follows. The oldest such time over all other owners bounds the staleness of a local read, up to
+//! clock skew. An unreachable owner freezes the bound; it is never left out.
 
 use causality::{Instant, Millis, NodeId};
 
 use super::Context;
 
 impl Context {
-    /// Returns up to when a peer's writes to a shard are here; 0 when the two were never equal.
+    /// Returns the time up to which a peer's writes to a shard are here; 0 if never found equal.
     pub(crate) fn complete_from(&self, peer: NodeId, shard: u16) -> Millis {
         let until =
             self.peers.get(&peer).and_then(|peer| peer.complete_until.get(usize::from(shard)));

@@ -46,7 +46,7 @@ impl Context {
             || matches!(seems, gossip::Liveness::Alive | gossip::Liveness::Suspect)
     }
 
-    /// The other members, the removed ones apart.
+    /// The other members, except removed ones.
     pub(crate) fn other_members(&self) -> impl Iterator<Item = NodeId> {
         roster::other_members(&self.membership.roster, self.config.me)
     }

@@ -17,15 +17,15 @@ pub(crate) enum ShardState {
     Failed,
     /// A snapshot sync is running: the replica takes no reads and no other changes.
     Syncing,
-    /// It is fetched from other owners, which answer meanwhile. It takes writes.
+    /// It is being fetched from other owners, which serve reads meanwhile. It accepts writes.
     Bootstrapping,
     /// Other nodes own the shard now: it hands over what they lack.
     HandingOff,
-    /// It is complete and takes writes, and is read once the change of members is over.
+    /// It is complete and accepts writes; it serves reads once the membership change is over.
     Pending,
     /// It is complete, but the node has just started and peers may know more of its history.
     Unconfirmed,
-    /// It is read and written.
+    /// It serves reads and accepts writes.
     Serving,
 }
 
@@ -36,7 +36,7 @@ pub enum ReplicaHealth {
     Healthy,
     /// It is being fetched.
     Bootstrap,
-    /// Some versions were lost, and are not known to be all back.
+    /// Some versions were lost, and are not known to be fully restored.
     Repairing,
     /// Its rows are untrusted: it is not used.
     Damaged,
@@ -74,7 +74,7 @@ impl Context {
         self.shard_state(shard) == ShardState::Serving
     }
 
-    /// Whether the replica is complete, and is read now or after a start or a change of members.
+    /// Whether the replica serves reads, or will once startup or a membership change is over.
     pub(crate) fn will_serve(&self, shard: u16) -> bool {
         matches!(
             self.shard_state(shard),
@@ -87,7 +87,7 @@ impl Context {
         self.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving)
     }
 
-    /// Whether the replica can stand for its shard towards peers, whichever node serves reads.
+    /// Whether the replica is writable and bootstrapped, whether or not it serves reads.
     pub(crate) fn is_complete(&self, shard: u16) -> bool {
         self.is_writable(shard) && !self.transfers.is_bootstrapping(shard)
     }

@@ -26,7 +26,7 @@ impl Coordinator {
         }
     }
 
-    /// Notes that an owner has done its part of a call.
+    /// Records an owner's answer, and resumes the call if its level is now met.
     pub(crate) fn owner_answered(
         &mut self,
         cx: &mut Context,
@@ -92,7 +92,7 @@ impl Coordinator {
         }
     }
 
-    /// Counts an owner for the level of a write, if the order of the shard's primary allows it.
+    /// Counts an owner's acknowledgement of a write, if the write's `AckPolicy` allows it.
     pub(crate) fn count_acknowledgement(
         &mut self,
         cx: &mut Context,

@@ -9,7 +9,7 @@ use crate::cluster::levels::{FallbackNode, Nodes, Owner, Requirement};
 use crate::event::{ReplyTo, Requester};
 use crate::ledger::histogram::Micros;
 
-/// A call as it comes in.
+/// A call that has arrived and has not run yet.
 #[derive(Clone, Debug)]
 pub(crate) struct IncomingCall {
     pub(crate) requester: Requester,
@@ -43,7 +43,7 @@ pub(crate) enum Phase {
         until: Option<Clock>,
         /// What the owners are asked for.
         scope: Scope,
-        /// Which of them.
+        /// Which owners are asked, and when.
         plan: Box<ReadPlan>,
     },
     /// The operations are being replicated; this is the reply once the level is met.
@@ -51,7 +51,7 @@ pub(crate) enum Phase {
 }
 
 impl PendingCall {
-    /// Notes that a node has done its part, for itself or as a fallback node.
+    /// Records a node's answer, for itself and for any owner whose fallback node it is.
     pub(super) fn answered(&mut self, from: NodeId) {
         let substitutes =
             self.fallback_nodes.iter().filter(|fallback_node| fallback_node.node == from);
@@ -140,7 +140,7 @@ pub(crate) struct ReadPlan {
     pub(crate) is_postponed: bool,
     /// The local hash around the keys when the owners were asked.
     pub(crate) local_hash: u128,
-    /// The owners that had nothing to add to that.
+    /// The owners whose response was empty when compared with that hash.
     pub(crate) equal: Nodes,
     /// Whether owners send every missing operation, even if their versions are equal.
     pub(crate) is_exact: bool,

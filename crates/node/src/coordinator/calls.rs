@@ -16,7 +16,7 @@ use crate::requests::{ByRequest, Deadlines};
 pub(crate) struct Calls {
     pub(super) waiting: ByRequest<PendingCall>,
     pub(super) deadlines: Deadlines,
-    /// Those that wait for operations which their sessions have seen, by shard.
+    /// The calls that wait for operations which their sessions have seen, by shard.
     pub(super) behind: BTreeSet<(u16, wire::RequestId)>,
     /// When each read is hedged to its reserve owners.
     hedges: Deadlines,
@@ -64,7 +64,7 @@ impl Calls {
         self.waiting.iter().map(|(request, _)| request).collect()
     }
 
-    /// Those of a shard that this node runs as its primary.
+    /// The pending calls of a shard that this node runs as its primary.
     pub(crate) fn led(&self, shard: u16) -> impl Iterator<Item = (wire::RequestId, &Phase)> {
         let waiting = self.waiting.iter();
         let led = waiting.filter(move |(_, waiting)| {
@@ -73,7 +73,7 @@ impl Calls {
         led.map(|(request, waiting)| (request, &waiting.phase))
     }
 
-    /// The shards in which calls wait that this node runs as primary.
+    /// The shards with pending calls that this node runs as primary.
     pub(crate) fn led_shards(&self) -> impl Iterator<Item = u16> {
         let led = self
             .waiting
@@ -102,7 +102,7 @@ impl Calls {
         self.waiting.get(request).map_or(AckPolicy::All, |waiting| waiting.reply_to.ack_policy)
     }
 
-    /// The call that waits longest.
+    /// The oldest pending call.
     pub(crate) fn oldest(&self) -> Option<wire::RequestId> {
         self.waiting.iter().next().map(|(request, _)| request)
     }
@@ -159,7 +159,7 @@ impl Calls {
         true
     }
 
-    /// The calls that have asked an owner and not all others.
+    /// The reads that have asked an owner and are still due to be hedged.
     pub(crate) fn asking(&self, owner: NodeId) -> Vec<wire::RequestId> {
         let has_asked = |waiting: &PendingCall| match &waiting.phase {
             Phase::Reading { plan, .. } => plan.asked.contains(&owner),
@@ -169,8 +169,8 @@ impl Calls {
         requests.filter(|request| self.waiting.get(*request).is_some_and(has_asked)).collect()
     }
 
-    /// Notes an owner's empty response: it may hold the same versions of its keys, and have
-    /// superseded others that come here later.
+    /// Notes an owner's empty response. It may only mean equal versions of the keys: the owner may
+    /// have superseded other versions that arrive here later.
     pub(crate) fn note_equal(&mut self, from: NodeId, request: wire::RequestId) {
         if let Some(plan) = self.plan(request).filter(|plan| !plan.is_exact) {
             plan.equal.push(from);
@@ -191,7 +191,7 @@ impl Calls {
         }
     }
 
-    /// Notes the owners that a call asked first and did not have to wait for: they take longer.
+    /// Records a latency sample for the first-asked owners that have not answered: a lower bound.
     pub(super) fn note_slow(&mut self, waiting: &PendingCall, now: Micros) {
         let Phase::Reading { plan, .. } = &waiting.phase else { return };
         let is_slow = |node: &&NodeId| !waiting.requirement.is_answered_by(**node);

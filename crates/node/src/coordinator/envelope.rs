@@ -24,7 +24,7 @@ coded_enum!(Role { 0 => Near, 1 => NoPrimary, 2 => Primary(sequence), 3 => Proxy
 type Sequence = Option<u64>;
 
 impl Role {
-    /// Whether the call has a place in the order of a primary.
+    /// Whether the call is ordered by a primary.
     pub(crate) const fn is_ordered(self) -> bool {
         matches!(self, Self::Primary(_) | Self::Proxy(_))
     }

@@ -1,8 +1,7 @@
 //! Chooses fallback nodes for owners that are down, if sloppy quorums are enabled.
 //!
-//! The fallback nodes of a datacenter's owners are the next healthy nodes there in the order of the
-//! placement, so that nodes with the same picture of the cluster choose the same ones, and reads
-//! find what writes left.
+//! The fallback nodes of a datacenter's owners are the next healthy nodes there in placement order.
+//! So nodes that agree on members and liveness choose the same ones, and reads find the writes.
 
 use causality::NodeId;
 

@@ -1,7 +1,7 @@
 //! The calls that this node has forwarded, and those that were forwarded to it.
 //!
 //! While a script runs, its primary sends empty answers as keep-alives, and the forwarding node
-//! waits on. When those stop, the call times out like any other.
+//! keeps waiting. When they stop, the call times out like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ pub(crate) struct Forwards {
     pub(crate) latencies: Latencies,
     pub(crate) counts: HedgeCounts,
     bytes: usize,
-    /// Calls taken from peers.
+    /// The unanswered calls that peers have forwarded here.
     pub(super) peer_calls: BTreeMap<Requester, PeerCall>,
     last_peer_call: u64,
     /// Peers' sequences in which a call did not run here at once.
@@ -90,7 +90,7 @@ pub(super) struct PeerCall {
 
 #[derive(Debug)]
 struct PeerSequence {
-    /// The primary to which it is passed on; `None` if it is interrupted.
+    /// The primary that its calls are passed on to; `None` if the sequence is interrupted.
     primary: Option<NodeId>,
     last_call: Requester,
     /// Until when later calls may still arrive.
@@ -115,7 +115,7 @@ impl Forwards {
         Some(forwarded)
     }
 
-    /// Lets the rest of a peer's sequence follow `last_call` to a primary, or has it refused.
+    /// Pins the rest of a peer's sequence to the primary of `last_call`; with `None` it is refused.
     pub(super) fn pin_sequence(
         &mut self,
         cx: &Context,
@@ -149,7 +149,7 @@ impl Forwards {
         });
     }
 
-    /// Whether an owner has left a call unanswered for longer than calls take.
+    /// Whether an owner has left a call unanswered for longer than `SILENT_AFTER_MS`.
     pub(super) fn is_silent(&self, owner: NodeId, now: Micros) -> bool {
         let oldest = self.sent_to(owner).next().and_then(|request| self.out.get(request));
         let attempt =
@@ -189,7 +189,7 @@ impl Forwards {
         self.by_owner.range(all).map(|(_, request)| *request)
     }
 
-    /// How many calls are out, and their bytes.
+    /// The number of forwarded calls in flight, and their size in bytes.
     pub(crate) fn load(&self) -> (usize, usize) {
         (self.out.len(), self.bytes)
     }
@@ -222,7 +222,7 @@ impl Forwards {
         cx.send(from, Message::Forwarded { request, bytes });
     }
 
-    /// Notes how fast an owner has answered a read; others that have it take longer than that.
+    /// Records a read's latency for every owner asked; a lower bound for those yet to answer.
     pub(super) fn note_latencies(&mut self, cx: &Context, from: NodeId, forwarded: &Forwarded) {
         let now = cx.steady_time();
         if !forwarded.incoming.call.operation.is_write() {

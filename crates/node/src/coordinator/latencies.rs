@@ -48,7 +48,7 @@ impl Latency {
 }
 
 impl Latencies {
-    /// Notes how long a peer took.
+    /// Records a peer's response time.
     pub(crate) fn answered(&mut self, peer: NodeId, asked: Micros, now: Micros) {
         let latency = self.by_peer.entry(peer).or_default();
         latency.now.record(now.since(asked));

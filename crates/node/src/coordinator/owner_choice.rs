@@ -1,9 +1,8 @@
 //! Chooses the owner to forward a call to: the nearest that seems able to answer.
 //!
-//! Local levels are met by owners of this datacenter or not at all. An owner that has left a call
-//! unanswered for longer than calls take comes after the others, long before gossip suspects it.
-//! One that usually takes more than twice as long as the fastest at the same distance comes after
-//! the faster ones. Owners that seem equally good take turns.
+//! Local levels go only to owners in this datacenter, if it has any. An owner with an overdue call
+//! ranks lower, long before gossip suspects it. One that usually takes more than twice as long as
+//! the fastest at the same distance ranks after the faster ones. Equally good owners take turns.
 
 use api::{Call, Level};
 use causality::NodeId;

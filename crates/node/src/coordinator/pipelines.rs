@@ -2,7 +2,8 @@
 //!
 //! Most calls run as they arrive. One that is forwarded, waits for a primary or reads other owners
 //! first is *in flight*, and later calls of its session are held back until they cannot overtake
-//! it. Where one node is primary of all shards that holds across keys, otherwise within a shard.
+//! it. Where one node is primary of all shards, the order spans all keys; otherwise it is per
+//! shard.
 //!
 //! Calls for the same primary do not wait for each other: they travel in order, as one *sequence*.
 //! If the primary cannot run one of them at once, it refuses the rest of the sequence, and the
@@ -36,9 +37,9 @@ pub(crate) struct Pipelines {
 #[derive(Debug, Default)]
 struct Pipeline {
     groups: SmallVec<[Group; 1]>,
-    /// By their numbers.
+    /// The held calls, by their position numbers.
     held: BTreeMap<u64, Held>,
-    /// Held calls do not time out before this; it moves on while earlier calls are answered.
+    /// Held calls do not time out before this; it is extended as earlier calls are answered.
     deadline: Instant,
     /// A primary has refused a call, so the next one pauses before it is sent.
     needs_backoff: bool,
@@ -57,13 +58,13 @@ pub(super) struct Held {
 struct Group {
     access: Access,
     count: usize,
-    /// Names its sequence, if it is one.
+    /// The sequence id, if the group is a sequence.
     id: u64,
-    /// The number of its last write.
+    /// The position number of its last write; 0 if it has none.
     last_write: u64,
 }
 
-/// A call's place among those of its session.
+/// A call's position in the order of its session.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     session: SessionId,
@@ -73,7 +74,7 @@ pub(super) struct Position {
 /// Decides which calls may be in flight together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Access {
-    /// `None` stands for all shards.
+    /// `None` means all shards.
     pub(super) shard: Option<u16>,
     pub(super) mode: Mode,
 }
@@ -152,7 +153,7 @@ impl Pipelines {
         self.last_number
     }
 
-    /// Records that a call is in flight no more; held calls get time until `deadline`.
+    /// Records that a call is no longer in flight; extends the held calls' timeout to `deadline`.
     pub(super) fn end(&mut self, requester: Requester, deadline: Instant) {
         let Some((Position { session, .. }, shard)) = self.in_flight.remove(&requester) else {
             return;
@@ -186,7 +187,7 @@ impl Pipelines {
         })
     }
 
-    /// Holds a call of a sequence again that had no effect, and closes the sequence.
+    /// Holds a sequence's call for a retry, because it had no effect, and closes the sequence.
     pub(super) fn retry(&mut self, incoming: IncomingCall) {
         let requester = incoming.requester;
         let (position, scope) = self.in_flight[&requester];
@@ -226,7 +227,8 @@ impl Pipelines {
     }
 }
 
-/// Such a failure gives held calls no more time, or each would wait for a timeout of its own.
+/// Whether a call failed for lack of answers. This does not extend the deadline of held calls, or
+/// they would each wait out a full timeout.
 const fn is_unavailable(outcome: &Outcome) -> bool {
     matches!(
         outcome,

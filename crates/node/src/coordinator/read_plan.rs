@@ -1,17 +1,17 @@
 //! Plans a read: which owners to ask, and whether for the call's keys or the whole shard.
 //!
 //! A call fetches only what is missing on its keys, so it never waits for the backlog of an outage;
-//! the exchange brings that. Each cell comes with every operation that is missing on it, and after
-//! the clears that hit its key: the groups of the exchange, and no merged state. Fetching out of
-//! order leaves gaps in the local clock, which peers can see.
+//! the exchange fetches that. Responses are groups, as in the exchange, never merged state: each
+//! cell comes with all its missing operations, after the clears that affect its key. Fetching out
+//! of order leaves gaps in the local clock, which peers can see.
 //!
 //! No more owners are asked than the level needs, the nearest first. When one of them exceeds its
-//! 99th percentile, or cannot answer, the others are asked as well: a few calls in a hundred, and
-//! every call before a quarter of its time is over.
+//! 99th percentile, or cannot answer, the others are asked as well: at once for a few percent of
+//! calls, and for the others after a further quarter of the request timeout.
 //!
-//! An owner that holds the same versions of a key sends nothing. When other versions come here
-//! before the call runs, that owner may have superseded them long ago: it is asked once more, and
-//! sends whatever is missing.
+//! An owner that has the same versions of a key sends nothing. If other versions arrive here before
+//! the call runs, that owner may have superseded them long ago, so it is asked again, this time for
+//! every missing operation.
 //!
 //! A call fetches the whole shard if it scans the shard, or if its session has seen operations that
 //! the replica may lack. Otherwise the session would treat the shard as caught up, and its next
@@ -35,13 +35,13 @@ use crate::context::Context;
 use crate::fetch::{Fetch, fetch_keys, fetch_shard};
 use crate::mutation::Mutation;
 
-/// The most keys that are asked for one by one; a batch of more takes the shard.
+/// The most keys requested individually; a batch with more fetches the whole shard.
 const KEYS_MAX: usize = 64;
 
 /// The hedge delay for an owner without latency samples.
 const UNKNOWN_MS: u64 = 20;
 
-/// All owners are asked after the request timeout divided by this.
+/// The request timeout divided by this is the longest hedge delay, and how long one is postponed.
 const LAST_RESORT_PART: u64 = 4;
 
 impl Calls {
@@ -92,7 +92,7 @@ impl Calls {
                 asked.push(*node);
             }
         }
-        // The last one was needed.
+        // Drop the owners that the level does not need. The last one added is always needed.
         for at in (0..asked.len().saturating_sub(1)).rev() {
             let mut without = asked.clone();
             without.remove(at);
@@ -137,19 +137,19 @@ impl Calls {
     }
 }
 
-/// What a call needs of other owners; its session may have seen what is not here.
+/// Decides whether a call fetches its keys or the whole shard.
 pub(super) fn scope_of(cx: &Context, call: &Call, is_session_ahead: bool) -> Scope {
     let is_of_keys = !is_session_ahead || cx.is_mutated(Mutation::SessionFetchesKeysOnly);
     if is_of_keys && keys_of(call).is_some() { Scope::Keys } else { Scope::Shard }
 }
 
-/// The local hash around the keys of a call.
+/// The local hash of the tree leaves that hold a call's keys.
 pub(super) fn leaf_hash(cx: &Context, shard: u16, call: &Call) -> u128 {
     let found = cx.replicas.get(shard).zip(keys_of(call));
     found.map_or(0, |(replica, keys)| replica.leaf_hash(keys))
 }
 
-/// After how long a call asks all owners, regardless of the hedge budget.
+/// How long a hedge may be postponed; then all owners are asked, regardless of the hedge budget.
 pub(super) const fn last_resort_ms(cx: &Context) -> u64 {
     cx.config.request_timeout_ms / LAST_RESORT_PART
 }
@@ -163,7 +163,7 @@ const fn repair(cx: &Context) -> Repair {
     }
 }
 
-/// The keys that a call is about, each once; `None` when it is about the shard.
+/// A call's distinct keys; `None` if it needs the whole shard.
 pub(super) fn keys_of(call: &Call) -> Option<SmallVec<[KeyAddress<'_>; 1]>> {
     match &call.operation {
         Operation::OnShard { .. } => None,

@@ -21,8 +21,7 @@ use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
 
 impl Coordinator {
-    /// Handles a call for a shard of this node.
-    /// Returns whether it has run.
+    /// Runs a call on a local shard, or starts its read phase. Returns whether it has run.
     pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,
@@ -84,7 +83,7 @@ impl Coordinator {
         }
     }
 
-    /// If the keys have changed locally, asks the owners again that had reported equal versions.
+    /// If the keys have changed locally, re-reads from the owners that had reported equal versions.
     /// Returns the call if no owner has to be asked.
     pub(super) fn reread_if_changed(
         &mut self,
@@ -153,7 +152,7 @@ impl Coordinator {
 /// A read-modify-write reads at its write level too. So it sees everything written at that level,
 /// to remove, extend or count it, whichever owner runs the call.
 ///
-/// A primary has everything that a majority of its datacenter has, so it looks at others only
+/// A primary has everything that a majority of its datacenter has, so it reads other owners only
 /// for levels that go beyond that.
 fn read_phase_level(cx: &Context, shard: u16, call: &Call, ack_policy: AckPolicy) -> Level {
     if call.operation.is_blind() {
@@ -194,7 +193,7 @@ fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
     !requirement.can_be_met(|node| cx.is_reachable(node))
 }
 
-/// Whether a primary has what a level asks for, so that it need not look at other owners.
+/// Whether a primary's own data meets a level, so that it need not read other owners.
 pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
     if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
         return true;
@@ -204,8 +203,7 @@ pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool 
     local_quorum.implies(&Requirement::new(level, &owners))
 }
 
-/// Returns how many owners must be asked before a read: all of them when the answer from here
-/// could be staler than the call allows.
+/// Returns a call's read level: `All` if the local replica may be staler than the call allows.
 fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
     let is_stale = |bound: u64| cx.time().minus(cx.complete_until(cx.now, shard).0).0 > bound;
     match call.staleness {

@@ -69,7 +69,7 @@ impl Coordinator {
         }
     }
 
-    /// The writes that this node ran as primary before a claim, and that still wait.
+    /// The pending writes that this node ran as primary before a claim.
     pub(crate) fn primary_writes_before(&self, shard: u16, claim: RequestId) -> Vec<RequestId> {
         let led = self
             .calls

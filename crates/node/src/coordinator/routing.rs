@@ -20,8 +20,7 @@ use crate::primaries::route::{Route, needs_primary};
 /// For how long a call waits for a primary; then it runs as if there were none, if it may.
 const TIMEOUT_MS: u64 = 1_500;
 
-/// Held calls start until their number and the elements that they touch reach this; the rest
-/// starts with the next event.
+/// The work budget per event for starting held calls: their number plus the elements they touch.
 const RELEASE_WORK_MAX: u64 = 512;
 
 impl Coordinator {
@@ -51,7 +50,7 @@ impl Coordinator {
         }
     }
 
-    /// Starts pipelined calls that can overtake no earlier call any more.
+    /// Starts the held calls that can no longer overtake an earlier call.
     pub(crate) fn release_held(&mut self, cx: &mut Context) {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
         while cx.counts.elements < work_end {
@@ -120,7 +119,7 @@ impl Coordinator {
             Route::Near => cx.serves(shard),
             Route::Primary(_) | Route::ViaProxy(_) | Route::Later => false,
         };
-        // What a peer's session needs came with the call.
+        // A forwarded call already carries its session's needs.
         if incoming.call.session.is_some() {
             incoming.needs = self.sessions.needs_of(cx, incoming.call.session, shard, is_here);
         }
@@ -205,7 +204,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles a call from a peer that takes this node for the primary, or for a proxy to it.
+    /// Handles a call from a peer that believes this node is the primary, or a proxy to it.
     fn on_forward_as_primary(
         &mut self,
         cx: &mut Context,
@@ -258,7 +257,7 @@ impl Coordinator {
     }
 }
 
-/// Returns the shard that a call is about; `None` when it names no key where it must.
+/// Returns a call's shard; `None` if the call needs a key and has none.
 pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
     match call.operation {
         Operation::OnShard { shard, .. } => Some(shard),

@@ -1,4 +1,4 @@
-//! Chooses the reads at one owner that trigger read repair in the background.
+//! Samples single-owner reads for background read repair.
 
 use api::Call;
 
@@ -10,7 +10,7 @@ use crate::effect::Effect;
 /// The share of reads that is sampled is counted in thousandths.
 const THOUSAND: u32 = 1_000;
 
-/// Chooses the reads at one owner that are compared with the other owners in the background.
+/// Chooses the single-owner reads that are compared with the other owners in the background.
 #[derive(Debug, Default)]
 pub(crate) struct Sampler {
     /// The credit towards the next sample, in thousandths.

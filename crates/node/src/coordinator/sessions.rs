@@ -1,14 +1,14 @@
 //! Sessions: what a client has seen of each shard, so that it never sees less.
 //!
 //! A session's own writes and everything it has read stay visible to it, whichever owner answers: a
-//! call runs only on a replica that has all that the session has seen of the shard. What an owner
-//! has applied only grows, so for the shards of this node it is enough to know that the session
-//! used them: the local clock then goes with the calls that are forwarded while the shard is not
-//! served. Of other shards the clock of the owner that answered is kept. A write is minted on top
-//! of what its session has seen, so every replica orders it after that.
+//! call runs only on a replica that has all that the session has seen of the shard. A replica's
+//! clock only grows, so for a local shard it is enough to record that the session used it; if a
+//! call is forwarded later, it carries the local clock. For a remote shard, the session keeps the
+//! clock of the owner that answered. A write is minted on top of what its session has seen, so
+//! every replica orders it after that.
 //!
-//! Bounds: clocks of [`SEEN_MAX`] shards are kept; for shards forgotten since, the session asks a
-//! quorum first.
+//! Bounds: a session keeps the clocks of at most [`SEEN_MAX`] shards; for evicted shards, it reads
+//! a quorum first.
 
 mod token;
 
@@ -58,7 +58,7 @@ pub(crate) struct Sessions {
 
 #[derive(Debug, Default)]
 struct Session {
-    /// Shards of this node where the session has seen something.
+    /// Local shards that the session has read or written.
     touched: ShardSet,
     /// Shards where it has written something that not every owner is known to have.
     written: ShardSet,
@@ -137,7 +137,7 @@ impl Sessions {
         }
     }
 
-    /// Notes that the session has written to a shard of other nodes, or to one that it entered.
+    /// Records a session's write to a remote shard, or to a local one after `enter`.
     pub(crate) fn wrote(&mut self, session: Option<SessionId>, shard: u16) {
         let Some(session) = session else { return };
         self.open.entry(session).or_default().written.insert(shard);
@@ -190,8 +190,8 @@ impl Sessions {
         self.open.entry(session).or_default().saw(shard, clock);
     }
 
-    /// Returns what a replica must have to run a session's call. `is_here` returns whether the call
-    /// runs at this node.
+    /// Returns what a replica must have to run a session's call. `is_here` is whether the call runs
+    /// at this node.
     pub(super) fn needs_of(
         &self,
         cx: &Context,

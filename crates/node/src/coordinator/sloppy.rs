@@ -126,7 +126,7 @@ fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
     }
 }
 
-/// The fallback nodes when this node, which owns nothing of the shard, is one of them.
+/// The fallback nodes of a shard that this node does not own, with this node among them.
 fn fallback_nodes_with_me(cx: &Context, shard: u16) -> Vec<FallbackNode> {
     let mut fallback_nodes = fallback_nodes(cx, shard);
     let is_in = fallback_nodes.iter().any(|fallback_node| fallback_node.node == cx.config.me);

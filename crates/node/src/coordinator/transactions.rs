@@ -2,7 +2,7 @@
 //! by call on the node that is primary of all its keys, and the reply waits until enough owners
 //! have all its writes.
 //!
-//! Without a majority in reach there is no primary, and the node that receives the command runs it
+//! Without a reachable majority there is no primary, and the node that receives the command runs it
 //! itself, as far as levels allow.
 
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ const MESSAGE_SIZE_MAX: usize = 16 << 20;
 pub(crate) struct Transactions {
     /// What the running transaction has written, by message and shard.
     written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
-    /// About how much memory that takes.
+    /// The approximate size of `written`, in bytes.
     written_size: usize,
     level: Option<Level>,
     pub(super) run_time: RunTime,
@@ -45,7 +45,7 @@ pub(crate) struct Transactions {
 /// A transaction that waits for acknowledgements.
 #[derive(Debug)]
 struct Committed {
-    /// In how many shards too few owners are known to have it.
+    /// How many parts (writes to one shard) have not met the level yet.
     parts_left: usize,
     reply: Queued,
 }
@@ -123,8 +123,8 @@ impl Coordinator {
         }
     }
 
-    /// Notes that a transaction outlasts this turn; other clients' calls on its keys must wait.
-    /// Peers are still answered, and get its writes when it ends.
+    /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
+    /// wait. Peers are still answered, and get its writes when it ends.
     pub(crate) fn suspend_transaction(&mut self, cx: &mut Context, run_time: RunTime) {
         self.forwards.keep_forwards_waiting(cx);
         self.transactions.run_time = run_time;
@@ -171,8 +171,8 @@ fn size_of_op(op: &OwnedOp) -> usize {
     size_of::<OwnedOp>() + op.cell.key.len() + op.cell.column.len() + op.payload_size()
 }
 
-/// Makes one message for each owner of the writes from the `first` message on, so that a primary
-/// that dies leaves all of a transaction with an owner, or none of it.
+/// Joins the `Replicate` messages from index `first` on into one per owner, so that if the primary
+/// dies, each owner has all of a transaction or none of it.
 pub(crate) fn join_shards(first: usize, out: &mut Outbox) {
     let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
     for (to, message) in out.sends.split_off(first) {

@@ -1,11 +1,11 @@
 //! `WAIT` and `WAITAOF`: counts the owners that have everything that a session has written.
 //!
 //! For each shard that the session wrote to there is a clock that covers its writes. Owners are
-//! asked whether they have applied that clock, again and again, until enough have. So the count is
-//! exact or too low, whichever way the writes travelled, and nothing is kept for single writes.
+//! polled until enough have applied that clock. So the count is exact or too low, whichever way the
+//! writes travelled, and nothing is kept for single writes.
 //!
 //! An answer leaves its node after the flush, like an acknowledgement. For `WAITAOF` an owner
-//! counts once its log is synced up to where it ended when the owner first had everything.
+//! counts once its log is synced up to the position at which it first reported having the writes.
 
 use std::collections::BTreeMap;
 
@@ -41,9 +41,9 @@ struct Wait {
     wanted: u64,
     is_durable: bool,
     shards: BTreeMap<u16, Written>,
-    /// The count that the driver was given last.
+    /// The count last reported to the driver.
     reported: Option<u64>,
-    /// When each owner was asked that has not answered yet.
+    /// When each outstanding request was sent, by owner.
     unanswered: BTreeMap<NodeId, Instant>,
     due: Instant,
     pause_ms: u64,
@@ -55,7 +55,7 @@ struct Written {
     /// Covers the writes. `None` if the session has forgotten it: then no owner counts.
     clock: Option<Clock>,
     counted: Nodes,
-    /// Owners that have it, and up to where their logs must be synced.
+    /// Owners that have the writes, each with the position up to which its log must be synced.
     unsynced: BTreeMap<NodeId, u64>,
 }
 
@@ -160,7 +160,7 @@ impl Wait {
         }
     }
 
-    /// Counts an owner in some shards; returns whether that was new in any.
+    /// Counts an owner in some shards; returns whether any count changed.
     fn count(&mut self, owner: NodeId, shards: &[ShardId], log: LogPosition) -> bool {
         let mut is_new = false;
         for shard in shards {
@@ -201,7 +201,7 @@ impl Wait {
     }
 }
 
-/// Answers a peer that counts for a wait.
+/// Reports to a waiting peer which of its clocks are applied here, and the log position.
 pub(crate) fn on_applied_request(
     cx: &mut Context,
     from: NodeId,

@@ -61,8 +61,8 @@ impl Coordinator {
         self.replicate(cx, reply_to, shard, call.write, done);
     }
 
-    /// Sends what a call has written to the other owners. It is answered when enough of them have
-    /// that.
+    /// Sends a call's operations to the other owners; replies once enough of them have
+    /// acknowledged.
     pub(super) fn replicate(
         &mut self,
         cx: &mut Context,
@@ -95,7 +95,7 @@ impl Coordinator {
         self.send_and_wait(cx, ReplicaKind::Owned, ops.into(), Box::new(waiting));
     }
 
-    /// Has operations replicated; the call waits until enough owners have applied them.
+    /// Starts replicating operations; the call waits until enough owners have applied them.
     pub(super) fn send_and_wait(
         &mut self,
         cx: &mut Context,

@@ -1,4 +1,4 @@
-//! Batches: several operations on keys of one shard, with nothing between them.
+//! Batches: several operations on keys of one shard, with no other call in between.
 //!
 //! A batch runs in one turn of its coordinator. An operation that fails changes nothing by itself
 //! and does not undo the others. No write runs after one that the node has refused, at a limit for
@@ -111,7 +111,7 @@ const fn is_refusal(error: &CallError) -> bool {
     )
 }
 
-/// Checks in advance, since a hash is replaced by a deletion and a write.
+/// Checks the write limit up front: replacing a hash must not fail after deleting the old one.
 fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
     let counts = batch.parts.iter().map(|part| stored_count(&part.operation));
     let fits = counts.max().unwrap_or(0) <= cx.config.coordination.command_writes_max;
@@ -132,14 +132,14 @@ pub(super) fn version(
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut reader = replica.reader(&mut cx.store, key, time)?;
-    // Cells may outlive their key: counters that were reset, and what has expired.
+    // Cells may outlive their key: reset counters and expired data.
     if !key::exists(&mut reader)? {
         return Ok(0);
     }
     let (mut sum, mut count) = (0_u64, 0);
     let mut bytes = Vec::new();
     reader.scan_prefix(&[], |column, cell| {
-        // Readers of streams write these.
+        // Stream reads write these marks, which must not change the version.
         if column.first() == Some(&(Family::StreamMark as u8)) {
             return Ok(ReadControl::Continue);
         }

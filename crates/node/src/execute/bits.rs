@@ -27,7 +27,7 @@ pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evalu
     })
 }
 
-/// Sets or clears a bit; answers what it was.
+/// Sets or clears a bit; returns its old value.
 pub(super) fn set(cells: &mut Reader<'_>, offset: u64, bit: Bit, draft: &mut Draft) -> Evaluated {
     let mut before = 0;
     let change = |bytes: &mut Vec<u8>| {
@@ -40,11 +40,11 @@ pub(super) fn set(cells: &mut Reader<'_>, offset: u64, bit: Bit, draft: &mut Dra
     Ok(Outcome::Integer(i64::from(before)))
 }
 
-/// Reads and writes numbers, each step seeing the ones before.
+/// Runs the steps of `BITFIELD` in order; each sees the effect of the earlier ones.
 pub(super) fn fields(cells: &mut Reader<'_>, steps: &[FieldStep], draft: &mut Draft) -> Evaluated {
     let mut found = Vec::with_capacity(steps.len());
     let change = |bytes: &mut Vec<u8>| {
-        // As in Redis the string has room for every write, even for one that fails.
+        // As in Redis, the string grows to fit every write, even one that fails.
         let ends = steps.iter().filter_map(|step| match step {
             FieldStep::Get(_) => None,
             FieldStep::Set(field, ..) | FieldStep::Add(field, ..) => {

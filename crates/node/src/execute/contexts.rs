@@ -1,7 +1,7 @@
 //! Client contexts: the versions of a key that a client has read.
 //!
 //! A context names exact dots and is bound to its cluster, shard and key, because one that named
-//! dots of the future would supersede writes before they are made.
+//! future dots would supersede writes before they are made.
 
 use api::{CallError, SealedContext};
 use causality::{Context, ContextKey, ContextScope, Dot};
@@ -32,7 +32,7 @@ impl Contexts<'_> {
     /// Returns the versions that a client has read.
     ///
     /// # Errors
-    /// `BadContext`.
+    /// `BadContext` if the context is malformed, or was issued for another key or cluster.
     pub(crate) fn open(self, sealed: &SealedContext) -> Result<Seen, CallError> {
         let context = Context::open(&sealed.0, self.secret, self.scope());
         let Context { dots, additions } = context.map_err(|_| CallError::BadContext)?;

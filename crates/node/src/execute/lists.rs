@@ -85,7 +85,7 @@ fn write(cells: &mut Reader<'_>, operation: &ListOperation, draft: &mut Draft) -
     }
 }
 
-/// Whatever the key held, the list takes its place.
+/// Replaces the key's value, of any type, with a list.
 fn replace(cells: &mut Reader<'_>, values: &[Vec<u8>], draft: &mut Draft) -> Evaluated {
     key::delete(cells, draft)?;
     list::push(cells, End::Back, &slices(values), draft)?;

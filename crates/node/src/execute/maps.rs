@@ -16,14 +16,14 @@ pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 /// A field and its value, with their index.
 type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 
-/// How many fields a map may have to be shown in the order of writing.
+/// The largest map whose fields are returned in write order.
 const ORDERED_COUNT_MAX: usize = 128;
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
     expect_kind(cells, Kind::Map)?;
     match operation {
         Operation::MapSet { fields } => {
-            // Of a field named twice, the last value counts; they are written in their order.
+            // If a field is named twice, the last value wins. Fields are written in argument order.
             let mut last: SmallVec<[Numbered<'_>; 4]> = fields.iter().enumerate().rev().collect();
             last.sort_by_key(|(_, (field, _))| field);
             last.dedup_by_key(|(_, (field, _))| field);
@@ -71,8 +71,8 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
     }
 }
 
-/// Returns the fields of a small map in the order in which they were written last, as clients
-/// expect; those of a larger one in the order of their subkeys.
+/// Returns all fields: for a small map in order of their last write, as clients expect; for a
+/// larger one in subkey order.
 pub(super) fn all_as_written(cells: &mut Reader<'_>) -> Result<Pairs, TypeError> {
     let mut fields = map::fields(cells)?;
     if fields.len() <= ORDERED_COUNT_MAX {

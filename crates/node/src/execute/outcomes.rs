@@ -53,7 +53,7 @@ pub(super) fn expect_kind(cells: &mut Reader<'_>, kind: Kind) -> Result<(), Call
     }
 }
 
-/// Each item once: a draft changes a cell at most once.
+/// Sorts and deduplicates items, because a draft changes a cell at most once.
 pub(super) fn each_once(items: &[Vec<u8>]) -> SmallVec<[&[u8]; 4]> {
     let mut items: SmallVec<[&[u8]; 4]> = items.iter().map(Vec::as_slice).collect();
     items.sort_unstable();
@@ -61,7 +61,7 @@ pub(super) fn each_once(items: &[Vec<u8>]) -> SmallVec<[&[u8]; 4]> {
     items
 }
 
-/// Picks random elements of a collection of `total`.
+/// Picks random elements from a collection of `total` elements.
 pub(super) fn sample(
     from: &mut impl Ordered,
     total: u64,
@@ -101,7 +101,7 @@ fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaErr
     Ok(())
 }
 
-/// How many elements an operation stores whatever the key holds, for refusing it early.
+/// How many elements an operation stores, if known without reading the key; otherwise 0.
 pub(super) const fn stored_count(operation: &Operation) -> usize {
     match operation {
         Operation::MapSet { fields } => fields.len(),

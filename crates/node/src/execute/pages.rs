@@ -1,4 +1,4 @@
-//! A collection page by page, in the order of its elements' names.
+//! Reads a collection page by page, in the order of its elements' names.
 
 use api::{Outcome, Paged, Score};
 use cells::Family;

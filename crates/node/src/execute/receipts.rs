@@ -45,7 +45,7 @@ pub(super) fn execute_once(
     };
     let lost = Outcome::Failed(CallError::AnswerNotKept);
     let kept = if outcome.size() <= OUTCOME_SIZE_MAX { &outcome } else { &lost };
-    // A repeat writes it again, and so waits for its level: the first try may not have met it.
+    // A retry rewrites the receipt to wait for its level, which the first try may have missed.
     let write = Operation::Set {
         value: [&hash[..], &kept.to_bytes()].concat(),
         lifetime: Lifetime::Until(cx.time().plus(LIFETIME_MS)),
@@ -55,7 +55,7 @@ pub(super) fn execute_once(
     Ok((outcome, ops))
 }
 
-/// Returns a key in the shard of the call's key that belongs to it and the idempotency key.
+/// Derives the receipt's key from the call's key and the idempotency key, in the call's shard.
 fn receipt_key(cx: &Context, call: &Call, idempotency_key: &[u8]) -> Vec<u8> {
     let mut name = call.keyspace.0.to_be_bytes().to_vec();
     put_slice(&mut name, &call.key);

@@ -49,7 +49,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
     }
 }
 
-/// Whatever the key held, the set takes its place.
+/// Replaces the key's value, of any type, with a set.
 fn replace(cells: &mut Reader<'_>, members: &[Vec<u8>], draft: &mut Draft) -> Evaluated {
     key::delete(cells, draft)?;
     let members = each_once(members);

@@ -55,8 +55,8 @@ pub(super) fn execute_on_shard(
     Ok((outcome, Vec::new()))
 }
 
-/// Removes the keys that a clear has left: increments are taken back one by one, since those of
-/// other nodes that are on their way would otherwise count again.
+/// Deletes the keys that survive a clear. Increments are reset one by one, because those of other
+/// nodes that are still in flight would otherwise count again.
 fn remove_counted(
     replica: &mut Replica,
     store: &mut dyn Store,

@@ -183,7 +183,7 @@ fn run_on_group(
     })
 }
 
-/// Each id once, in the order given: a draft changes a cell at most once.
+/// Deduplicates ids, keeping their order, because a draft changes a cell at most once.
 fn distinct(ids: &[StreamId]) -> Vec<StreamId> {
     let mut seen = BTreeSet::new();
     ids.iter().copied().filter(|id| seen.insert(*id)).collect()

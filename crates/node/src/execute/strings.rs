@@ -38,7 +38,7 @@ pub(super) fn siblings(cells: &mut Reader<'_>, contexts: Contexts<'_>) -> Evalua
     Ok(Outcome::Siblings(Siblings { value, expiry, versions, context }))
 }
 
-/// Writes over the versions that a client was shown, or removes them, and leaves all others.
+/// Overwrites or removes the versions that a client has read, and keeps all others.
 pub(super) fn resolve(
     cells: &mut Reader<'_>,
     value: Option<&[u8]>,
@@ -56,8 +56,8 @@ pub(super) fn resolve(
     Ok(Outcome::Done)
 }
 
-/// Returns the context for the next write of a client that has written with one. It names the new
-/// version alone: the client has not seen those that stayed beside it.
+/// Returns the context for a client's next write after a `Resolve`. It names only the new version:
+/// the client has not seen the remaining siblings.
 pub(super) fn next_context(
     operation: &Operation,
     minted: &[OwnedOp],
@@ -173,7 +173,7 @@ fn size(size: usize) -> Evaluated {
     Ok(count(size as u64))
 }
 
-/// The bytes from `start` to `end`, both included; negative ones count from the end.
+/// The bytes from `start` to `end`, both included; negative indexes count from the end.
 fn slice(bytes: &[u8], start: i64, end: i64) -> &[u8] {
     let total = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
     let place = |at: i64| (if at < 0 { at.saturating_add(total) } else { at }).max(0);

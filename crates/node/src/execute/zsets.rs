@@ -144,7 +144,7 @@ fn allows(rule: ScoreRule, old: Option<Score>, next: Score) -> bool {
     fits && old.is_none_or(compares)
 }
 
-/// Removes members; answers how many were there.
+/// Removes members; returns how many existed.
 fn remove<'m>(
     cells: &mut Reader<'_>,
     members: impl IntoIterator<Item = &'m [u8]>,
@@ -157,7 +157,7 @@ fn remove<'m>(
     Ok(count(taken))
 }
 
-/// Whatever the key old, the sorted set takes its place.
+/// Replaces the key's value, of any type, with a sorted set.
 fn replace(cells: &mut Reader<'_>, members: &[(Score, Vec<u8>)], draft: &mut Draft) -> Evaluated {
     key::delete(cells, draft)?;
     let members: BTreeMap<&[u8], Score> =
@@ -168,7 +168,7 @@ fn replace(cells: &mut Reader<'_>, members: &[(Score, Vec<u8>)], draft: &mut Dra
     Ok(count(members.len() as u64))
 }
 
-/// Everything of a sorted set, in its order; members of a set have a score of one.
+/// Returns all members with their scores, in order; members of a plain set have a score of 1.
 fn all(cells: &mut Reader<'_>) -> Evaluated {
     let found = match key::kinds(cells)?.map(|kinds| kinds.shown) {
         Some(Kind::Set) => {

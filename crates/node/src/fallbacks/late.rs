@@ -17,7 +17,7 @@ const LATE_BIT: u32 = 1 << 30;
 /// The highest incarnation of a node; above it are late actors and those of fallback replicas.
 pub(crate) const LAST_INCARNATION: u32 = LATE_BIT - 1;
 
-/// Returns whether an actor is that of late dots, under which no node mints.
+/// Returns whether an actor is the actor of late dots; no node mints as such an actor.
 #[must_use]
 pub const fn is_late_actor(actor: Actor) -> bool {
     !is_fallback_actor(actor) && actor.incarnation().0 & LATE_BIT != 0

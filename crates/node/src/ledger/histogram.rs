@@ -5,19 +5,19 @@
 
 use causality::Instant;
 
-/// Cuts of one power of two, as bits.
+/// The base-2 logarithm of the number of buckets per power of two.
 const CUT_BITS: u32 = 4;
 
 /// The highest power of two with buckets of its own.
 const POWER_MAX: u32 = 40;
 
-/// The number of buckets that every value fits in.
+/// The total number of buckets.
 const BUCKETS_MAX: usize = ((POWER_MAX - CUT_BITS + 1) << CUT_BITS) as usize;
 
 /// How often values of each size were seen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Histogram {
-    /// As many as the largest value needs.
+    /// Counts per bucket, up to the bucket of the largest value.
     buckets: Vec<u64>,
     count: u64,
     sum: u64,
@@ -25,19 +25,19 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// Creates an empty one.
+    /// Creates an empty histogram.
     #[must_use]
     pub const fn new() -> Self {
         Self { buckets: Vec::new(), count: 0, sum: 0, max: 0 }
     }
 
-    /// Notes a value.
+    /// Records a value.
     #[inline]
     pub fn record(&mut self, value: u64) {
         self.record_many(value, 1);
     }
 
-    /// Notes a value that was seen several times.
+    /// Records a value `times` times.
     pub fn record_many(&mut self, value: u64, times: u64) {
         let at = bucket_of(value);
         if at >= self.buckets.len() {
@@ -62,7 +62,7 @@ impl Histogram {
         self.max = self.max.max(other.max);
     }
 
-    /// Returns how many values were noted.
+    /// Returns how many values were recorded.
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.count
@@ -80,8 +80,8 @@ impl Histogram {
         self.max
     }
 
-    /// Returns a value that the given part of all values does not exceed: never below the true
-    /// one, and at most a sixteenth above it.
+    /// Returns the quantile `part`, from 0 to 1: never below the true value, and at most a
+    /// sixteenth above it.
     #[must_use]
     pub fn quantile(&self, part: f64) -> u64 {
         let wanted = (part.clamp(0.0, 1.0) * as_float(self.count)).ceil().max(1.0);
@@ -107,7 +107,7 @@ impl Histogram {
 pub struct Micros(pub u64);
 
 impl Micros {
-    /// The same moment of a clock that counts milliseconds.
+    /// Converts an instant from milliseconds to microseconds.
     #[must_use]
     pub const fn from_millis(now: Instant) -> Self {
         Self(now.0.saturating_mul(1_000))

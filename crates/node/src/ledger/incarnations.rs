@@ -14,7 +14,7 @@ pub(super) struct Incarnations {
 }
 
 impl Incarnations {
-    /// The writes of one incarnation, which may be none.
+    /// Returns the open writes of one incarnation, creating an empty entry if necessary.
     pub(super) fn entry(&mut self, (shard, actor): (u16, Actor)) -> &mut OpenWrites {
         let shard = usize::from(shard);
         if self.shards.len() <= shard {
@@ -48,7 +48,7 @@ impl Incarnations {
             .collect()
     }
 
-    /// Those with open writes.
+    /// The entries that have open writes.
     pub(super) fn iter(&self) -> impl Iterator<Item = ((u16, Actor), &OpenWrites)> {
         let shards = (0..).zip(&self.shards);
         let incarnations = shards.flat_map(|(shard, incarnations)| {

@@ -1,20 +1,20 @@
 //! The lag of the exchange: clocks are compared as of twice the replication delay ago.
 //!
-//! The delay is an operation's age when a coordinator's message brings it: travel and the skew of
-//! the minting clock together, which is what the comparison must allow for.
+//! The delay is an operation's age when it arrives from its coordinator. It includes both transit
+//! time and the skew of the minting clock, and the comparison must allow for both.
 
 use causality::{HybridTime, Instant, Millis};
 use replica::CUT_GRID_MS;
 
 use super::histogram::Histogram;
 
-/// Never less, or a pause of a machine would look like a loss.
+/// The smallest lag; with less, a short stall of a machine would look like lost operations.
 const LAG_MIN_MS: u64 = 200;
 
-/// Never more: replicas remember the times of operations a little longer than this.
+/// The largest lag; replicas remember the times of operations only a little longer than this.
 const LAG_MAX_MS: u64 = 2_000;
 
-/// Ages are forgotten after one to two of these.
+/// Samples expire after one or two windows of this length.
 const WINDOW_MS: u64 = 30_000;
 
 /// The ages of operations on arrival.
@@ -27,7 +27,7 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// Notes an operation that a coordinator's message has brought.
+    /// Records the age of an operation that has arrived from its coordinator.
     #[inline]
     pub(crate) fn arrived(&mut self, now: Millis, minted: HybridTime) {
         let age_ms = now.0.saturating_sub(minted.millis().0);
@@ -51,7 +51,7 @@ impl Lag {
         self.lag_ms.clamp(LAG_MIN_MS, LAG_MAX_MS)
     }
 
-    /// Returns the moment at which clocks are compared now.
+    /// Returns the time as of which clocks are compared: `now` minus the lag, rounded down.
     pub(crate) fn moment(&self, now: Millis) -> Millis {
         let moment = now.minus(self.lag_ms()).0;
         Millis(moment - moment % CUT_GRID_MS)

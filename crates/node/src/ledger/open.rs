@@ -14,17 +14,16 @@ use super::histogram::Micros;
 /// The most requests of one shard that are tracked individually.
 const RING_MAX: usize = 4_096;
 
-/// The most ranges; more are joined. Each is of writes that wait for the same owners, so there
-/// are few.
+/// The most ranges; more are joined. There is one per set of awaited owners, so usually few.
 const RANGES_MAX: usize = 64;
 
 /// The operations that one request has minted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Minted {
     pub(crate) request: RequestId,
-    /// The last counter.
+    /// The counter of the last operation's dot.
     pub(crate) last: u64,
-    /// How many operations.
+    /// The number of operations.
     pub(crate) count: u64,
     pub(crate) at: Micros,
 }
@@ -34,11 +33,11 @@ pub(crate) struct Minted {
 pub(super) struct Closed {
     pub(super) count: u64,
     pub(super) minted: Micros,
-    /// That owner was the last.
+    /// Whether that owner was the last one awaited.
     pub(super) is_everywhere: bool,
 }
 
-/// A bit per owner that is not known to have it.
+/// One bit for each owner that has not confirmed a write.
 type Waiting = u128;
 
 /// The most owners whose arrivals can be tracked.
@@ -69,7 +68,7 @@ impl Entry {
 /// The result of collapsing entries into ranges.
 #[derive(Debug)]
 pub(super) struct Collapsed {
-    /// How many there were.
+    /// How many individual entries were collapsed.
     pub(super) watched: usize,
     /// Per owner, the operations that count as missing again because ranges were joined.
     pub(super) behind_again: Vec<(NodeId, u64)>,

@@ -11,9 +11,9 @@ use super::histogram::{Histogram, Micros};
 /// The convergence of this node's writes. Times are in microseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LedgerReport {
-    /// Operations minted here, or found unfinished when the node started.
+    /// Operations minted here, or found unconverged when the node started.
     pub minted: u64,
-    /// Those that every owner has confirmed.
+    /// The minted operations that every owner has confirmed.
     pub converged: u64,
     /// From minting to the answer to the client, one value per write request.
     pub answered: Histogram,
@@ -45,11 +45,11 @@ pub struct Arrivals {
 /// How far a peer is behind this node's writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerLag {
-    /// Which peer.
+    /// The peer's id.
     pub id: NodeId,
     /// Operations of this node that it is not known to have.
     pub writes_behind: u64,
-    /// Since when the oldest of them has been waiting.
+    /// The age of the oldest of those operations.
     pub behind_micros: Option<u64>,
     /// From minting to the peer's confirmation.
     pub heard: Histogram,
@@ -58,7 +58,7 @@ pub struct PeerLag {
 /// What reads found when they compared owners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reads {
-    /// How often a read compared what is here with another owner.
+    /// How often a read compared the local replica with another owner.
     pub compared: u64,
     /// How often the key lacked a write here: a read of this replica alone would have been stale.
     pub stale: u64,

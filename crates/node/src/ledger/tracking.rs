@@ -70,11 +70,11 @@ pub(crate) fn note_dropped(cx: &mut Context, shard: u16, heard: &BTreeMap<NodeId
     heard.iter().for_each(|(owner, clock)| note_covered(cx, *owner, shard, clock));
 }
 
-/// Follows changes of owners. An earlier incarnation that is retired is in no clock any more:
-/// all owners have what it minted, or it could not have been retired.
+/// Updates the ledger after changes of owners. A retired incarnation no longer appears in clocks,
+/// so its writes are closed here: it could be retired only because all owners have them.
 ///
-/// What an earlier incarnation minted can also be lost, with all disks that had it: then it is in
-/// no owner's clock, and will never be confirmed.
+/// Writes of an earlier incarnation are lost if all disks that had them are. They are then in no
+/// owner's clock and will never be confirmed, so they are forgotten.
 pub(crate) fn update_ledger_owners(cx: &mut Context) {
     let now = cx.steady_time();
     cx.ledger.tidy_up();
@@ -110,7 +110,7 @@ fn is_equal_everywhere(cx: &Context, shard: u16) -> bool {
         && cx.topology.other_owners(shard).iter().all(is_equal)
 }
 
-/// Notes what an owner is known to have: the log is pruned by that, and writes are closed.
+/// Records an owner's clock, which lets the log be pruned and the ledger close writes.
 pub(crate) fn note_held_by(cx: &mut Context, from: NodeId, shard: u16, clock: &Clock) {
     if let Some(replica) = cx.replicas.get_mut(shard) {
         replica.report(from, clock.clone());

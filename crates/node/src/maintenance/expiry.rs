@@ -1,11 +1,11 @@
 //! Removes expired keys of many cells promptly, in order of expiry.
 //!
-//! Sessions and rate limiters make thousands of them each second, so they are found by an index and
-//! not by a walk over all keys, and each costs one operation: a clear that takes the key's record
-//! too. That is safe once nothing older than the expiry can arrive any more: every owner has what
-//! all had minted until then, and no other member keeps anything so old for owners. While some
-//! member cannot confirm that, the slower walk ([`super::leftovers`]) removes what the records
-//! hide.
+//! Sessions and rate limiters expire thousands of them each second, so they are found by an index,
+//! not by a walk over all keys. Each costs one operation: a clear that also removes the key's
+//! record. That is safe once nothing older than the expiry can arrive: every owner has what all
+//! owners had minted until then, and no other member holds anything that old for owners. While some
+//! member cannot confirm that, the slower walk ([`super::leftovers`]) removes the cells that the
+//! records hide.
 //!
 //! Bound: a few keys per turn, then a pause.
 
@@ -28,7 +28,7 @@ pub(crate) struct Expiry {
     shard: u16,
     /// The position in the shard's expiry index.
     column: Vec<u8>,
-    /// Something was removed since the search began at the first shard.
+    /// Whether the current pass over the shards has removed anything.
     has_removed: bool,
 }
 

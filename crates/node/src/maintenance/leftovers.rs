@@ -1,7 +1,7 @@
 //! Removes what deleted and expired keys leave behind, once no operation in flight needs it.
 //!
 //! An expired key of many cells is hidden by a record; a counter that was reset is hidden by
-//! floors. Both must stay for as long as something that they hide may still come:
+//! floors. Both must stay for as long as something that they hide may still arrive:
 //!
 //! - The cells that a record hides are removed when this replica has all that any owner minted
 //!   until the expiry, plus a margin for clock skew: then no unknown write can have extended the
@@ -9,12 +9,12 @@
 //!   longer while some member cannot confirm that.
 //! - The entry of a counter is removed when its floor hides all of it: by its owner, which alone
 //!   writes to it, or by any owner once its owner is retired.
-//! - The floor of this node's own births is removed when every owner has everything that was minted
-//!   until the entry was seen gone: no copy of the entry can come then, under any dot. Floors of
-//!   retired actors stay: decision 0015.
+//! - The floor of one of this node's births (the dots that identify entries) is removed when every
+//!   owner has everything that was minted until the entry was seen gone: no copy of the entry can
+//!   arrive then, under any dot. Floors of retired actors stay: decision 0015.
 //!
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
-//! over the keys never ends, a few with each round.
+//! over all keys repeats for ever, a few keys per round.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,20 +42,20 @@ const SHARDS_PER_ROUND: usize = 16;
 const EMPTIED_MAX: usize = 256;
 const LOOKED_AT_MAX: usize = 4_096;
 
-/// Walks over all keys begin no sooner than this after each other.
+/// The shortest interval between the starts of two walks over all keys.
 const WALK_PERIOD_MS: u64 = 60_000;
 
 /// A generous bound on clock skew.
 const MARGIN_MS: u64 = 10_000;
 
-/// For how long the record of a key that has expired stays after everything that it hides is gone.
+/// How long an expired key's record outlives its cells while some member cannot confirm.
 const RECORD_KEPT_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Members regularly report that they hold nothing for other owners. One whose report lags by more
 /// than this is not waited for.
 const SOON_MS: u64 = 60_000;
 
-/// The most births of one shard that wait for their floors to go.
+/// The most births per shard that wait for their floors to be removed.
 const ORPHANS_MAX: usize = 1_024;
 
 /// The position of the scan over all keys.
@@ -74,13 +74,13 @@ struct Cursor {
     column: Option<Vec<u8>>,
 }
 
-/// Own births of one shard of which only floors were left when it was walked last.
+/// This node's births in one shard of which only floors were left at the last walk.
 #[derive(Debug, Default)]
 struct Orphans {
     births: BTreeSet<u64>,
-    /// How much this node had minted by then.
+    /// This node's highest counter at that time.
     minted: u64,
-    /// Those of the current walk, and how much was minted when the last of them was seen.
+    /// The births found by the current walk, and the highest counter when the last was found.
     next: BTreeSet<u64>,
     minted_next: u64,
 }
@@ -185,7 +185,7 @@ impl Walk {
         (found.passed, found.next.map(|key| Cursor { key: Some(key), column: None }))
     }
 
-    /// Forgets the births that wait: they are counters of the previous actor.
+    /// Forgets the orphaned births, whose counters belong to the previous actor.
     pub(crate) fn forget_orphans(&mut self) {
         self.orphans.clear();
     }
@@ -251,7 +251,7 @@ impl Walk {
         (count, next.filter(|_| count > 0))
     }
 
-    /// Own births of which only floors are left, and of which no copy can come any more.
+    /// This node's births of which only floors are left, and of which no copy can arrive any more.
     fn settled_births(&self, cx: &Context, shard: u16) -> BTreeSet<u64> {
         let (Some(orphans), Some(replica)) = (self.orphans.get(&shard), cx.replicas.get(shard))
         else {
@@ -297,7 +297,7 @@ fn reap_limits(cx: &Context, shard: u16) -> ReapLimits {
     };
     let settled_until = settled_until(cx, shard);
     let forget_before = complete_until.minus(RECORD_KEPT_MS).max(settled_until);
-    // A little later the record can go too, and all of it costs one operation.
+    // If the record can go soon too, wait: one operation then removes everything.
     let is_soon = complete_until.minus(settled_until.0).0 < SOON_MS;
     let complete_until = match is_soon && !cx.is_mutated(Mutation::ReapedByClock) {
         true => complete_until.min(settled_until.minus(SKEW_BOUND_MS)),

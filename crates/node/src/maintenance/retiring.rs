@@ -4,8 +4,8 @@
 //! id leads the rounds ([`super::sealing`]), so that no two lead at once; rounds need every owner,
 //! so a substitute leader would not help. A few shards are looked at with each round.
 //!
-//! What proves that an actor mints no more: its node was removed, which is for ever; or the node
-//! has announced a later incarnation. A fallback replica's actors end with the fallback replica.
+//! An actor provably mints no more if its node was removed, which is permanent, or has announced a
+//! later incarnation. A fallback replica's actors are sealed when that replica is closed.
 //!
 //! Fallback nodes may still hold an actor's operations. If it were retired before they are
 //! delivered, the receiver would give them new dots, which a removal made meanwhile would not name.

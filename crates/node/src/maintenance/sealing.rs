@@ -31,7 +31,7 @@ const OWNER_TIMEOUT_ROUNDS: u64 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct SealingRounds {
     open: BTreeMap<(u16, Actor), Round>,
-    /// Since when actors have been waiting here for their rounds to end.
+    /// When each frozen actor was first seen waiting for its round to end.
     frozen: BTreeMap<(u16, Actor), Instant>,
 }
 
@@ -70,7 +70,7 @@ impl SealingRounds {
         match step {
             Sealing::Freeze { .. } | Sealing::Allow { .. } | Sealing::Seal { .. } => {
                 let Some(replica) = cx.replicas.get_mut(shard) else { return };
-                // A replica that cannot follow now is asked again, or learns it by exchange.
+                // A replica that cannot take the step now is asked again, or learns it by exchange.
                 let answer = replica.handle_sealing(&mut cx.store, step).ok().flatten();
                 cx.out.is_checkpoint_due = true;
                 if let Some(answer) = answer {

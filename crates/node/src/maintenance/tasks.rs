@@ -10,7 +10,7 @@ use causality::{Instant, NodeId};
 const ENDED_COUNT_MAX: usize = 64;
 const ROUNDS_MIN: u64 = 2;
 
-/// What kind of work.
+/// The kind of a background task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TaskKind {
     /// Shards that are fetched from their other owners.
@@ -24,24 +24,24 @@ pub enum TaskKind {
 /// A running or finished background task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackgroundTask {
-    /// Its number at this node, since it started.
+    /// Its number, from 1 since the node started.
     pub id: u64,
-    /// What it is.
+    /// The kind of work.
     pub kind: TaskKind,
     /// The peer concerned; `None` if there are several.
     pub peer: Option<NodeId>,
-    /// When it was seen first.
+    /// When it was first seen.
     pub began: Instant,
-    /// When nothing was left.
+    /// When it was first seen finished; `None` while it runs.
     pub ended: Option<Instant>,
     /// The total amount of work.
     pub total: u64,
-    /// What is left to do.
+    /// The amount of work left.
     pub left: u64,
 }
 
 impl BackgroundTask {
-    /// What is done.
+    /// Returns the amount of work done.
     #[must_use]
     pub const fn done(&self) -> u64 {
         self.total - self.left

@@ -1,4 +1,4 @@
-//! Hash trees grow with their shards, a little in each turn.
+//! Resizes hash trees to fit their shards, a little in each turn.
 
 use causality::Instant;
 

@@ -1,6 +1,6 @@
 //! The rows of trimmed stream entries are reclaimed in the background, one range in a turn.
 //!
-//! The node that trimmed starts at once. When it stops or is primary no more, the walk over all
+//! The node that trimmed starts at once. When it stops or is no longer primary, the walk over all
 //! keys ([`super::leftovers`]) finds the stream again.
 
 use std::collections::BTreeSet;

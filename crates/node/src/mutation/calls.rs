@@ -34,7 +34,7 @@ fn weakened(cx: &Context, level: Level) -> Level {
     }
 }
 
-/// What is sent of the operations of a write.
+/// Returns the operations of a write that are sent to other owners.
 pub(crate) fn sent_ops(cx: &Context, ops: &Ops) -> Ops {
     if !cx.is_mutated(Mutation::RemovalNotSent) {
         return ops.clone();
@@ -43,7 +43,7 @@ pub(crate) fn sent_ops(cx: &Context, ops: &Ops) -> Ops {
     inserts.cloned().collect()
 }
 
-/// What is taken of the groups that a peer gives.
+/// Returns the groups of a peer's response that are applied.
 pub(crate) fn taken_groups(
     cx: &Context,
     request: wire::RequestId,
@@ -60,7 +60,7 @@ pub(crate) fn taken_groups(
     groups.into_iter().filter(|group| !is_removal(group)).collect()
 }
 
-/// The call as it runs.
+/// Returns the call to execute.
 pub(crate) fn mutated_call<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
     let condition = SetCondition::Always;
     let operation = match &call.operation {
@@ -90,13 +90,13 @@ pub(crate) fn is_pretended(cx: &Context, operation: &Operation) -> bool {
     is_removal && cx.is_mutated(Mutation::RemovalNotMade)
 }
 
-/// The moment at which a call runs.
+/// Returns the time at which a call reads.
 pub(crate) fn call_time(cx: &Context) -> Millis {
     let (time, is_still) = (cx.time(), cx.is_mutated(Mutation::TimeStandsStill));
     if is_still { time.minus(time.0 % 60_000) } else { time }
 }
 
-/// The moment by which expired versions are dropped.
+/// Returns the time up to which expired versions are dropped.
 pub(crate) fn expiry_time(cx: &Context) -> Millis {
     let time = cx.time();
     if cx.is_mutated(Mutation::ExpiredEarly) { time.plus(3_600_000) } else { time }

@@ -84,7 +84,7 @@ impl Node<dyn Store> {
     /// Predicts the effect of a change.
     ///
     /// # Errors
-    /// The change would be refused, whatever loss is accepted.
+    /// The change would be refused, even if data loss is accepted.
     pub fn forecast(&self, now: Instant, change: &MemberChange) -> Result<Forecast, ChangeError> {
         forecast(&self.cx, now, change)
     }
@@ -121,7 +121,7 @@ impl Node<dyn Store> {
         self.coordinator.primaries.primary_of(now, shard)
     }
 
-    /// Changes whenever a shard has another primary.
+    /// Returns a number that changes whenever a shard gets another primary.
     #[must_use]
     pub const fn primaries_version(&self) -> u64 {
         self.coordinator.primaries.primaries_version()
@@ -164,10 +164,10 @@ impl Node<dyn Store> {
         self.anti_entropy.verification.accept_rows(&mut self.cx, shard)
     }
 
-    /// Begins to repair shards of this node, or all of them. The driver wakes the node next.
+    /// Starts a repair of the given shards, or of all owned ones. The driver must wake the node.
     ///
     /// # Errors
-    /// One is under way, or a shard is not owned here. Nothing has begun.
+    /// Another repair is running, or a shard is not owned here. Nothing was started.
     pub fn begin_repair(
         &mut self,
         now: Instant,
@@ -177,12 +177,12 @@ impl Node<dyn Store> {
         self.anti_entropy.verification.begin_repair(&self.cx, shards)
     }
 
-    /// The repairs since the node started, the last sixteen of them, oldest first.
+    /// The most recent repairs since the node started, oldest first.
     pub fn repairs(&self) -> impl Iterator<Item = Repair> + '_ {
         self.anti_entropy.verification.repairs()
     }
 
-    /// How far the shards of this node are verified.
+    /// Returns the status of verification for this node's shards.
     #[must_use]
     pub fn verification(&self) -> VerificationStatus {
         self.anti_entropy.verification.verification(&self.cx)

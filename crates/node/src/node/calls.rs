@@ -43,8 +43,8 @@ impl Node<dyn Store> {
         self.coordinator.run_in_transaction(&mut self.cx, call)
     }
 
-    /// Notes that a transaction outlasts this turn; other clients' calls on its keys must wait.
-    /// Peers are still answered, and get its writes when it ends.
+    /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
+    /// wait. Peers are still answered, and get its writes when it ends.
     pub fn suspend_transaction(&mut self, run_time: RunTime, out: &mut Outbox) {
         self.with_outbox(out, |node| node.coordinator.suspend_transaction(&mut node.cx, run_time));
     }
@@ -86,8 +86,8 @@ impl Node<dyn Store> {
         self.session_token_within(session, usize::MAX)
     }
 
-    /// Returns a token whose clocks take at most so many bytes. Shards that the session has used at
-    /// this node, and then those it has used last, are the last to be left out.
+    /// Returns a token whose clocks take at most `size_max` bytes. Local shards that the session
+    /// has used are included first, then the most recently used others.
     #[must_use]
     pub fn session_token_within(&self, session: SessionId, size_max: usize) -> Token {
         self.coordinator.sessions.session_token_within(&self.cx, session, size_max)
@@ -95,7 +95,8 @@ impl Node<dyn Store> {
 
     /// Merges a token into a session's requirements.
     ///
-    /// # Errors The token is malformed or from another cluster; the session is unchanged.
+    /// # Errors
+    /// The token is malformed or from another cluster; the session is unchanged.
     pub fn adopt_token(&mut self, session: SessionId, token: &Token) -> Result<(), TokenError> {
         self.coordinator.sessions.adopt_token(&self.cx, session, token)
     }
@@ -107,7 +108,7 @@ impl Node<dyn Store> {
         coordinator.waits.begin(cx, &coordinator.sessions, session, wanted, is_durable)
     }
 
-    /// Stops counting for a session whose client waits no more.
+    /// Cancels a session's wait.
     pub fn end_wait(&mut self, session: SessionId) {
         self.coordinator.waits.end(session);
     }

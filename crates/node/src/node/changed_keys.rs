@@ -10,8 +10,8 @@ use super::Node;
 use crate::event::KeyOf;
 
 impl Node<dyn Store> {
-    /// Returns the keys that have changed since the last call, in the shards of which no other node
-    /// is primary, and notes them from now on. The empty key stands for any key.
+    /// Returns the keys changed since the last call, in shards that have no other primary, and
+    /// keeps tracking changes. The empty key means that any key may have changed.
     pub fn take_changes(&mut self, now: Instant) -> Vec<KeyOf> {
         let all =
             self.cx.replicas.iter_mut().map(|(shard, replica)| (shard, replica.take_changes()));

@@ -18,12 +18,12 @@ use crate::event::KeyOf;
 /// The most expired keys reported per shard at once.
 const ENDED_MAX: usize = 4_096;
 
-/// How much this node's shards hold.
+/// The size of the data in this node's shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataSize {
     /// Keys of all keyspaces; expired ones count until their rows are gone.
     pub key_count: u64,
-    /// Names and values.
+    /// The bytes of names and values.
     pub bytes: u64,
 }
 
@@ -41,7 +41,7 @@ impl Node<dyn Store> {
         ended
     }
 
-    /// Returns how much this node's shards hold.
+    /// Returns the size of the data in this node's shards.
     #[must_use]
     pub fn data_size(&self) -> DataSize {
         self.cx.replicas.values().fold(DataSize::default(), |sum, replica| DataSize {

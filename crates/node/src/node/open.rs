@@ -162,7 +162,7 @@ fn replay(
     Ok(fallback)
 }
 
-/// The shards that are owned, and those whose state is here.
+/// The shards that this node owns, and those with saved state in the store.
 fn held_shards(
     store: &mut dyn Store,
     topology: &Topology,
@@ -180,7 +180,7 @@ fn held_shards(
     Ok(held)
 }
 
-/// When a node wrote last, if it ever did.
+/// The time of the latest write in any replica, if there is one.
 fn latest(replicas: &ByShard<Replica>) -> Option<Millis> {
     let times = replicas.values().map(|replica| replica.last_time().millis());
     times.max().filter(|latest| *latest > Millis(0))

@@ -20,7 +20,7 @@ impl Node<dyn Store> {
         );
     }
 
-    /// Prefetches the items that are accessed next; the flag returns whether one will be written.
+    /// Prefetches the items that are accessed next; the flag marks those that will be written.
     pub fn prefetch_items<'a>(
         &self,
         items: impl Iterator<Item = (KeyAddress<'a>, Item<'a>, bool)>,

@@ -31,7 +31,7 @@ const TENURE_MS: u64 = 1_000;
 const CLAIM_MS: u64 = 200;
 const CLAIM_SOON_MS: u64 = 10;
 
-/// How many claims may be confirmed late.
+/// How many recent claims are remembered, so that late confirmations still count.
 const CLAIMS_MAX: usize = 16;
 
 /// The most clocks that one claim carries.
@@ -174,7 +174,7 @@ impl Primaries {
         self.renew_leases(cx);
     }
 
-    /// Renews the leases by what was confirmed.
+    /// Extends the leases according to the confirmed claims.
     pub(super) fn renew_leases(&mut self, cx: &Context) {
         let mut last: Option<(u16, Instant)> = None;
         for shard in self.shards_where(ShardPrimary::is_primary).iter() {
@@ -193,7 +193,7 @@ impl Primaries {
         self.update_tenure_end(cx);
     }
 
-    /// The latest moment since which a majority follows this node: unbounded for a sole owner.
+    /// The time of the latest claim that a majority has confirmed; unbounded for a sole owner.
     pub(super) fn confirmed_since(&self, cx: &Context, shard: u16) -> Instant {
         if is_sole(cx, shard) {
             return Instant(u64::MAX);
@@ -304,7 +304,7 @@ impl Primaries {
                 let early = self.early.extract_if(all, |_| true);
                 let acknowledged = early.map(|(.., request)| request).collect();
                 cx.emit(Effect::FollowerInSync { owner, shard, claim, acknowledged });
-                // Such a write counts only through a claim that was made after it.
+                // An out-of-order write counts only through a claim that was made after it.
                 if self.unordered.get(&(owner, shard)).is_some_and(|write| *write > claim) {
                     self.in_sync.remove(&(owner, shard));
                     self.claim_soon(cx.now);
@@ -313,8 +313,8 @@ impl Primaries {
         }
     }
 
-    /// Whether operations of a node come in the order of the shard's primary: this node follows no
-    /// other primary, and nothing is missing that the sender has written before.
+    /// Whether a node's operations are in the order of the shard's primary: this node follows no
+    /// other primary, and lacks none of the sender's earlier writes.
     pub(crate) fn is_in_order(
         &self,
         cx: &Context,
@@ -338,8 +338,8 @@ impl Primaries {
         knows_own_votes && !follows_other && !has_gap()
     }
 
-    /// Whether an acknowledgement counts for a call that waits: now, or once the owner has reported
-    /// that it has everything that was here before.
+    /// Whether an acknowledgement counts for a pending call now. If it is in order but the owner
+    /// has not caught up, it is kept and counts later.
     pub(crate) fn is_counted(
         &mut self,
         cx: &Context,
@@ -409,7 +409,7 @@ impl Primaries {
         self.next_tick = self.next_tick.min(self.next_claim);
     }
 
-    /// The process of a node is gone: its port refuses connections.
+    /// Notes that a peer's process is gone: its port refuses connections.
     pub(crate) fn peer_is_gone(&mut self, now: Instant, peer: NodeId) {
         for state in &mut self.shards {
             if state.term.node == peer && state.vacancy == Vacancy::No {

@@ -1,5 +1,5 @@
-//! Elections: an owner asks the others of its datacenter for their votes, and then for everything
-//! that they have.
+//! Elections: an owner asks the other owners in its datacenter for votes, then fetches the
+//! operations that it lacks from them.
 //!
 //! The owners of a datacenter have an order. The first that can be reached asks at once, the others
 //! a little later, so that votes are rarely split.
@@ -63,7 +63,7 @@ impl Primaries {
         self.count_votes(cx, &shards);
     }
 
-    /// Whether the candidates before this node have had their time to ask for votes.
+    /// Whether the higher-ranked candidates have had their time to ask for votes.
     fn is_my_turn(&self, cx: &Context, shard: u16) -> bool {
         let Some(state) = self.state(shard) else { return false };
         let mut before = 0;
@@ -192,7 +192,7 @@ impl Primaries {
             if !is_majority(cx, shard, has_voted) {
                 continue;
             }
-            // Its own vote follows the same rules. A holder that voted for it is primary no more.
+            // Its own vote follows the same rules. A holder that voted for it has stepped down.
             let is_free = state.term.node == cx.config.me
                 || state.free_from(self.sure_from) <= cx.now
                 || votes.contains(&state.term.node);

@@ -30,7 +30,7 @@ impl Primaries {
         led.any(|(shard, _)| self.successor(cx, shard, Instant(u64::MAX)).is_some())
     }
 
-    /// The owner that should be primary of a shard in this node's place.
+    /// The owner that should take over from this node as primary of a shard.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
         let is_eligible = |node: &&NodeId| {
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
@@ -83,8 +83,8 @@ impl Primaries {
         }
     }
 
-    /// Gives up shards that others own now, at once. What this node has written as their primary is
-    /// answered when enough owners that follow no other primary yet have it.
+    /// Immediately gives up shards that this node no longer owns. Its pending writes are answered
+    /// once enough owners that follow no other primary have them.
     pub(super) fn release(&mut self, cx: &mut Context, shards: &[u16]) {
         for shard in shards {
             cx.emit(Effect::Released { shard: *shard });
@@ -97,7 +97,7 @@ impl Primaries {
         }
     }
 
-    /// A primary has given shards up.
+    /// Records that a primary has released shards.
     pub(super) fn on_released(&mut self, now: Instant, term: Term, to: NodeId, shards: &ShardSet) {
         for shard in shards.iter() {
             if let Some(state) = self.state_mut(shard).filter(|state| state.term == term) {
@@ -108,7 +108,7 @@ impl Primaries {
     }
 }
 
-/// Tells the datacenter that this node is not primary of shards under a term of this count.
+/// Announces to the datacenter that this node is not primary of `shards` under term `count`.
 pub(super) fn announce_release(cx: &mut Context, count: u64, to: Option<NodeId>, shards: ShardSet) {
     let message = PrimaryMessage::Released { count, to: to.unwrap_or(NO_NODE), shards };
     near_peers(cx).into_iter().for_each(|peer| send_message(cx, peer, &message));

@@ -12,7 +12,7 @@ use wire::RequestId;
 
 use crate::shard_set::ShardSet;
 
-/// Stands for no successor; node ids start at 1.
+/// Means no successor; node ids start at 1.
 pub(super) const NO_NODE: NodeId = NodeId(0);
 
 #[derive(Debug)]
@@ -20,8 +20,8 @@ pub(super) const NO_NODE: NodeId = NodeId(0);
 pub(crate) enum PrimaryMessage {
     /// The sender wants to be primary of shards under a term of this count.
     VoteRequest { count: u64, shards: ShardSet },
-    /// The sender votes for that in some shards. In others it has promised another term; `highest`
-    /// is the highest of their counts.
+    /// The sender grants its vote for term `count` in `shards`. In the other requested shards it
+    /// has promised another term; `highest` is the highest of their counts.
     Voted { count: u64, shards: ShardSet, highest: u64 },
     /// The sender is primary of these shards, listed by term. The receiver must report when it
     /// covers `clocks`. Responses repeat `number`.

@@ -1,13 +1,13 @@
 //! Reconciliation: a failed primary's unsent transactions reach the current primary later, shard by
-//! shard. So that no command sees half of one, the primary fetches all shards from a peer as soon
-//! as that may begin, and multi-shard commands wait for it.
+//! shard. So that no command sees half of one, the primary fetches all shards from a peer once they
+//! may arrive, and multi-shard commands wait for it.
 
 use causality::{Instant, NodeId};
 
 use super::{Primaries, Purpose};
 use crate::context::Context;
 
-/// How long commands wait at most.
+/// The longest time that commands wait for reconciliation.
 const TIMEOUT_MS: u64 = 300;
 
 impl Primaries {
@@ -16,7 +16,7 @@ impl Primaries {
             && self.fetches.values().any(|(_, purpose)| *purpose == Purpose::Reconcile)
     }
 
-    /// Fetches what a node has of every shard, if this one is primary of all.
+    /// Fetches every shard's missing operations from a peer, if this node is primary of all shards.
     pub(crate) fn reconcile(&mut self, cx: &mut Context, peer: NodeId) {
         let is_primary = cx.has_primaries() && self.leads_all(cx.now);
         if !is_primary || !cx.topology.is_near(peer) || self.is_reconciling(cx.now) {

@@ -16,7 +16,7 @@ use crate::mutation::Mutation;
 /// After how long without a claim calls wait for the next one, or for another primary.
 const DOUBT_MS: u64 = 450;
 
-/// For how long after its link broke no call is sent to a primary through others.
+/// How long after a primary's link breaks calls wait before they are sent through a proxy.
 const BROKEN_MS: u64 = 100;
 
 /// Where a call runs.
@@ -30,7 +30,7 @@ pub(crate) enum Route {
     Primary(NodeId),
     /// At the primary, which only another node can reach.
     ViaProxy(NodeId),
-    /// Nowhere yet: the call waits.
+    /// Not decided yet: the call waits.
     Later,
 }
 
@@ -78,7 +78,7 @@ impl Primaries {
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
         let mut others = near(&owners).filter(|node| is_other(node) && is_responsive(cx, *node));
         let is_late = state.is_some_and(|state| state.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
-        // If the primary has just died, that is soon known; a proxy would not have noticed yet.
+        // If the primary has just died, that is known soon; a proxy would not have noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
         let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));
         match others.next().filter(|_| !is_fresh && (holder.is_some() || is_late)) {

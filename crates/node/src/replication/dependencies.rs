@@ -2,9 +2,9 @@
 //!
 //! A session's later write supersedes its earlier one, and what it had read. Another network path,
 //! another relay or a hint may bring the later one first; applied alone, it would become a sibling
-//! of what the earlier one has superseded. So it waits, unacknowledged. Mostly the earlier one is
-//! on its way; when it does not come for a while, this node asks the coordinator for the keys:
-//! operations come from there with everything that is missing on their cells, applied as one.
+//! of what the earlier one has superseded. So it waits, unacknowledged. Usually the earlier one is
+//! in flight. If it does not arrive soon, this node fetches the keys from the coordinator, which
+//! sends all missing operations of their cells, to be applied together.
 //!
 //! Invariants: the queue is bounded, and no batch waits longer than the request timeout; one that
 //! does not fit or times out is refused as busy, and arrives later by hint or exchange. A replica
@@ -29,7 +29,7 @@ const WAITING_MAX: usize = 1_024;
 /// Missing operations are requested after the request timeout divided by this.
 const TIMEOUT_PART: u64 = 4;
 
-/// The batches that wait, by their shards, in the order in which they came.
+/// The waiting batches by shard, in arrival order.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingOps {
     waiting: BTreeMap<u16, Vec<WaitingBatch>>,
@@ -40,7 +40,7 @@ struct WaitingBatch {
     origin: NodeId,
     batch: Batch,
     ops: Ops,
-    /// When the coordinator is asked; `None` when it has been.
+    /// When to request the missing operations from the coordinator; `None` once that is done.
     asks_at: Option<Instant>,
     deadline: Instant,
 }
@@ -143,7 +143,7 @@ impl WaitingOps {
     }
 }
 
-/// Whether some operation names, as superseded, what has not come and may still come.
+/// Whether some operation supersedes a dot that has not arrived and still may.
 fn lacks_dependencies(cx: &Context, shard: u16, ops: &[OwnedOp]) -> bool {
     if !cx.will_serve(shard) || cx.is_mutated(Mutation::DependenciesIgnored) {
         return false;

@@ -250,7 +250,7 @@ impl Hints {
         overdue
     }
 
-    /// An owner can be reached again: its hints go out when clocks have been compared.
+    /// Schedules a reconnected owner's replay after `delay_ms`, so that the exchange runs first.
     pub(crate) fn link_up(&mut self, now: Instant, owner: NodeId, delay_ms: u64) {
         if let Some(queue) = self.queues.get_mut(&owner) {
             queue.flight = None;

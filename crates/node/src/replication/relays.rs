@@ -1,13 +1,13 @@
 //! One copy of a write for each remote datacenter: a relay there passes it on.
 //!
-//! The coordinator sends a write once over the long link, to one owner of each remote datacenter,
-//! and names the others that are to have it from there. Every owner answers the coordinator itself:
-//! an acknowledgement covers only its sender, so levels count as they do without relays, whichever
+//! The coordinator sends a write once over the WAN, to one owner in each remote datacenter, and
+//! lists the other owners there as its targets. Every owner answers the coordinator itself: an
+//! acknowledgement covers only its sender, so levels count as they do without relays, whichever
 //! view each owner uses.
 //!
 //! Invariants: if a relay times out or its link is lost, the coordinator sends the write directly
-//! to the targets that have not acknowledged it, under the same request; what does not arrive after
-//! all is hinted as any write. An owner may get a write twice and applies it once.
+//! to the targets that have not acknowledged it, under the same request; if that fails too, it is
+//! hinted like any write. An owner may get a write twice and applies it once.
 
 use std::collections::BTreeMap;
 
@@ -29,9 +29,9 @@ const TIMEOUT_PART: u64 = 4;
 /// Statistics of relayed writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RelayCounts {
-    /// Copies that did not cross a long link, because a relay passed them on.
+    /// Copies that did not cross the WAN, because a relay passed them on.
     pub saved: u64,
-    /// Copies that were sent after all: the relay was lost or too slow.
+    /// Copies that were then sent directly, because the relay was lost or too slow.
     pub resent: u64,
 }
 
@@ -50,7 +50,7 @@ struct Relayed {
     groups: Vec<RelayGroup>,
 }
 
-/// One copy over a long link.
+/// A relay, and the other owners in its datacenter.
 #[derive(Debug)]
 struct RelayGroup {
     relay: NodeId,
@@ -81,8 +81,7 @@ impl Relays {
         groups.filter(|group| group.relay == relay).flat_map(|group| group.others.clone()).collect()
     }
 
-    /// Sends a write to owners that can be reached: to those nearby one by one, to each remote
-    /// datacenter once.
+    /// Sends a write to reachable owners: directly to local ones, and once per remote datacenter.
     pub(super) fn send_to_owners(
         &mut self,
         cx: &mut Context,

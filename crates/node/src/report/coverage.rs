@@ -15,7 +15,7 @@ const LEVELS: [Level; 5] =
 pub struct Coverage {
     /// How many shards there are.
     pub shards: usize,
-    /// Those for which too few owners can be reached, by level.
+    /// By level, the number of shards with too few reachable owners.
     pub unavailable: Vec<(Level, usize)>,
 }
 
@@ -26,7 +26,7 @@ impl Coverage {
         self.unavailable.iter().find(|(held, _)| *held == level).map_or(0, |(_, count)| *count)
     }
 
-    /// Returns how many shards have fewer copies in reach than they should: some owner is missing.
+    /// Returns how many shards have at least one unreachable owner.
     #[must_use]
     pub fn under_replicated(&self) -> usize {
         self.unavailable_at(Level::All)

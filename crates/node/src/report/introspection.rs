@@ -11,12 +11,12 @@ use crate::node::Node;
 /// The most conflicts that are reported.
 const CONFLICTS_COUNT_MAX: usize = 100;
 
-/// A node at this moment, with what it has measured since it started.
+/// A node's current status, and its measurements since it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introspection {
     /// Its state and its peers.
     pub status: Status,
-    /// How far in the past clocks are compared, so that writes under way do not look missing.
+    /// How far in the past clocks are compared, so that writes in flight do not look missing.
     pub lag_ms: u64,
     /// The convergence of its writes.
     pub ledger: LedgerReport,

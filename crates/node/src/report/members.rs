@@ -13,7 +13,7 @@ use crate::time::cluster_clock::ClockStatus;
 /// A member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Which node.
+    /// The member's id.
     pub id: NodeId,
     /// Its membership state.
     pub state: MemberState,
@@ -32,7 +32,7 @@ pub struct MemberStatus {
 }
 
 impl Node<dyn Store> {
-    /// Returns every member that ever was, by rising id; this node too.
+    /// Returns all current and former members, including this node, sorted by id.
     #[must_use]
     pub fn members(&self) -> Vec<MemberStatus> {
         let roster = &self.cx.membership.roster;
@@ -53,13 +53,13 @@ impl Node<dyn Store> {
         roster.view.members().map(member).collect()
     }
 
-    /// Returns a number that grows with every change of what is known of the members.
+    /// Returns a number that grows with every change of the roster.
     #[must_use]
     pub const fn members_version(&self) -> u64 {
         self.cx.membership.version
     }
 
-    /// Returns what this node knows of the members, for one that is admitted.
+    /// Returns the roster, to send to a node that is admitted.
     #[must_use]
     pub fn roster(&self) -> Roster {
         self.cx.membership.roster.clone()
@@ -85,7 +85,7 @@ impl Node<dyn Store> {
         self.cx.topology.is_settled()
     }
 
-    /// By how much most wall clocks are ahead of cluster time.
+    /// Returns how far the majority of wall clocks is ahead of cluster time.
     #[must_use]
     pub const fn calendar_ahead_ms(&self) -> i64 {
         self.cx.clock.calendar_ahead_ms()

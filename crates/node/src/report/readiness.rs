@@ -22,12 +22,12 @@ pub enum NotReady {
     /// It lacks shards.
     #[error("the node is still fetching {left} of its {total} shards")]
     Fetching {
-        /// How many.
+        /// The number of shards still to fetch.
         left: usize,
-        /// How many it owns.
+        /// The number of shards that it owns.
         total: usize,
     },
-    /// It is no member any more.
+    /// It is no longer a member.
     #[error("the node was removed from the cluster: once it has given up its shards, delete it")]
     Removed,
     /// This many shards are damaged or have lost versions that peers may have.
@@ -42,7 +42,7 @@ pub enum NotReady {
     /// It lags behind reachable owners.
     #[error("the node may be {behind_ms} ms behind other owners")]
     Behind {
-        /// For how long.
+        /// An upper bound on the lag.
         behind_ms: u64,
     },
 }
@@ -88,7 +88,7 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Whether this node and the owners that it has matched since its start are a majority.
+    /// Whether this node and the owners whose clocks have equalled its own form a majority.
     fn is_compared(&self, shard: u16) -> bool {
         let others = self.cx.topology.other_owners(shard);
         let compared =

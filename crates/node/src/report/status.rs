@@ -24,20 +24,20 @@ pub struct HandoffStatus {
     pub hint_count: usize,
     /// The bytes of their operations.
     pub hint_bytes: u64,
-    /// Shards of others of which this node holds operations.
+    /// The number of fallback replicas.
     pub fallback_count: usize,
-    /// The bytes of those operations.
+    /// The bytes of their undelivered operations.
     pub fallback_bytes: u64,
 }
 
-/// A node at this moment.
+/// A node's current status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Which node.
+    /// The node's id.
     pub id: NodeId,
     /// Its datacenter.
     pub datacenter: String,
-    /// How many shards it owns.
+    /// How many shards it has a replica of, including those being handed off.
     pub shard_count: usize,
     /// How many live versions it holds.
     pub element_count: u64,
@@ -61,7 +61,7 @@ pub struct Status {
     pub primary_count: usize,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub late_count: u64,
-    /// Incarnations begun since the node started, each because peers knew more of the one before.
+    /// Incarnations begun since startup because peers knew more of the previous one than this node.
     pub incarnations_begun: u64,
     /// Statistics of read repair.
     pub repairs: RepairCounts,
@@ -74,9 +74,9 @@ pub struct Status {
 /// A peer, as this node sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// Which node.
+    /// The peer's id.
     pub id: NodeId,
-    /// Can messages be sent?
+    /// Whether the link to it is up.
     pub is_linked: bool,
     /// Its liveness.
     pub liveness: Liveness,
@@ -122,7 +122,7 @@ impl Node<dyn Store> {
         }
     }
 
-    /// Which node it is.
+    /// Returns this node's id.
     #[must_use]
     pub const fn id(&self) -> NodeId {
         self.cx.config.me
@@ -140,7 +140,7 @@ impl Node<dyn Store> {
         self.cx.ledger.writes_behind(peer)
     }
 
-    /// Returns the clock of each shard without its retired actors: those that may still mint.
+    /// Returns each shard's clock, without the retired actors.
     #[must_use]
     pub fn open_clocks(&self) -> Vec<(u16, Clock)> {
         self.cx.replicas.iter().map(|(shard, replica)| (shard, replica.clock().clone())).collect()

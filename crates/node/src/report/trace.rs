@@ -1,7 +1,7 @@
 //! Traces a key at one owner: every live version, and which operations it has applied.
 //!
-//! Reading only, bounded, and as of one moment. The traces of several owners show which of them
-//! have each version, have superseded it, or have not received it yet.
+//! A trace is read-only, bounded, and taken at one point in time. The traces of several owners show
+//! which of them have each version, have superseded it, or have not received it yet.
 
 use causality::{Dot, HybridTime, Instant, Millis, NodeId};
 use cells::types::register;
@@ -23,7 +23,7 @@ pub struct Trace {
     pub shard: u16,
     /// Its owners.
     pub owners: Vec<NodeId>,
-    /// The live versions by column and dot; `None` when this node is no owner.
+    /// The live versions by column and dot; `None` without a local replica, or after a read error.
     pub versions: Option<Vec<TracedVersion>>,
     /// Whether there are more than are listed.
     pub is_cut_off: bool,

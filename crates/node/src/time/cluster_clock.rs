@@ -1,18 +1,18 @@
-//! Cluster time: one time for all data, whatever single wall clocks show.
+//! Cluster time: one time for all data, regardless of individual wall clocks.
 //!
 //! Each node keeps cluster time as an offset from its own monotonic clock, so a wall clock that
 //! jumps changes nothing. Nodes read each other's clocks ([`crate::cluster::clock_sync`]) and
 //! agree:
 //!
 //! - A starting node adopts the time of most of the nodes that have already agreed. If none has, a
-//!   majority of the members must show about the same; the node first reads all members' clocks, or
-//!   waits briefly.
+//!   majority of the members must show about the same time; the node first reads all members'
+//!   clocks, or waits briefly.
 //! - Afterwards it follows the others, and all of them follow what most wall clocks show, by small
-//!   steps: a span of time is never measured wrong by more than [`CALENDAR_PERCENT`] because an
-//!   operator has set the clocks.
+//!   steps: when an operator sets the clocks, measured durations are off by at most
+//!   [`CALENDAR_PERCENT`].
 //!
-//! Time alone justifies removing data only while [`ClusterClock::is_certain`]: a majority has
-//! agreed, nothing contradicts it, and it cannot be that all machines came up with a wrong date.
+//! Expired data may be removed only while [`ClusterClock::is_certain`]: a majority has agreed on
+//! the time, nothing contradicts it, and the machines cannot all have booted with a wrong date.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ use super::Clocks;
 /// Clocks that differ by no more than this count as agreeing.
 const BOUND_MS: i64 = 500;
 
-/// With a larger error, two clocks that show the same would seem to differ.
+/// The largest error of a usable reading; with more, two equal clocks could seem to differ.
 const ERROR_MS_MAX: i64 = BOUND_MS / 2;
 
 /// The fastest slew towards the peers' time, in percent of elapsed time.
@@ -58,16 +58,16 @@ const KEPT_WITHIN_MS: u64 = 20;
 pub struct SavedTime {
     /// How far cluster time is ahead of the monotonic clock.
     pub ahead_ms: i64,
-    /// Whether it is certain.
+    /// Whether a majority had agreed on the time, and the date was not in doubt.
     pub is_certain: bool,
 }
 
 /// How far a node's time is to be trusted. The numbers are part of the wire format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Trust {
-    /// It comes from its own clocks alone.
+    /// The time comes from the node's own clocks alone.
     Own = 0,
-    /// A majority has agreed on it when all had just come up: the date may be wrong.
+    /// A majority agreed on the time just after all had started: the date may be wrong.
     Doubted = 1,
     /// A majority has agreed on it.
     Agreed = 2,
@@ -77,7 +77,7 @@ pub(crate) enum Trust {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     pub(crate) at: Instant,
-    /// By how much the reading may be wrong.
+    /// The largest possible error of the reading: half the round trip.
     pub(crate) error_ms: u64,
     pub(crate) time: i64,
     pub(crate) wall: i64,
@@ -93,7 +93,7 @@ pub enum ClockAgreement {
     Right,
     /// It differs from the majority.
     Wrong {
-        /// By how much it is ahead of most; behind when negative.
+        /// How far it is ahead of the majority; negative if it is behind.
         ahead_ms: i64,
     },
     /// No majority agrees.
@@ -118,9 +118,9 @@ impl ClockAgreement {
 pub struct ClockStatus {
     /// How the wall clock compares with the others.
     pub agreement: ClockAgreement,
-    /// By how much it is ahead of most, as far as that is known.
+    /// How far the wall clock is ahead of the majority's last known time; negative if behind.
     pub ahead_ms: i64,
-    /// Whether time alone justifies removing what has expired.
+    /// Whether cluster time is certain enough to remove expired data.
     pub is_certain: bool,
 }
 
@@ -130,7 +130,7 @@ pub(crate) struct ClusterClock {
     /// `time`, `wall` and `calendar` are offsets from the monotonic clock.
     time: i64,
     wall: i64,
-    /// What most wall clocks show, or the last that was known of it.
+    /// The last known time of the majority of wall clocks.
     calendar: i64,
     agreement: ClockAgreement,
     trust: Trust,
@@ -140,9 +140,9 @@ pub(crate) struct ClusterClock {
     readings: BTreeMap<NodeId, Reading>,
     started: Instant,
     compared: Instant,
-    /// For how long a reading counts.
+    /// How long a reading stays valid.
     known_ms: u64,
-    /// Smaller differences are ignored.
+    /// The largest measurement error of the readings; smaller differences are ignored.
     slack_ms: i64,
     kept: Option<SavedTime>,
     /// When the others' clocks are read again.
@@ -193,7 +193,7 @@ impl ClusterClock {
         Millis(now.0.saturating_add_signed(self.wall))
     }
 
-    /// By how much most wall clocks are ahead of cluster time: 0 unless many were set lately.
+    /// How far most wall clocks are ahead of cluster time: 0 unless many were set recently.
     pub(crate) const fn calendar_ahead_ms(&self) -> i64 {
         // Smaller offsets are measurement noise, and would keep a date from reading back as set.
         const NOISE_MS: i64 = 20;
@@ -206,7 +206,7 @@ impl ClusterClock {
         self.wall = signed(wall.0) - signed(now.0);
     }
 
-    /// Whether time alone justifies removing data.
+    /// Whether cluster time is certain enough to remove expired data.
     pub(crate) fn is_certain(&self) -> bool {
         self.trust == Trust::Agreed
             && self.is_undisputed
@@ -244,8 +244,8 @@ impl ClusterClock {
         }
     }
 
-    /// Notes a reading of a peer's clocks; one that took too long is ignored. One that came faster,
-    /// and so is more exact, is kept for a while, unless the peer's clocks were set since.
+    /// Records a reading of a peer's clocks, unless its round trip took too long. An earlier, more
+    /// exact reading is kept for a while instead, unless the peer's clocks were set since.
     pub(crate) fn read(&mut self, peer: NodeId, reading: Reading) {
         if signed(reading.error_ms) > ERROR_MS_MAX {
             return;
@@ -341,8 +341,8 @@ impl ClusterClock {
         None
     }
 
-    /// Moves towards what most wall clocks show. As long as the date is doubted, it is followed at
-    /// once: data that seemed expired may not be.
+    /// Slews towards the majority of wall clocks. While the date is doubted it steps there at once,
+    /// because data that seemed expired may not be.
     fn follow_calendar(
         &mut self,
         now: Instant,

@@ -10,19 +10,18 @@ use super::cluster_clock::ClockAgreement;
 pub enum ClockNotice {
     /// Cluster time was stepped to match the majority.
     Moved {
-        /// How far, backwards when negative.
+        /// The size of the step; negative if backwards.
         by_ms: i64,
     },
-    /// Writes were made here by a clock that was ahead. The node begins a new incarnation, so that
-    /// later writes get the right time.
+    /// Local writes were timestamped by a clock that was ahead. The node begins a new incarnation,
+    /// so that later writes get the right time.
     WrittenAhead {
-        /// How far.
+        /// How far the clock was ahead.
         ahead_ms: u64,
     },
-    /// Data was removed here for its age by a clock that was ahead. What other owners have of it
-    /// comes back.
+    /// Data expired early here, because the clock was ahead. Copies at other owners are restored.
     RemovedAhead {
-        /// How far.
+        /// How far the clock was ahead.
         ahead_ms: u64,
     },
     /// The wall clock has become wrong, or is right again.

@@ -1,7 +1,7 @@
 //! Which peer is being asked for a shard's missing operations: one at a time.
 //!
-//! Two peers asked at once would both send what both have. The second waits until the first has
-//! given everything, and is then asked with the clock that is true then.
+//! Two peers asked at once would send the same operations twice. The second waits until the first
+//! has sent everything, and is then asked with the updated clock.
 //!
 //! A node that was down lacks operations in every shard. It fetches a few shards at a time: the
 //! responses share one queue with all other input, and new writes, client calls and liveness probes
@@ -41,7 +41,7 @@ struct OpenFetch {
 }
 
 impl OpenFetches {
-    /// Notes that a peer's shard differs; returns whether it is asked now.
+    /// Notes that a shard differs from a peer's; returns whether to fetch now instead of queueing.
     pub(crate) fn begin(&mut self, shard: u16, peer: NodeId, moment: Moment) -> bool {
         self.open.retain(|_, fetch| !fetch.is_silent(moment));
         if let Some(fetch) = self.open.get_mut(&shard) {

@@ -3,8 +3,8 @@
 //! Many writes to few keys leave few versions. If a peer missed more operations than there are
 //! versions, a snapshot is smaller, and nothing is read back from the log.
 //!
-//! A peer that asks for operations again soon after an offer could not use it, and gets them. So a
-//! snapshot sync that fails cannot keep two replicas apart.
+//! A peer that asks for operations again soon after an offer could not use it, and gets them. So
+//! replicas converge even if the snapshot sync keeps failing.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,18 @@
 //! Which shards two nodes compare.
 //!
-//! Within a datacenter, all that both own, before or after the current change of members. A node
-//! that no longer owns a shard and still holds it compares it with every owner. Between two
-//! datacenters, each shard is compared by one pair of owners, and the pair changes with every
-//! round: what one pair has found missing spreads within its datacenters, and a pair that is down
-//! holds nothing up. The turn follows from the moment that the round names, so both sides agree on
-//! it, and goes on by one from round to round, so that no pair is skipped for ever.
+//! Within a datacenter, they compare all shards that both own, before or after the current
+//! membership change. A node that still holds a shard it no longer owns compares it with every
+//! owner. Between two datacenters, one pair of owners compares each shard, and the pair rotates
+//! every round: what one pair fetches spreads within its datacenters, and a pair that is down
+//! blocks nothing. The turn is derived from the round's timestamp, so both sides agree on it, and
+//! advances by one per round, so that no pair is always skipped.
 
 use causality::{Millis, NodeId};
 
 use crate::cluster::levels::Owner;
 use crate::cluster::topology::Topology;
 
-/// Which pair of owners compares a shard: how many rounds there were before a moment.
+/// The number of a round, derived from its timestamp. It selects the pair that compares a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Turn(u64);
 
@@ -44,7 +44,7 @@ fn is_elected(owners: &[Owner], shard: u16, left: NodeId, right: NodeId, turn: T
     let is_same_datacenter = left_at.datacenter == right_at.datacenter;
     let pairs = left_at.owner_count * right_at.owner_count;
     let turn = turn.0.wrapping_add(u64::from(shard)) % pairs;
-    // Both sides count the pairs of the lower datacenter's owners with the higher one's.
+    // Order the two by datacenter, so that both sides number the pairs alike.
     let (low, high) = if left_at.datacenter < right_at.datacenter {
         (left_at, right_at)
     } else {

@@ -1,8 +1,8 @@
 //! Owners without a direct link request each other's clocks through a third node.
 //!
-//! Writes reach such an owner through a third one, with the exchange. Without this, the writer
-//! would never learn that: convergence would stay unknown, and the log would grow, while a link is
-//! down.
+//! Writes reach such an owner through the exchange with a third owner. Without these requests the
+//! writer would not learn of it: while the link is down, convergence would stay unknown and the log
+//! would grow.
 
 use causality::NodeId;
 use wire::{ControlMessage, ShardId};
@@ -20,7 +20,7 @@ pub(super) fn probe_unlinked(cx: &mut Context) {
     if unlinked.is_empty() {
         return;
     }
-    // Where more shards are open than fit into a request, each round begins with another one.
+    // The open shards may not fit into one request, so each round starts at a different one.
     let mut open: Vec<ShardId> = cx.ledger.open_shards().into_iter().map(ShardId).collect();
     let first = cx.next_request % open.len().max(1) as u64;
     open.rotate_left(usize::try_from(first).expect("less than a length"));

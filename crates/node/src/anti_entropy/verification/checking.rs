@@ -34,7 +34,7 @@ const ROUNDS_MAX: u32 = 3;
 /// The retry delay for a pair that could not be compared.
 const RETRY_MS: u64 = 10_000;
 
-/// How often the pairs are gathered again: owners change rarely.
+/// How often the list of (shard, owner) pairs is refreshed; owners change rarely.
 const FOLLOW_MS: u64 = 5_000;
 
 /// How many bytes of rows are listed per request.
@@ -56,7 +56,7 @@ impl Verification {
         self.wake
     }
 
-    /// Takes the next steps of all comparisons, as far as the budget goes.
+    /// Takes the next step of every comparison that is due, within the rate limit.
     pub(crate) fn verify(
         &mut self,
         cx: &mut Context,
@@ -110,7 +110,7 @@ impl Verification {
         steps.chain(first).chain(repair).chain([self.next_follow]).min().unwrap_or(self.next_follow)
     }
 
-    /// Gathers the pairs of this node: every shard that it owns, with every other owner.
+    /// Refreshes the pairs to verify: every shard that this node owns, with every other owner.
     fn refresh_pairs(&mut self, cx: &mut Context) {
         let me = cx.config.me;
         let owned = cx.replicas.shards().filter(|shard| cx.topology.is_owner(*shard, me));
@@ -168,7 +168,7 @@ impl Verification {
                 return;
             }
             if self.open.contains_key(&shard) {
-                // Two peers of one shard are due: the second one's turn comes after the first.
+                // The shard is being compared with another peer: try again shortly.
                 self.schedule.reschedule((shard, peer), cx.now.plus(MISMATCH_PAUSE_MS));
                 continue;
             }
@@ -246,7 +246,7 @@ impl Verification {
                 self.end_check(cx, shard, Verdict::Verified);
             }
             Comparison::ClocksDiffer { horizon } => {
-                // Usually an operation is under way, and a moment later they are equal.
+                // Usually an operation is in flight, and the clocks are equal soon after.
                 check.clock_mismatch_count += 1;
                 let time = cx.time();
                 if let Some(replica) = cx.replicas.get_mut(shard) {
@@ -257,7 +257,7 @@ impl Verification {
                     let pause_ms = MISMATCH_PAUSE_MS * u64::from(check.clock_mismatch_count);
                     check.at = CheckState::Due(cx.now.plus(pause_ms));
                 } else if cx.peers.get(&from).is_some_and(|peer| peer.shards_differing > 0) {
-                    // The exchange has work to do first.
+                    // Let the exchange deliver the missing operations first.
                     self.end_check(cx, shard, Verdict::Unknown);
                 } else {
                     check.is_moving = true;
@@ -281,7 +281,7 @@ impl Verification {
         }
     }
 
-    /// Takes a step of a walk.
+    /// Advances a tree walk with the peer's response.
     pub(crate) fn on_tree_response(&mut self, cx: &mut Context, rpc: Rpc, response: &WalkResponse) {
         let size = match response {
             WalkResponse::Children { sums, .. } => sums.len() * size_of::<merkle::ChildSums>(),
@@ -346,7 +346,7 @@ impl Verification {
         }
     }
 
-    /// Reads the next shard of a repair.
+    /// Scrubs the next shard of a full repair, and queues its comparisons.
     fn read_for_repair(&mut self, cx: &mut Context) {
         let Some(shard) = self.repairs.next_shard() else { return };
         self.scrub_shard(cx, shard);
@@ -367,7 +367,7 @@ pub(super) fn list_request(
     CellsRequest { session, first: range.first, last: range.last, after, detail, budget }
 }
 
-/// The bytes of a clock, roughly.
+/// The approximate encoded size of a clock, in bytes.
 pub(super) fn clock_size(clock: &causality::Clock) -> usize {
     clock.iter().map(|(_, counters)| 6 + 3 * counters.spans().count()).sum()
 }

@@ -29,7 +29,7 @@ const AHEAD_MAX: usize = 8;
 /// Why a repair did not begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum RepairError {
-    /// One is under way.
+    /// Another repair, with this id, is running.
     #[error("repair {0} is under way")]
     UnderWay(u64),
     /// A shard has no replica here.
@@ -54,9 +54,9 @@ pub struct Repair {
     pub damaged: u64,
     /// Comparisons that ended with equal rows.
     pub equal: u64,
-    /// Comparisons that met equal clocks and different rows.
+    /// Comparisons that found equal clocks but different rows.
     pub different: u64,
-    /// Versions that were lost here and are back.
+    /// Versions that were lost here and were restored.
     pub restored: u64,
     /// Versions offered to other owners.
     pub offered: u64,
@@ -79,7 +79,7 @@ pub(super) struct Repairs {
 /// The repair that is under way.
 #[derive(Debug)]
 struct Active {
-    /// The counters at its start.
+    /// The verification counters when the repair began.
     before: VerificationCounts,
     /// Shards that are not read yet.
     waiting: VecDeque<u16>,
@@ -124,7 +124,7 @@ impl Repairs {
         first.collect()
     }
 
-    /// When a pair may be compared, or a shard read.
+    /// The earliest time at which a pair can be compared or a shard read.
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
         let active = self.active.as_ref()?;
         let tries = active.open.values().flat_map(BTreeMap::values).map(|one| one.due);
@@ -189,7 +189,7 @@ impl Repairs {
 }
 
 impl Verification {
-    /// Begins to repair shards of this node, or all of them. The driver wakes the node next.
+    /// Starts a repair of the given shards, or of all owned ones. The driver must wake the node.
     pub(crate) fn begin_repair(
         &mut self,
         cx: &Context,
@@ -218,7 +218,7 @@ impl Verification {
         Ok(repair)
     }
 
-    /// The repairs since the node started, the last sixteen of them, oldest first.
+    /// The most recent repairs since the node started, oldest first.
     pub(crate) fn repairs(&self) -> impl Iterator<Item = Repair> + '_ {
         self.repairs.history.iter().copied()
     }

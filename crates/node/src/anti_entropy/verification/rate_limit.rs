@@ -1,17 +1,17 @@
 //! The rate limit of verification: requests and bytes per second, lower while clients wait.
 //!
-//! Invariants: over any span, no more is spent than the rates allow for it, one second's worth and
-//! the last answer, whose size is unknown in advance; however many clients wait, a sixteenth of the
-//! rates is left, so that every shard has its turn.
+//! Invariants: over any interval, spending exceeds the rates by at most one second's worth plus the
+//! last answer, whose size is unknown in advance; however many clients wait, a sixteenth of the
+//! rates remains, so that every shard is eventually verified.
 
 use causality::Instant;
 
 use crate::config::VerificationConfig;
 
-/// Clients that wait before the budget is halved.
+/// Each further batch of this many waiting calls raises the divisor of the rates by one.
 const CALLS_PER_STEP: usize = 32;
 
-/// The budget is never divided by more.
+/// The largest divisor of the rates.
 const SLOWDOWN_MAX: u64 = 16;
 
 /// Credits are counted in thousandths, so that rates need no fractions of a millisecond.
@@ -22,7 +22,7 @@ const MILLI: i64 = 1_000;
 pub(super) struct RateLimit {
     bytes: i64,
     requests: i64,
-    /// Up to when credit was given; `None` before the first time.
+    /// When the buckets were last refilled; `None` before the first refill.
     at: Option<Instant>,
     slowdown: u64,
 }
@@ -71,7 +71,7 @@ impl RateLimit {
     }
 }
 
-/// A rate in thousandths per millisecond; at least what the slowest budget divides.
+/// A rate in thousandths per millisecond, large enough to stay positive at the largest slowdown.
 fn rate_of(per_second: u64) -> i64 {
     let slowest = SLOWDOWN_MAX;
     i64::try_from(per_second.max(slowest)).unwrap_or(i64::MAX / (2 * MILLI)).min(i64::MAX / 2_000)

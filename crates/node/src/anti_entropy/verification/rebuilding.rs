@@ -36,7 +36,7 @@ pub enum AcceptError {
     /// The shard has no replica here.
     #[error("shard {0} is not owned by this node")]
     NotOwned(u16),
-    /// It is not damaged, so there is nothing to decide.
+    /// The shard is not damaged, so there is nothing to accept.
     #[error("shard {0} is not damaged here, and has no unrepaired losses")]
     NotDamaged(u16),
     /// The remaining rows cannot be read.
@@ -80,7 +80,7 @@ impl Verification {
         }
     }
 
-    /// Asks about damaged shards, and empties those of which another owner has everything.
+    /// Requests reports on damaged shards; empties one once another owner has all its operations.
     pub(crate) fn rebuild_damaged(&mut self, cx: &mut Context, snapshot_syncs: &mut SnapshotSyncs) {
         self.read_suspect(cx);
         let damaged = cx.quarantined_shards();

@@ -11,15 +11,15 @@ use crate::context::Context;
 pub struct VerificationCounts {
     /// Comparisons that ended with equal rows.
     pub verified: u64,
-    /// Comparisons that met clocks which differed, and were made again.
+    /// Comparisons in which the clocks differed.
     pub apart: u64,
-    /// Comparisons that met equal clocks and different rows: one side had lost rows.
+    /// Comparisons that found equal clocks but different rows: one side had lost rows.
     pub different: u64,
     /// Versions that were lost here and were restored from peers.
     pub restored: u64,
     /// Versions sent to peers that seemed to have lost them.
     pub offered: u64,
-    /// Versions offered to this node that were not lost, as far as could be proven.
+    /// Versions offered to this node and refused, because their loss could not be proven.
     pub refused: u64,
     /// Comparisons whose rows still differed after every possible repair.
     pub unrepaired: u64,
@@ -31,25 +31,25 @@ pub struct VerificationCounts {
     pub bytes: u64,
 }
 
-/// Verification at this moment.
+/// The current status of verification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct VerificationStatus {
     /// Its counters.
     pub counts: VerificationCounts,
-    /// Pairs of a shard and another owner.
+    /// The number of (shard, other owner) pairs.
     pub pair_count: usize,
-    /// Those that were seen equal since the node started.
+    /// The pairs that have compared equal since the node started.
     pub verified_count: usize,
     /// The oldest time at which any pair was last verified, or else created.
     pub oldest: Option<Instant>,
     /// Shards that are not used because their rows are untrusted.
     pub damaged_count: usize,
-    /// Shards that have lost rows which are not known to be all back.
+    /// Shards with lost rows that are not known to be fully restored.
     pub repairing_count: usize,
 }
 
 impl Verification {
-    /// How far the shards of this node are verified.
+    /// Returns the status of verification for this node's shards.
     pub(crate) fn verification(&self, cx: &Context) -> VerificationStatus {
         let (pair_count, verified_count, oldest) = self.schedule.tally();
         let replicas = || cx.replicas.values();

@@ -1,8 +1,8 @@
 //! Which shard is compared with which owner next.
 //!
-//! Invariant: every pair of a shard and another owner has one moment at which it is due. The node
-//! that compared a pair is due again after three quarters of a period, the other side after a whole
-//! one: so one of the two compares, and the other takes over when it does not.
+//! Invariant: every pair of a shard and another owner has exactly one due time. The node that
+//! compared a pair is due again after three quarters of a period, the other side after a whole one:
+//! so one of the two compares, and the other takes over when it does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Adds new pairs and drops obsolete ones. New ones are spread over a period, differently at
-    /// each node. Shards of which something was lost are compared at once.
+    /// each node. Shards with new losses are compared at once.
     pub(super) fn follow(
         &mut self,
         now: Instant,
@@ -82,7 +82,7 @@ impl Schedule {
         self.by_due.first().copied()
     }
 
-    /// The pairs that are due by now, first ones first.
+    /// The pairs that are due by now, earliest first.
     pub(super) fn due(&self, now: Instant) -> impl Iterator<Item = Pair> + '_ {
         self.by_due.iter().take_while(move |(due, _)| *due <= now).map(|(_, pair)| *pair)
     }

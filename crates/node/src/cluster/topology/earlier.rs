@@ -21,16 +21,16 @@ pub(super) struct Earlier {
     pub(super) transition: Transition,
     /// The nodes that have adopted a later view.
     pub(super) adopted: BTreeSet<NodeId>,
-    /// Whether every reachable member has.
+    /// Whether every reachable member has adopted a later view.
     pub(super) is_settled: bool,
 }
 
 /// Which members have adopted the current view.
 #[derive(Debug, Default)]
 pub(crate) struct ViewAcks {
-    /// Those that have, or that an operator has given up.
+    /// The members that have adopted it, or that an operator has given up on.
     pub(crate) adopted: BTreeSet<NodeId>,
-    /// Those absent for so long that writes wait for them only if they could form a quorum.
+    /// Members absent for so long that writes wait for them only if they could form a quorum.
     pub(crate) long_absent: BTreeSet<NodeId>,
 }
 
@@ -75,7 +75,7 @@ pub(super) fn is_over(owners: &[Owner], present: &[Owner], long_absent: &BTreeSe
     !can_answer(&all) && datacenters.into_iter().all(is_over_in)
 }
 
-/// Whether two lists, each by rising node, name the same owners.
+/// Whether two lists, both sorted by node, name the same owners.
 fn are_same(some: &[&Owner], others: &[&Owner]) -> bool {
     some.iter().map(|owner| owner.node).eq(others.iter().map(|owner| owner.node))
 }

@@ -4,8 +4,8 @@
 //! format 1 B | forgotten 1 B | count varint | count x (shard varint | clock) | hash 8 B
 //! ```
 //!
-//! The hash is keyed with the cluster's secret, because a token that names operations of the
-//! future would keep its bearer waiting for them. Decoders are total.
+//! The hash is keyed with the cluster's secret, because a token that named future operations would
+//! make its session wait for them. Decoding never panics.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -60,8 +60,8 @@ impl Contents {
 }
 
 impl Sessions {
-    /// Returns a token whose clocks take at most so many bytes. Shards that the session has used at
-    /// this node, and then those it has used last, are the last to be left out.
+    /// Returns a token whose clocks take at most `size_max` bytes. Local shards that the session
+    /// has used are included first, then the most recently used others.
     pub(crate) fn session_token_within(
         &self,
         cx: &Context,

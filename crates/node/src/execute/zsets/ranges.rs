@@ -31,11 +31,11 @@ impl Window {
 /// How many members are scanned before a rank lookup is used instead.
 const NEAR: u64 = 1_024;
 
-/// A part of the order, from one index key until before another.
+/// A range of index keys, from `start` (inclusive) to `end` (exclusive).
 struct Span<'r> {
     start: Vec<u8>,
     end: Vec<u8>,
-    /// Which members count, where they do not lie in the order of their names.
+    /// Lexical bounds to filter by, if scores differ and the index is not in member order.
     among: Option<(&'r LexBound, &'r LexBound)>,
 }
 
@@ -83,7 +83,7 @@ pub(super) fn count(cells: &mut Reader<'_>, range: &ZsetRange) -> Result<u64, Ty
     Ok(until_end.saturating_sub(cells.count_before(&span.start)?))
 }
 
-/// Counts the members before one.
+/// Returns a member's rank in the given order, and its score.
 pub(super) fn rank(cells: &mut Reader<'_>, member: &[u8], order: Order) -> Evaluated {
     let Some(score) = zset::score(cells, member)? else { return Ok(Outcome::Nothing) };
     let place = zset::index_key(score, member);
@@ -130,7 +130,7 @@ pub(super) fn join(cells: &mut Reader<'_>, ranges: &[(Score, Score)]) -> Result<
     Ok(found)
 }
 
-/// Reads an index key.
+/// Splits an index key into member and score.
 pub(super) fn split(index_key: &[u8]) -> Option<(Vec<u8>, Score)> {
     let (score, member) = zset::split_index_key(index_key)?;
     Some((member.to_vec(), Score::new(score)?))
@@ -233,7 +233,7 @@ fn holds(min: &LexBound, max: &LexBound, member: &[u8]) -> bool {
     is_above_min && is_below_max
 }
 
-/// Finds where a range lies; `None` when the set is empty.
+/// Converts a range to index keys; `None` for a lexical range of an empty set.
 fn span<'r>(cells: &mut Reader<'_>, range: &'r ZsetRange) -> Result<Option<Span<'r>>, TypeError> {
     let (start, end) = match range {
         ZsetRange::Rank { .. } => (Vec::new(), END.to_vec()),

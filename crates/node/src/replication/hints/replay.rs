@@ -27,7 +27,7 @@ const DELAY_MS_MAX: u64 = 10_000;
 /// The most operations in flight to one owner.
 const BATCH_COUNT_MAX: usize = 1_024;
 
-/// What is to be done with the oldest hint of an owner.
+/// What to do with a hint.
 enum ReplayAction {
     Send,
     Covered,
@@ -59,7 +59,7 @@ impl Hints {
         }
     }
 
-    /// Turns what was not acknowledged in time into hints, and replays those that are due.
+    /// Turns writes that were not acknowledged in time into hints, and replays the due hints.
     pub(crate) fn replay_hints(&mut self, cx: &mut Context) {
         for (op_refs, owners) in self.overdue(cx.now) {
             let is_mutated = cx.is_mutated(Mutation::TimeoutNotHinted);
@@ -195,7 +195,7 @@ impl Hints {
     }
 }
 
-/// How long it takes until the exchange has usually brought what is missing.
+/// How long hints are delayed: the time that the exchange usually needs to deliver the same data.
 pub(crate) fn hint_delay_ms(cx: &Context) -> u64 {
     (2 * cx.config.exchange_interval_ms + EXCHANGE_MS).min(DELAY_MS_MAX)
 }
@@ -242,7 +242,7 @@ pub(crate) fn logged_op(cx: &mut Context, op_ref: OpRef) -> Option<OwnedOp> {
     replica.logged(&mut cx.store, op_ref.dot).ok().flatten()
 }
 
-/// An owner has an operation.
+/// Records that an owner has an operation of a fallback replica.
 pub(crate) fn note_held(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
     if op_ref.kind == ReplicaKind::Fallback {
         let holder = (owner, cx.incarnation_of(owner));
@@ -250,7 +250,7 @@ pub(crate) fn note_held(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
     }
 }
 
-/// An owner no longer needs an operation from here.
+/// Records that an owner no longer needs an operation of a fallback replica.
 pub(crate) fn settle(cx: &mut Context, owner: NodeId, op_ref: OpRef) {
     if op_ref.kind == ReplicaKind::Fallback {
         cx.fallbacks.settle(op_ref.shard, op_ref.dot, owner);
