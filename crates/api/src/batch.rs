@@ -11,7 +11,7 @@ use crate::Operation;
 pub struct Batch {
     /// Preconditions; if one fails, nothing is executed.
     pub checks: Vec<Check>,
-    /// What to do, in order.
+    /// The operations, in execution order.
     pub parts: Vec<Part>,
     /// Identifies the batch among those on its call's key, so that a retry is not executed again.
     pub idempotency_key: Option<Vec<u8>>,
@@ -21,9 +21,9 @@ coded_struct!(Batch { checks, parts, idempotency_key });
 /// A precondition: the key has not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// Its keyspace.
+    /// The keyspace of the key.
     pub keyspace: Keyspace,
-    /// The key, of the shard that the batch is about.
+    /// The key; it must belong to the batch's shard.
     pub key: Vec<u8>,
     /// The expected result of [`Operation::Version`].
     pub version: i64,
@@ -35,7 +35,7 @@ coded_struct!(Check { keyspace, key, version });
 pub struct Part {
     /// The keyspace of the key.
     pub keyspace: Keyspace,
-    /// The key, of the shard that the batch is about.
+    /// The key; it must belong to the batch's shard.
     pub key: Vec<u8>,
     /// The operation; neither a nested batch nor a shard operation.
     pub operation: Operation,

@@ -20,9 +20,9 @@ pub struct Call {
     pub session: Option<SessionId>,
     /// How stale a read may be; without it, as stale as the level allows.
     pub staleness: Option<Staleness>,
-    /// Which node executes it.
+    /// Which node executes the call.
     pub order: CallOrder,
-    /// What to do.
+    /// The operation to execute.
     pub operation: Operation,
 }
 
@@ -32,7 +32,7 @@ pub enum CallOrder {
     /// The primary of the key's shard in the datacenter, which executes one call after another.
     #[default]
     Primary,
-    /// The nearest owner, whatever others do meanwhile; writes are merged.
+    /// The nearest owner, without coordination with the others; concurrent writes are merged.
     Near,
 }
 

@@ -1,4 +1,4 @@
-//! Classifies each operation once: how it changes its key, and what its outcome reveals.
+//! Classifies operations: how each changes its key, and what its outcome reveals.
 //!
 //! Routing, admission and permission checks all follow from this table.
 
@@ -14,7 +14,7 @@ use Reveals::{Content, Metadata};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     Read,
-    /// A write that frees space, or takes next to none.
+    /// A write that frees space, or needs almost none.
     Removal,
     Write,
     BlindWrite,
@@ -45,7 +45,7 @@ impl Operation {
     }
 
     /// Returns whether the operation is a blind write: its effect does not depend on stored data,
-    /// so no other owner is read first. Every other write acts on what it sees.
+    /// so no other owner is read first. Every other write depends on what it reads.
     #[must_use]
     #[inline]
     pub fn is_blind(&self) -> bool {
@@ -216,7 +216,7 @@ const fn of_fields(action: &FieldAction) -> Class {
     }
 }
 
-/// What consumers do counts as removal, so that a stream can be drained when space is short.
+/// Consumer operations count as removals, so that a stream can be drained when space is short.
 const fn of_stream(operation: &StreamOperation) -> Class {
     use StreamOperation as O;
     match operation {

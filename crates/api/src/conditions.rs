@@ -15,20 +15,20 @@ pub enum Lifetime {
 }
 coded_enum!(Lifetime { 0 => Forever, 1 => Keep, 2 => Until(at) });
 
-/// When a write happens at all.
+/// The condition under which a write happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetCondition {
-    /// In any case.
+    /// Unconditionally.
     Always,
-    /// If there is a value.
+    /// Only if a value exists.
     IfPresent,
-    /// If there is none.
+    /// Only if no value exists.
     IfAbsent,
 }
 coded_enum!(SetCondition { 0 => Always, 1 => IfPresent, 2 => IfAbsent });
 
 impl Lifetime {
-    /// Returns the expiry afterwards.
+    /// Returns the expiry after the write, given the one before it.
     #[must_use]
     pub const fn after(self, before: Option<Millis>) -> Option<Millis> {
         match self {

@@ -32,13 +32,13 @@ pub enum CallError {
     /// There is no such key. Nothing was written.
     #[error("no such key")]
     NoSuchKey,
-    /// A stream refused. Nothing was written.
+    /// A stream command failed. Nothing was written.
     #[error(transparent)]
     Stream(StreamError),
     /// The string would grow beyond its limit. Nothing was written.
     #[error("string exceeds maximum allowed size (proto-max-bulk-len)")]
     StringTooLong,
-    /// The result would be no finite number. Nothing was written.
+    /// The result would be NaN or infinite. Nothing was written.
     #[error("increment would produce NaN or Infinity")]
     NotFinite,
     /// The index is outside the list. Nothing was written.
@@ -50,9 +50,9 @@ pub enum CallError {
     /// The write would exceed the sibling limit. Nothing was written.
     #[error("{count} concurrent values, at most {limit}: resolve them with their context")]
     TooManySiblings {
-        /// How many it would have.
+        /// The number of siblings after the write.
         count: usize,
-        /// How many it may have.
+        /// The maximum number of siblings.
         limit: usize,
     },
     /// The context was issued for another key or by another cluster, or was changed. Nothing was
@@ -73,16 +73,16 @@ pub enum CallError {
          effect"
     )]
     NotEnoughReplicas {
-        /// What was asked for.
+        /// The requested level.
         level: Level,
-        /// How many owners that means.
+        /// How many owners the level requires.
         needed: usize,
         /// How many owners there are.
         owners: usize,
         /// How many answered.
         answered: usize,
     },
-    /// The key is empty, which names a whole keyspace. Nothing was written.
+    /// The key is empty; the empty key is reserved to address a keyspace. Nothing was written.
     #[error("the key is empty")]
     EmptyKey,
     /// The node is overloaded. Nothing was written.
@@ -103,7 +103,7 @@ pub enum CallError {
     /// A size is over its limit. Nothing was written.
     #[error("{what} exceeds the maximum allowed size")]
     TooLarge {
-        /// Key or value.
+        /// What is too large, such as the key or the value.
         what: String,
     },
     /// No owner of the key can be reached, and this node is not an owner. Nothing was written.
@@ -121,10 +121,10 @@ pub enum CallError {
          longer"
     )]
     TooStale {
-        /// What was allowed.
+        /// The requested staleness bound.
         bound_ms: u64,
     },
-    /// The node is short of memory or disk. Nothing was written; removals are still taken.
+    /// The node is short of memory or disk. Nothing was written; removals are still accepted.
     #[error("the node is short of {what}: writes are refused until space is freed")]
     Full {
         /// Memory or disk.

@@ -1,4 +1,4 @@
-//! What can be done with the expiry of single fields of a map.
+//! Operations on the expiry of individual map fields.
 
 use causality::Millis;
 use codec::{coded_enum, coded_struct};
@@ -10,32 +10,32 @@ pub const NO_FIELD: i64 = -2;
 /// The reply for a field without an expiry.
 pub const NO_EXPIRY: i64 = -1;
 
-/// One thing to do with each of some fields, in order.
+/// An action applied to several fields of a map, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FieldsOperation {
     /// The fields.
     pub fields: Vec<Vec<u8>>,
-    /// What to do.
+    /// The action for each field.
     pub action: FieldAction,
 }
 coded_struct!(FieldsOperation { fields, action });
 
-/// What is done with a field. An expiry that has passed removes it.
+/// An action on a map field. Setting an expiry in the past removes the field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
 pub enum FieldAction {
-    /// Sets the expiry if the conditions hold: `Integers`, 0 where not, 1 where set, 2 where
-    /// removed.
+    /// Sets the expiry if the conditions hold. Returns `Integers`: 0 if a condition failed, 1 if
+    /// the expiry was set, 2 if the field was removed.
     Expire { at: Millis, presence: Presence, comparison: Comparison },
-    /// Removes the expiry: `Integers`, 1 where there was one.
+    /// Removes the expiry. Returns `Integers`: 1 for each field that had one.
     Persist,
-    /// `Integers` of the expiries.
+    /// Returns the expiries as `Integers`.
     ExpiryOf,
-    /// Reads it and changes its expiry: `Optionals`.
+    /// Returns the values as `Optionals`, and changes their expiries.
     Touch(Lifetime),
-    /// Writes a value to each, if the condition holds for all: `Integer` 1 or 0.
+    /// Writes a value to each field, if the condition holds for all. Returns `Integer` 1 or 0.
     Set { values: Vec<Vec<u8>>, lifetime: Lifetime, condition: SetCondition },
-    /// `Integers` of the expiries of all fields, in the order of `MapAll`; none if none has one.
+    /// Returns all fields' expiries as `Integers`, in `MapAll` order; empty if no field has one.
     AllExpiries,
 }
 coded_enum!(FieldAction {
@@ -48,7 +48,7 @@ coded_enum!(FieldAction {
 });
 
 impl FieldAction {
-    /// Returns the operation that does this with some fields.
+    /// Returns the operation that applies this action to `fields`.
     #[must_use]
     pub fn on(self, fields: Vec<Vec<u8>>) -> crate::Operation {
         crate::Operation::Fields(Box::new(FieldsOperation { fields, action: self }))

@@ -9,10 +9,10 @@ use thiserror::Error;
 use crate::streams::StreamReads;
 use crate::{CallOrder, Level, LevelError, Staleness};
 
-/// How many keyspaces clients reach.
+/// The number of keyspaces available to clients.
 pub const KEYSPACE_COUNT: u32 = 16;
 
-/// Reads a keyspace's name.
+/// Parses a keyspace name such as `db0`.
 #[must_use]
 pub fn parse_keyspace(name: &[u8]) -> Option<Keyspace> {
     let digits = std::str::from_utf8(name.strip_prefix(b"db")?).ok()?;
@@ -23,7 +23,7 @@ pub fn parse_keyspace(name: &[u8]) -> Option<Keyspace> {
     (number < KEYSPACE_COUNT).then_some(Keyspace(number + 1))
 }
 
-/// The keyspaces that clients reach, each with its name.
+/// Iterates over the client keyspaces, each with its name.
 pub fn keyspaces() -> impl Iterator<Item = (Keyspace, String)> {
     (0..KEYSPACE_COUNT).map(|number| (Keyspace(number + 1), format!("db{number}")))
 }
@@ -39,7 +39,7 @@ pub struct Consistency {
     pub staleness: Option<Staleness>,
     /// Which node executes calls.
     pub order: CallOrder,
-    /// Which entries readers of streams are given.
+    /// Which entries a stream read may return.
     pub streams: StreamReads,
 }
 
@@ -52,16 +52,16 @@ pub enum ConsistencyError {
     /// No such level.
     #[error("{0}")]
     Level(#[from] LevelError),
-    /// A level that no read can have.
+    /// The level is valid only for writes.
     #[error("level any is for writes only")]
     WritesOnly,
-    /// No such bound.
+    /// The value is not a staleness bound.
     #[error("'{0}' is not a staleness bound: expected milliseconds, or off")]
     Staleness(String),
     /// No such order.
     #[error("'{0}' is not a valid order: expected primary or near")]
     Order(String),
-    /// No such way to read streams.
+    /// No such stream read mode.
     #[error("'{0}' is not a stream read mode: expected complete or fast")]
     Streams(String),
 }
@@ -111,7 +111,7 @@ impl Consistency {
         Ok(())
     }
 
-    /// Everything that can be set, with its value as [`Self::set`] takes it.
+    /// Returns every option with its value, in the form that [`Self::set`] accepts.
     #[must_use]
     pub fn describe(&self) -> [(&'static str, String); 5] {
         let staleness = self.staleness.map_or("off".to_owned(), |Staleness(ms)| ms.to_string());

@@ -41,7 +41,7 @@ coded_enum!(Level {
     8 => All,
 });
 
-/// Text that names no level.
+/// The text is not the name of a level.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "'{0}' is not a level; levels are any, one, two, three, quorum, local_one, local_quorum, \
@@ -67,7 +67,7 @@ impl Level {
         Self::NAMES.into_iter().map(|(level, _)| level)
     }
 
-    /// Returns the level's name as it is written everywhere.
+    /// Returns the level's name, such as `local_quorum`.
     #[must_use]
     pub fn name(self) -> &'static str {
         let found = Self::NAMES.iter().find(|(level, _)| *level == self);

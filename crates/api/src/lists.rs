@@ -1,33 +1,33 @@
-//! What can be done with a list.
+//! List operations.
 
 use codec::coded_enum;
 
-/// An end of a list, or which way through it.
+/// An end of a list; also the end at which a scan starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListEnd {
-    /// The first element, and on from there.
+    /// The head; scans run forward.
     Front,
-    /// The last element, and back from there.
+    /// The tail; scans run backward.
     Back,
 }
 coded_enum!(ListEnd { 0 => Front, 1 => Back });
 
-/// When elements are pushed.
+/// The condition for a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushRule {
-    /// In any case.
+    /// Unconditionally.
     Always,
-    /// If there is a list.
+    /// Only if the list exists.
     IfPresent,
 }
 coded_enum!(PushRule { 0 => Always, 1 => IfPresent });
 
-/// Where a new element goes, seen from another.
+/// The side of the pivot on which an element is inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListSide {
-    /// Just before it.
+    /// Directly before the pivot.
     Before,
-    /// Just after it.
+    /// Directly after the pivot.
     Behind,
 }
 coded_enum!(ListSide { 0 => Before, 1 => Behind });
@@ -35,92 +35,92 @@ coded_enum!(ListSide { 0 => Before, 1 => Behind });
 /// One operation on a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListOperation {
-    /// Pushes elements one after the other: `Integer` of the new size.
+    /// Pushes elements in order. Returns the new length as `Integer`.
     Push {
-        /// Where.
+        /// The end to push to.
         end: ListEnd,
-        /// The elements; the last one is then the outermost.
+        /// The elements; the last one ends up outermost.
         values: Vec<Vec<u8>>,
-        /// When.
+        /// The condition for pushing.
         rule: PushRule,
     },
-    /// Takes elements from an end: `Values`, or `Nothing` when there is no list.
+    /// Pops elements. Returns `Values`, or `Nothing` if the list does not exist.
     Pop {
-        /// Where.
+        /// The end to pop from.
         end: ListEnd,
-        /// How many at most.
+        /// The maximum number of elements.
         limit: u64,
     },
-    /// Moves an element from one end to another: `Value`, or `Nothing`.
+    /// Pops an element and pushes it again. Returns it as `Value`, or `Nothing` without a list.
     Rotate {
-        /// From where.
+        /// The end to pop from.
         from: ListEnd,
-        /// To where.
+        /// The end to push to.
         to: ListEnd,
     },
-    /// `Integer`.
+    /// Returns the length as `Integer`.
     Count,
-    /// `Values`.
+    /// Returns the elements in a range of indices as `Values`.
     Range {
         /// The first index; negative ones count from the back.
         start: i64,
-        /// The last.
+        /// The last index, inclusive.
         stop: i64,
     },
-    /// `Value`, or `Nothing`.
+    /// Returns the element at an index as `Value`, or `Nothing`.
     Get {
-        /// Which; negative ones count from the back.
+        /// The index; negative ones count from the back.
         index: i64,
     },
-    /// Writes over an element: `Done`.
+    /// Overwrites an element. Returns `Done`.
     Set {
-        /// Which; negative ones count from the back.
+        /// The index; negative ones count from the back.
         index: i64,
         /// The value.
         value: Vec<u8>,
     },
-    /// Removes elements that equal a value: `Integer` of them.
+    /// Removes elements that equal a value. Returns their number as `Integer`.
     Remove {
-        /// From which end.
+        /// The end to search from.
         end: ListEnd,
-        /// How many at most.
+        /// The maximum number of elements to remove.
         limit: u64,
         /// The value.
         value: Vec<u8>,
     },
-    /// Puts an element beside the first that equals the pivot: `Integer` of the new size, 0 when
-    /// there is no list, -1 when there is no such element.
+    /// Inserts an element next to the first one that equals the pivot. Returns `Integer`: the new
+    /// length, 0 if the list does not exist, -1 if the pivot is not found.
     Insert {
-        /// On which side.
+        /// Before or after the pivot.
         side: ListSide,
-        /// Beside what.
+        /// The value to search for.
         pivot: Vec<u8>,
         /// The value.
         value: Vec<u8>,
     },
-    /// Removes everything outside a range: `Done`.
+    /// Removes all elements outside a range. Returns `Done`.
     Trim {
-        /// The first index that stays; negative ones count from the back.
+        /// The first index to keep; negative ones count from the back.
         start: i64,
-        /// The last.
+        /// The last index to keep.
         stop: i64,
     },
-    /// Where elements are that equal a value: `Integers`, from the front.
+    /// Returns the indices, counted from the front, of elements that equal a value as `Integers`.
     Find {
         /// The value.
         value: Vec<u8>,
-        /// From which end.
+        /// The end to search from.
         end: ListEnd,
         /// How many matches to skip.
         skip: u64,
-        /// How many at most.
+        /// The maximum number of matches to return.
         limit: u64,
-        /// How many elements to look at.
+        /// The maximum number of elements to compare.
         looked_at_max: u64,
     },
-    /// Replaces whatever the key holds: `Integer` of elements; none deletes the key.
+    /// Replaces the key, of any type, with a list. Returns the length as `Integer`.
     Replace {
-        /// The elements.
+        /// The elements; an empty list deletes the key.
         values: Vec<Vec<u8>>,
     },
 }

@@ -1,4 +1,4 @@
-//! The operations on a key, and their encoding. Each names the [`crate::Outcome`] that it gives.
+//! The operations on a key, and their encoding. Each names the [`crate::Outcome`] that it returns.
 
 use causality::Millis;
 use codec::coded_enum;
@@ -9,7 +9,7 @@ use crate::{
     ShardOperation, StringOperation, ZsetOperation,
 };
 
-/// What can be done with a key.
+/// An operation on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// A multi-key or multi-round command, encoded by the client protocol. The node that is primary
@@ -20,12 +20,12 @@ pub enum Operation {
         command: Vec<u8>,
         /// Whether it may write.
         is_write: bool,
-        /// Whether it may touch every shard; else it touches that of its key.
+        /// Whether it may touch every shard; otherwise only the shard of the call's key.
         spans_all: bool,
     },
-    /// The string: `Value` or `Nothing`.
+    /// Returns the string as `Value`, or `Nothing`.
     Get,
-    /// Writes the string: `Done`, or `Nothing` when the condition fails.
+    /// Writes the string. Returns `Done`, or `Nothing` if the condition fails.
     Set {
         /// The value.
         value: Vec<u8>,
@@ -34,124 +34,124 @@ pub enum Operation {
         /// The condition for writing.
         condition: SetCondition,
     },
-    /// Adds to the integer that the string is: `Integer`.
+    /// Increments the string as an integer. Returns the new value as `Integer`.
     Increment {
-        /// How much; may be negative.
+        /// The increment; may be negative.
         by: i64,
     },
-    /// Removes the key, whatever its type: `Integer` 1 or 0.
+    /// Removes the key, of any type. Returns `Integer` 1 if it existed, else 0.
     Delete,
-    /// `Integer` 1 or 0.
+    /// Returns `Integer` 1 if the key exists, else 0.
     Exists,
-    /// `Type`.
+    /// Returns the key's type as `Type`.
     Type,
-    /// Sets the key's expiry: `Integer` 1, or 0 when there is no such key.
+    /// Sets the key's expiry. Returns `Integer` 1, or 0 if the key does not exist.
     ExpireAt {
         /// The expiry time.
         at: Millis,
     },
-    /// Sets the key's expiry if the conditions hold: `Integer` 1, or 0 when nothing was set.
+    /// Sets the key's expiry if the conditions hold. Returns `Integer` 1 if it was set, else 0.
     ExpireIf {
         /// The expiry time.
         at: Millis,
-        /// Whether it must have an expiry, or must not.
+        /// Whether the key must already have an expiry, or must not.
         presence: Presence,
         /// How the new expiry must compare to the current one; no expiry counts as infinite.
         comparison: Comparison,
     },
-    /// Removes the expiry: `Integer` 1 or 0.
+    /// Removes the key's expiry. Returns `Integer` 1 if it had one, else 0.
     Persist,
-    /// `Expiry`, or `Nothing` when there is no such key.
+    /// Returns the key's expiry as `Expiry`, or `Nothing` if the key does not exist.
     ExpiryOf,
-    /// Adds members: `Integer` of those that were not there.
+    /// Adds members. Returns the number of new ones as `Integer`.
     SetAdd {
         /// The members.
         members: Vec<Vec<u8>>,
     },
-    /// Removes members: `Integer` of those that were there.
+    /// Removes members. Returns the number removed as `Integer`.
     SetRemove {
         /// The members.
         members: Vec<Vec<u8>>,
     },
-    /// `Values`.
+    /// Returns all members as `Values`.
     SetMembers,
-    /// `Integer` 1 or 0 for each: `Integers`.
+    /// Returns `Integers`: 1 for each member that is in the set, else 0.
     SetContains {
         /// The members.
         members: Vec<Vec<u8>>,
     },
-    /// `Integer`.
+    /// Returns the number of members as `Integer`.
     SetCount,
-    /// Replaces whatever the key holds: `Integer` of members; none deletes the key.
+    /// Replaces the key, of any type, with a set. Returns the number of members as `Integer`.
     SetReplace {
-        /// The members.
+        /// The members; an empty set deletes the key.
         members: Vec<Vec<u8>>,
     },
-    /// Members at random: `Values`.
+    /// Returns random members as `Values`.
     SetPick {
-        /// How many.
+        /// How many to sample, and the seed.
         pick: Pick,
     },
-    /// Takes members at random: `Values`.
+    /// Removes random members and returns them as `Values`.
     SetPop {
-        /// How many at most.
+        /// The maximum number of members.
         limit: u64,
         /// The random seed.
         seed: u64,
     },
-    /// Writes fields: `Integer` of those that were not there.
+    /// Writes fields. Returns the number of new ones as `Integer`.
     MapSet {
-        /// Field and value.
+        /// Pairs of field and value.
         fields: Vec<(Vec<u8>, Vec<u8>)>,
     },
-    /// One entry per field: `Optionals`.
+    /// Returns the value of each field as `Optionals`.
     MapGet {
         /// The fields.
         fields: Vec<Vec<u8>>,
     },
-    /// `Pairs`.
+    /// Returns all fields and values as `Pairs`.
     MapAll,
-    /// Removes fields: `Integer` of those that were there.
+    /// Removes fields. Returns the number removed as `Integer`.
     MapRemove {
         /// The fields.
         fields: Vec<Vec<u8>>,
     },
-    /// `Integer`.
+    /// Returns the number of fields as `Integer`.
     MapCount,
-    /// Adds to the integer in a field: `Integer`.
+    /// Increments a field as an integer. Returns the new value as `Integer`.
     MapIncrement {
         /// The field.
         field: Vec<u8>,
-        /// How much; may be negative.
+        /// The increment; may be negative.
         by: i64,
     },
-    /// Writes a field unless it is there: `Integer` 1 or 0.
+    /// Writes a field unless it exists. Returns `Integer` 1 if it was written, else 0.
     MapSetAbsent {
         /// The field.
         field: Vec<u8>,
         /// The value.
         value: Vec<u8>,
     },
-    /// Adds to the decimal number in a field: `Value`.
+    /// Increments a field as a decimal number. Returns the new value as `Value`.
     MapIncrementDecimal {
         /// The field.
         field: Vec<u8>,
-        /// How much, as it was written.
+        /// The increment, as the client's text.
         by: Vec<u8>,
     },
-    /// Fields at random: `Pairs`.
+    /// Returns random fields with their values as `Pairs`.
     MapPick {
-        /// How many.
+        /// How many to sample, and the seed.
         pick: Pick,
     },
-    /// Some elements of a collection, in an order of their names that all owners share: `Values` of
-    /// a set, `Pairs` of a map, `Scored` of a sorted set; none at the end.
+    /// Reads one page of a collection, in an order of names that is the same on all owners. Returns
+    /// `Values` for a set, `Pairs` for a map, `Scored` for a sorted set; empty at the end.
     Page {
-        /// What the key must hold.
+        /// The type that the key must have.
         of: Paged,
         /// Resume after this name; `None` starts at the beginning.
         after: Option<Vec<u8>>,
-        /// How many at most.
+        /// The maximum number of elements.
         limit: u64,
     },
     /// Any other string operation.
@@ -164,27 +164,27 @@ pub enum Operation {
     Fields(Box<FieldsOperation>),
     /// A stream operation.
     Stream(Box<StreamOperation>),
-    /// Adds elements to a `HyperLogLog`: `Integer` 1 when the estimate may have changed, or 0.
+    /// Adds elements to a `HyperLogLog`. Returns `Integer` 1 if the estimate may change, else 0.
     SketchAdd {
         /// The elements.
         elements: Vec<Vec<u8>>,
     },
-    /// The registers of a `HyperLogLog`: `Value`, or `Nothing`.
+    /// Returns the registers of a `HyperLogLog` as `Value`, or `Nothing`.
     SketchGet,
-    /// Merges other `HyperLogLog`s into this one: `Done`.
+    /// Merges other `HyperLogLog`s into this one. Returns `Done`.
     SketchMerge {
-        /// Their registers.
+        /// The registers of each source.
         sketches: Vec<Vec<u8>>,
     },
-    /// The string with every live version: `Siblings`, also when there is none.
+    /// Returns the string with all live versions as `Siblings`, even if there are none.
     Siblings,
-    /// A number that changes whenever the key does: `Integer`, 0 when there is no such key.
+    /// Returns an `Integer` that changes whenever the key does; 0 if the key does not exist.
     Version,
-    /// The same, but negative when there is no such key: a check then also fails if the key was
-    /// created and removed since.
+    /// Like `Version`, but negative if the key does not exist. A later check then also fails if the
+    /// key was created and removed in between.
     Watch,
-    /// Several operations on keys of the key's shard, with nothing between them: `Batch`, or
-    /// `Nothing` when a check failed.
+    /// Runs several operations on keys of one shard, in isolation. Returns `Batch`, or `Nothing` if
+    /// a check failed.
     Batch(Batch),
     /// An operation on a whole shard.
     OnShard {

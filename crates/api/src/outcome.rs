@@ -8,18 +8,18 @@ use crate::batch::read_part;
 use crate::streams::StreamOutcome;
 use crate::{CallError, Position, Score, Siblings};
 
-/// What an element of a list takes besides its bytes.
+/// The memory overhead of one element of an outcome, in bytes.
 const ELEMENT_SIZE: usize = 32;
 
-/// Up to this size an answer is kept also when its transaction has reached [`ANSWER_SIZE_MAX`].
+/// A reply up to this size is kept even if its transaction has reached [`ANSWER_SIZE_MAX`].
 pub const SHORT_ANSWER_SIZE_MAX: usize = 1 << 10;
 
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was done.
+    /// Success, without a value.
     Done,
-    /// There is nothing, or nothing was done.
+    /// There is no value, or nothing was done.
     Nothing,
     /// A string.
     Value(Vec<u8>),
@@ -27,23 +27,23 @@ pub enum Outcome {
     Type(KeyType),
     /// A number.
     Integer(i64),
-    /// Numbers, one for each thing asked about.
+    /// Numbers, such as one per requested member or field.
     Integers(Vec<i64>),
     /// Strings.
     Values(Vec<Vec<u8>>),
-    /// Strings that may be absent, one for each thing asked about.
+    /// One string per requested item; `None` where it is absent.
     Optionals(Vec<Option<Vec<u8>>>),
     /// Fields and values.
     Pairs(Vec<(Vec<u8>, Vec<u8>)>),
     /// `BITFIELD` results; `None` on overflow.
     Fields(Vec<Option<i64>>),
-    /// Scores that may be absent, one for each thing asked about.
+    /// One score per requested member; `None` where it is absent.
     Scores(Vec<Option<Score>>),
     /// Members with their scores.
     Scored(Vec<(Vec<u8>, Score)>),
     /// A member's rank and score.
     Rank(u64, Score),
-    /// When the key expires; absent when never.
+    /// When the key expires; `None` if it never does.
     Expiry(Option<Millis>),
     /// Keys of a shard.
     Keys {
@@ -58,7 +58,7 @@ pub enum Outcome {
     Siblings(Siblings),
     /// The result of a stream operation.
     Stream(Box<StreamOutcome>),
-    /// It failed.
+    /// The call failed.
     Failed(CallError),
 }
 coded_enum!(Outcome {
@@ -118,7 +118,7 @@ impl KeyType {
 }
 
 impl Outcome {
-    /// Returns about how many bytes it holds.
+    /// Returns its approximate size in memory, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         fn all<T>(elements: &[T], size: impl Fn(&T) -> usize) -> usize {

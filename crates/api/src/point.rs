@@ -12,31 +12,31 @@ use crate::{Consistency, Lifetime, Operation, Outcome, SessionId, SetCondition};
 pub struct PointCall<'a> {
     /// The key.
     pub key: KeyAddress<'a>,
-    /// What is to be done.
+    /// The operation.
     pub operation: PointOperation<'a>,
-    /// Its levels and its order.
+    /// The consistency options.
     pub consistency: Consistency,
-    /// The session that asks.
+    /// The calling session.
     pub session: SessionId,
 }
 
-/// What is done with one value.
+/// An operation on a single value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PointOperation<'a> {
-    /// It is read.
+    /// Reads the value.
     Read(Item<'a>),
-    /// It is overwritten, and does not expire.
+    /// Overwrites the value, without an expiry.
     Write(Item<'a>, &'a [u8]),
-    /// The string is incremented.
+    /// Increments the string.
     Add(i64),
 }
 
 /// The result of a point operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PointResult<'a> {
-    /// What was read, if there was anything.
+    /// The value read; `None` if it is absent.
     Read(Option<&'a [u8]>),
-    /// It was written.
+    /// The value was written.
     Written {
         /// There was no value before.
         is_new: bool,
@@ -46,7 +46,7 @@ pub enum PointResult<'a> {
 }
 
 impl<'a> PointOperation<'a> {
-    /// Returns the point operation that does the same as an operation, if there is one.
+    /// Returns the equivalent point operation, if there is one.
     #[must_use]
     #[inline]
     pub fn of(operation: &'a Operation) -> Option<Self> {
@@ -69,7 +69,7 @@ impl<'a> PointOperation<'a> {
         })
     }
 
-    /// Returns the value that it is about.
+    /// Returns the item that it reads or writes.
     #[must_use]
     pub const fn item(self) -> Item<'a> {
         match self {
@@ -84,7 +84,7 @@ impl<'a> PointOperation<'a> {
         !matches!(self, Self::Read(_))
     }
 
-    /// Returns its result as the outcome of the same [`Operation`].
+    /// Converts a result to the outcome of the equivalent [`Operation`].
     #[must_use]
     #[inline]
     pub fn outcome(self, result: PointResult<'_>) -> Outcome {

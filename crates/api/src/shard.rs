@@ -30,7 +30,7 @@ impl Position {
         Self(hash >> (u64::BITS - Self::BITS))
     }
 
-    /// Returns the smallest hash there.
+    /// Returns the smallest hash at this position.
     #[must_use]
     pub const fn first_hash(self) -> u64 {
         self.0 << (u64::BITS - Self::BITS)
@@ -49,19 +49,19 @@ impl Position {
     }
 }
 
-/// What can be done with one shard of a keyspace; its call has the empty key.
+/// An operation on one shard of a keyspace; its call has the empty key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShardOperation {
-    /// Keys with the names of their types: `Keys`.
+    /// Scans keys. Returns them with their types as `Keys`.
     Keys {
-        /// Where to begin.
+        /// The position to start at.
         from: Position,
-        /// Looks at this many keys, and at those that share the last one's position.
+        /// How many keys to scan; keys that share the last one's position are scanned too.
         count_max: u32,
     },
-    /// How many keys there are: `Integer`.
+    /// Returns the number of keys as `Integer`.
     Count,
-    /// Removes every key that the coordinator holds: `Done`.
+    /// Removes every key that the coordinator has stored. Returns `Done`.
     Clear {
         /// The keyspaces to clear; the call's own keyspace is ignored.
         keyspaces: Vec<Keyspace>,

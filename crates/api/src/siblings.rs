@@ -9,16 +9,16 @@ use thiserror::Error;
 
 use crate::hexadecimal;
 
-/// A string as one owner holds it.
+/// A string with its concurrent versions, as stored on one owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Siblings {
     /// The resolved value: the last write, plus any increments.
     pub value: Option<Vec<u8>>,
-    /// When it expires; absent when never.
+    /// When it expires; `None` if it never does.
     pub expiry: Option<Millis>,
-    /// Every live version, the shown one first.
+    /// Every live version, the winner first.
     pub versions: Vec<Sibling>,
-    /// Names these versions: a write with it supersedes them and no other.
+    /// Identifies these versions: a write with this context supersedes exactly them.
     pub context: SealedContext,
 }
 coded_struct!(Siblings { value, expiry, context, versions });

@@ -8,59 +8,59 @@ pub use cells::types::stream::{
 };
 use codec::{coded_enum, coded_struct};
 
-/// One thing to do with a stream. Each variant names its [`StreamOutcome`], or a plain outcome.
+/// An operation on a stream. Each variant names the [`StreamOutcome`] or plain outcome it returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the fields are described with their variants")]
 pub enum StreamOperation {
-    /// Appends fields and values, and trims: `Added`; `Nothing` without a stream unless it creates.
+    /// Appends an entry and trims. Returns `Added`, or `Nothing` if no stream exists or is created.
     Add { id: NewId, fields: Vec<Vec<u8>>, trim: Option<Trim>, creates: bool },
-    /// `Integer` of the removed entries.
+    /// Trims the stream. Returns the number of removed entries as `Integer`.
     Trim(Trim),
-    /// `Integer` of the entries that were there.
+    /// Deletes entries. Returns the number that existed as `Integer`.
     Delete(Vec<StreamId>),
-    /// Sets the last id, and the figures that are given: `Done`.
+    /// Sets the last id and, if given, the added count and highest deleted id. Returns `Done`.
     SetLastId { last: StreamId, added_count: Option<u64>, max_deleted: Option<StreamId> },
-    /// `Integer`.
+    /// Returns the number of entries as `Integer`.
     Length,
-    /// `Entries` that are here, complete or not; `Nothing` without a stream.
+    /// Returns the local `Entries` in a range, ignoring the watermark; `Nothing` without a stream.
     Range { range: IdRange, is_reversed: bool, limit: u64 },
-    /// The next entries for a reader: `Read`.
+    /// Returns the next entries for a reader as `Read`.
     Read { from: ReadFrom, limit: u64, reads: StreamReads },
-    /// Has the primary of a node's datacenter write a fence, once it has the clock: `Fenced`.
+    /// The primary of `beside`'s datacenter waits for `clock` and writes a fence. Returns `Fenced`.
     Fence { beside: NodeId, clock: Clock },
-    /// Keeps a watermark, once its operations are here, and reads up to it: `Read`.
+    /// Waits for a watermark's operations, stores it, and reads up to it. Returns `Read`.
     ReadTo { after: StreamId, limit: u64, watermark: Watermark },
-    /// Creates a group, and the stream too if it `creates`: `Done`.
+    /// Creates a group, and a missing stream if `creates` is set. Returns `Done`.
     CreateGroup { group: Vec<u8>, start: GroupStart, creates: bool },
-    /// Sets the position of a group: `Done`.
+    /// Sets the position of a group. Returns `Done`.
     MoveGroup { group: Vec<u8>, start: GroupStart },
-    /// `Integer` 1 or 0.
+    /// Removes a group. Returns `Integer` 1 if it existed, else 0.
     DestroyGroup(Vec<u8>),
-    /// `Done` if there is such a group.
+    /// Returns `Done` if the group exists, and fails otherwise.
     ExpectGroup(Vec<u8>),
-    /// `Integer` 1 or 0.
+    /// Adds a consumer. Returns `Integer` 1 if it is new, else 0.
     CreateConsumer(Consumer),
-    /// `Integer` of its pending entries.
+    /// Removes a consumer. Returns the number of its pending entries as `Integer`.
     RemoveConsumer(Consumer),
-    /// `Entries` that the group has not delivered yet.
+    /// Delivers entries that the group has not delivered yet. Returns `Entries`.
     Deliver { by: Consumer, limit: u64, needs_acknowledgement: bool },
-    /// `Entries` that are pending for a consumer.
+    /// Redelivers a consumer's pending entries. Returns `Entries`.
     DeliverAgain { by: Consumer, after: StreamId, limit: u64 },
-    /// `Integer` of the entries that were pending.
+    /// Acknowledges entries. Returns the number that were pending as `Integer`.
     Acknowledge { group: Vec<u8>, ids: Vec<StreamId> },
-    /// `Pending`.
+    /// Returns a group's pending entries as `Pending`.
     Pending { group: Vec<u8>, filter: PendingFilter },
-    /// `Claimed`.
+    /// Claims entries by id. Returns `Claimed`.
     Claim { claim: Claim, ids: Vec<StreamId> },
-    /// Searches entries to claim: `Claimed`.
+    /// Claims idle pending entries, starting at `first`. Returns `Claimed`.
     ClaimIdle { claim: Claim, first: StreamId, limit: u64 },
-    /// `Info`.
+    /// Returns the stream's statistics as `Info`.
     Info,
-    /// One group or all, with so many pending entries: `Groups`.
+    /// Describes one group or all, with up to `limit` pending entries per list. Returns `Groups`.
     Groups { only: Option<Vec<u8>>, limit: u64 },
-    /// `Copy`.
+    /// Returns the whole stream as `Copy`.
     Copy,
-    /// Replaces whatever the key holds: `Done`.
+    /// Replaces the key, of any type, with a stream. Returns `Done`.
     Replace(StreamCopy),
 }
 coded_enum!(StreamOperation {
@@ -96,20 +96,20 @@ coded_enum!(StreamOperation {
 pub enum ReadFrom {
     /// After an id.
     After(StreamId),
-    /// After everything that is there.
+    /// After the stream's last id.
     End,
-    /// With the last entry.
+    /// At the last entry.
     LastEntry,
 }
 coded_enum!(ReadFrom { 0 => After(id), 1 => End, 2 => LastEntry });
 
-/// Which entries a reader is given.
+/// Which entries a stream read may return.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StreamReads {
     /// Only entries up to the watermark, so that the reader misses none.
     #[default]
     Complete,
-    /// All that are here. It misses those that arrive later with lower ids.
+    /// All local entries. The reader misses any that arrive later with lower ids.
     Fast,
 }
 coded_enum!(StreamReads { 0 => Complete, 1 => Fast });
@@ -119,7 +119,7 @@ coded_enum!(StreamReads { 0 => Complete, 1 => Fast });
 pub struct Fences {
     /// An owner in each datacenter.
     pub beside: Vec<NodeId>,
-    /// The operations that they have to follow.
+    /// The operations that each primary must apply before it writes its fence.
     pub clock: Clock,
 }
 coded_struct!(Fences { beside, clock });
@@ -160,7 +160,7 @@ impl StreamReads {
         }
     }
 
-    /// Finds one by its name, ignoring case.
+    /// Finds a mode by its name, ignoring case.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [Self::Complete, Self::Fast].into_iter().find(|one| name.eq_ignore_ascii_case(one.name()))
@@ -182,7 +182,7 @@ impl StreamOperation {
 }
 
 impl StreamOutcome {
-    /// Returns about how many bytes it holds.
+    /// Returns its approximate size in memory, in bytes.
     pub(crate) fn size(&self) -> usize {
         match self {
             Self::Entries(entries)

@@ -1,4 +1,4 @@
-//! What can be done with a string beyond reading and writing it whole.
+//! String operations other than plain get, set and integer increment.
 
 use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
 
@@ -7,7 +7,7 @@ use crate::{Lifetime, SealedContext, SetCondition};
 /// One operation on a string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StringOperation {
-    /// Writes the string: `Optionals` of what was there.
+    /// Writes the string. Returns the previous value as `Optionals`.
     Exchange {
         /// The value.
         value: Vec<u8>,
@@ -16,75 +16,75 @@ pub enum StringOperation {
         /// The condition for writing.
         condition: SetCondition,
     },
-    /// Writes over exactly the versions that a client was shown, or removes them: `Done`. Versions
-    /// that it was not shown stay beside the new one.
+    /// Overwrites or removes exactly the versions that a client has read; the others stay as
+    /// siblings. Returns the client's next context as `Value`, or `Done` for a removal.
     Resolve {
-        /// The value; none removes.
+        /// The new value; `None` removes the versions.
         value: Option<Vec<u8>>,
         /// How the expiry changes.
         lifetime: Lifetime,
         /// The context of the client's read.
         context: SealedContext,
     },
-    /// Deletes the string: `Value` of what was there, or `Nothing`.
+    /// Deletes the string. Returns the previous value as `Value`, or `Nothing`.
     Take,
-    /// Writes or removes the string if it is as expected: `Done`; else `Value` of what it is
-    /// instead, or `Nothing`.
+    /// Compare-and-set: writes or removes the string if it equals `expected`. Returns `Done`, or
+    /// else the actual value as `Value`, or `Nothing` if the key does not exist.
     IfEqual {
-        /// What it must be.
+        /// The value to compare with.
         expected: Vec<u8>,
-        /// What is written; without it the key is removed.
+        /// The new value and expiry; `None` removes the key.
         then: Option<(Vec<u8>, Lifetime)>,
     },
-    /// Changes the expiry: `Value`, or `Nothing`.
+    /// Changes the expiry. Returns the string as `Value`, or `Nothing`.
     Touch {
         /// How the expiry changes.
         lifetime: Lifetime,
     },
-    /// Some of the bytes: `Value`, empty when there are none.
+    /// Returns a substring as `Value`, which may be empty.
     Range {
-        /// The first; negative ones count from the end.
+        /// The first byte offset; negative ones count from the end.
         start: i64,
-        /// The last.
+        /// The last byte offset, inclusive.
         end: i64,
     },
-    /// Adds bytes at the end: `Integer` of the new size.
+    /// Appends bytes. Returns the new length as `Integer`.
     Append {
         /// The bytes.
         bytes: Vec<u8>,
     },
-    /// Writes over bytes, with zeros in any gap: `Integer` of the new size.
+    /// Overwrites bytes, padding any gap with zeros. Returns the new length as `Integer`.
     Overwrite {
-        /// Where.
+        /// The byte offset to write at.
         offset: u64,
-        /// The bytes; none change nothing.
+        /// The bytes; if empty, nothing changes.
         bytes: Vec<u8>,
     },
-    /// Adds to the decimal number that the string is: `Value`.
+    /// Increments the string as a decimal number. Returns the new value as `Value`.
     IncrementDecimal {
-        /// How much, as it was written.
+        /// The increment, as the client's text.
         by: Vec<u8>,
     },
-    /// Whether a bit is set: `Integer`.
+    /// Returns one bit as `Integer`.
     GetBit {
-        /// Which.
+        /// The bit offset.
         offset: u64,
     },
-    /// Sets or clears a bit: `Integer` of what it was.
+    /// Sets or clears a bit. Returns its previous value as `Integer`.
     SetBit {
-        /// Which.
+        /// The bit offset.
         offset: u64,
-        /// What it becomes.
+        /// The new value.
         bit: Bit,
     },
-    /// How many bits are set: `Integer`.
+    /// Returns the number of set bits as `Integer`.
     CountBits {
-        /// Where.
+        /// The range to count in; `None` for the whole string.
         range: Option<BitRange>,
     },
-    /// Where the first bit of a kind is: `Integer`, -1 for none.
+    /// Returns the offset of the first matching bit as `Integer`; -1 if there is none.
     FindBit {
-        /// Which kind.
+        /// The bit value to search for.
         bit: Bit,
         /// The first offset. Without `end`, bits past the string count as clear.
         start: Option<i64>,
@@ -93,9 +93,9 @@ pub enum StringOperation {
         /// The unit of the offsets.
         unit: BitUnit,
     },
-    /// Reads and writes bit fields: `Fields`.
+    /// Reads and writes bit fields. Returns `Fields`.
     BitFields {
-        /// What to do, in order.
+        /// The subcommands, in order.
         steps: Vec<FieldStep>,
     },
 }
@@ -136,12 +136,12 @@ pub enum BitUnit {
 }
 coded_enum!(BitUnit { 0 => Byte, 1 => Bit });
 
-/// Part of a string of bits, both ends included; negative ones count from the end.
+/// An inclusive range of a bitmap; negative offsets count from the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BitRange {
-    /// The first.
+    /// The first offset.
     pub start: i64,
-    /// The last.
+    /// The last offset.
     pub end: i64,
     /// The unit of both offsets.
     pub unit: BitUnit,
@@ -153,9 +153,9 @@ coded_struct!(BitRange { start, end, unit });
 pub struct Field {
     /// Whether it has a sign.
     pub sign: Sign,
-    /// How many bits: 1 to 64, 63 without a sign.
+    /// The width in bits: 1 to 64, or 1 to 63 if unsigned.
     pub width: u8,
-    /// The first bit.
+    /// The offset of the first bit.
     pub offset: u64,
 }
 
@@ -172,11 +172,11 @@ coded_enum!(Sign { 0 => Unsigned, 1 => Signed });
 /// One subcommand of `BITFIELD`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FieldStep {
-    /// Reads.
+    /// Reads the field.
     Get(Field),
-    /// Writes, and answers what was there.
+    /// Writes the field and returns its previous value.
     Set(Field, i64, BitOverflow),
-    /// Adds, and answers the sum.
+    /// Increments the field and returns its new value.
     Add(Field, i64, BitOverflow),
 }
 coded_enum!(FieldStep {
@@ -188,11 +188,11 @@ coded_enum!(FieldStep {
 /// How a bit field overflows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BitOverflow {
-    /// It loses its highest bits.
+    /// The value wraps around.
     Wrap,
-    /// It becomes the nearest one that fits.
+    /// The value is clamped to the field's range.
     Saturate,
-    /// Nothing is written, and nothing answered.
+    /// Nothing is written, and the result is `None`.
     Fail,
 }
 coded_enum!(BitOverflow { 0 => Wrap, 1 => Saturate, 2 => Fail });

@@ -1,4 +1,4 @@
-//! What can be done with a sorted set.
+//! Sorted set operations.
 
 use std::cmp::Ordering;
 
@@ -22,87 +22,87 @@ pub struct Score(f64);
 /// One operation on a sorted set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZsetOperation {
-    /// Sets scores: `Integer` of the members selected by `counted`.
+    /// Sets scores. Returns the number of members selected by `counted` as `Integer`.
     Add {
         /// Scores and members; duplicates are applied in order.
         members: Vec<(Score, Vec<u8>)>,
         /// The condition for writing.
         rule: ScoreRule,
-        /// What is counted.
+        /// Which members the result counts.
         counted: Counted,
     },
-    /// Adds to a member's score: `Scores` of the new one; `None` if the rule forbids it.
+    /// Increments a score. Returns the new one as `Scores`, with `None` if the rule fails.
     Increment {
         /// The member.
         member: Vec<u8>,
-        /// How much.
+        /// The increment.
         by: Score,
         /// The condition for writing.
         rule: ScoreRule,
     },
-    /// Removes members: `Integer` of those that were there.
+    /// Removes members. Returns the number removed as `Integer`.
     Remove {
         /// The members.
         members: Vec<Vec<u8>>,
     },
-    /// Replaces whatever the key holds: `Integer` of members; none deletes the key.
+    /// Replaces the key, of any type, with a sorted set. Returns its size as `Integer`.
     Replace {
-        /// Scores and members, each once.
+        /// Scores and distinct members; an empty set deletes the key.
         members: Vec<(Score, Vec<u8>)>,
     },
-    /// The score of each, or nothing: `Scores`.
+    /// Returns the score of each member as `Scores`.
     Scores {
         /// The members.
         members: Vec<Vec<u8>>,
     },
-    /// `Integer`.
+    /// Returns the number of members as `Integer`.
     Count,
-    /// How many members a range has: `Integer`.
+    /// Returns the number of members in a range as `Integer`.
     CountIn {
         /// The range.
         range: ZsetRange,
     },
-    /// How many members come before one: `Rank`, or `Nothing`.
+    /// Returns a member's rank and score as `Rank`, or `Nothing` if it is absent.
     Rank {
         /// The member.
         member: Vec<u8>,
-        /// From which end.
+        /// The direction in which ranks count.
         order: Order,
     },
-    /// The members of a range: `Scored`.
+    /// Returns the members in a range as `Scored`.
     Range {
         /// The range.
         range: ZsetRange,
-        /// From which end; ranks count from there as well.
+        /// The order of the result; ranks count in the same direction.
         order: Order,
-        /// How many to skip.
+        /// How many members to skip.
         skip: u64,
-        /// How many to answer at most.
+        /// The maximum number of members to return.
         limit: u64,
     },
-    /// The members of several ranges of scores, range by range, each at most once: `Scored`.
+    /// Returns the members in several score ranges as `Scored`, range by range, without duplicates.
     Ranges {
-        /// Least and greatest score, both inclusive.
+        /// The minimum and maximum score of each range, both inclusive.
         ranges: Vec<(Score, Score)>,
     },
-    /// Removes the members of a range: `Integer`.
+    /// Removes the members in a range. Returns their number as `Integer`.
     RemoveIn {
         /// The range.
         range: ZsetRange,
     },
-    /// Takes members from an end: `Scored`.
+    /// Removes the first members in `order` and returns them as `Scored`.
     Pop {
-        /// From which end.
+        /// `Rising` pops the lowest scores, `Falling` the highest.
         order: Order,
-        /// How many at most.
+        /// The maximum number of members.
         limit: u64,
     },
-    /// Members at random: `Scored`.
+    /// Returns random members as `Scored`.
     Pick {
-        /// How many.
+        /// How many to sample, and the seed.
         pick: Pick,
     },
-    /// Everything of a sorted set, or of a set with a score of 1 each: `Scored`.
+    /// Returns all members as `Scored`. Also accepts a plain set, whose members get the score 1.
     All,
 }
 coded_enum!(ZsetOperation {
@@ -122,28 +122,28 @@ coded_enum!(ZsetOperation {
     13 => All,
 });
 
-/// Which members a command is about.
+/// A range of members in a sorted set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZsetRange {
     /// By rank, both inclusive; negative ones count from the other end.
     Rank {
-        /// The first.
+        /// The first rank.
         start: i64,
-        /// The last.
+        /// The last rank.
         stop: i64,
     },
     /// By score.
     Score {
-        /// The least.
+        /// The lower bound.
         min: Bound<Score>,
-        /// The greatest.
+        /// The upper bound.
         max: Bound<Score>,
     },
-    /// By member, among members of one score.
+    /// Lexicographically by member; meant for sets whose members all have the same score.
     Lex {
-        /// The least.
+        /// The lower bound.
         min: LexBound,
-        /// The greatest.
+        /// The upper bound.
         max: LexBound,
     },
 }
@@ -156,9 +156,9 @@ coded_enum!(ZsetRange {
 /// An end of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bound<T> {
-    /// Up to this, with it.
+    /// An inclusive bound.
     Included(T),
-    /// Up to this, without it.
+    /// An exclusive bound.
     Excluded(T),
 }
 coded_enum!(Bound<Score> { 0 => Included(score), 1 => Excluded(score) });
@@ -176,38 +176,38 @@ pub enum LexBound {
 }
 coded_enum!(LexBound { 0 => Lowest, 1 => Highest, 2 => At(bound) });
 
-/// When a score is written.
+/// The conditions under which a score is written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScoreRule {
-    /// Whether the member must be there, or must not.
+    /// Whether the member must already exist, or must not.
     pub presence: Presence,
-    /// How the new score must compare to the one that is there.
+    /// How the new score must compare to the current one.
     pub comparison: Comparison,
 }
 coded_struct!(ScoreRule { presence, comparison });
 
-/// Whether a member must be there.
+/// Whether a member, or an expiry, must already exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Presence {
-    /// It does not matter.
+    /// No condition.
     #[default]
     Any,
-    /// It must be.
+    /// It must exist.
     Present,
-    /// It must not be.
+    /// It must not exist.
     Absent,
 }
 coded_enum!(Presence { 0 => Any, 1 => Present, 2 => Absent });
 
-/// How a new score must compare to the one that is there.
+/// How a new score or expiry must compare to the current one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Comparison {
-    /// It does not matter.
+    /// No condition.
     #[default]
     Any,
-    /// It must be greater.
+    /// The new value must be greater.
     Greater,
-    /// It must be less.
+    /// The new value must be less.
     Less,
 }
 coded_enum!(Comparison { 0 => Any, 1 => Greater, 2 => Less });
@@ -215,9 +215,9 @@ coded_enum!(Comparison { 0 => Any, 1 => Greater, 2 => Less });
 /// Which members the reply of `ZADD` counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counted {
-    /// Members that were not there.
+    /// New members only.
     New,
-    /// Those, and members whose score has changed.
+    /// New members, and members whose score has changed.
     Changed,
 }
 coded_enum!(Counted { 0 => New, 1 => Changed });
@@ -225,7 +225,7 @@ coded_enum!(Counted { 0 => New, 1 => Changed });
 /// A random selection of elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pick {
-    /// How many.
+    /// How many elements to choose.
     pub amount: Amount,
     /// The random seed, which makes the choice reproducible.
     pub seed: u64,
