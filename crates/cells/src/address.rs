@@ -1,7 +1,7 @@
 //! Where a cell lives: keyspace, key, and the column within the key.
 //!
 //! A column is one byte that names the family (which data type, or which part of one), then the
-//! subkey. Columns sort bytewise, so the elements of one family of one key lie together in order.
+//! subkey. Columns sort bytewise, so the elements of one family of a key are contiguous and sorted.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -21,41 +21,41 @@ impl Keyspace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Family {
-    /// Clears; their cell holds no versions. A subkey holds two columns of the same size, between
-    /// which lies everything that the clear covers.
+    /// Clear operations; their cell holds no versions. For a range clear, the subkey is the first
+    /// and the last column of the range, both of the same length.
     Clear = 1,
     /// The key's own expiry, for the types made of many cells.
     KeyExpiry = 2,
     /// The string: a register with siblings.
     Register = 3,
-    /// Additions to the string, one cell per birth dot.
+    /// Increments of the string: one cell per counter entry, keyed by the dot that created it.
     RegisterCount = 4,
-    /// What of those additions was reset, one cell per birth dot.
+    /// How much of each of those entries was reset: one cell per entry.
     RegisterFloor = 5,
     /// Set members.
     SetMember = 6,
     /// Map fields that are registers.
     MapField = 7,
-    /// Additions to map fields: field, then birth dot.
+    /// Increments of map fields; the subkey is the field, then the entry's birth dot.
     MapCount = 8,
-    /// Resets of additions to map fields.
+    /// Resets of increments of map fields.
     MapFloor = 9,
     /// Sorted set members with their score.
     ZsetMember = 10,
-    /// Additions to scores: member, then birth dot.
+    /// Increments of scores; the subkey is the member, then the entry's birth dot.
     ZsetCount = 11,
-    /// Resets of additions to scores.
+    /// Resets of increments of scores.
     ZsetFloor = 12,
     /// List elements by position.
     ListItem = 13,
     // 14 is retired.
     /// HyperLogLog registers as one merged sketch.
     Sketch = 15,
-    /// Stream entries: the node that added one, then its id.
+    /// Stream entries; the subkey is the node that added the entry, then its id.
     StreamEntry = 16,
     /// The header of a stream, and its consumer groups.
     StreamState = 17,
-    /// Bookkeeping of a stream, which keeps no key alive.
+    /// Stream bookkeeping; these cells alone do not make a key exist.
     StreamMark = 18,
 }
 
@@ -109,8 +109,8 @@ impl Family {
         Self::from_byte(*column.first()?)
     }
 
-    /// Returns whether a whole-key clear hides the family's versions. Counter entries and their
-    /// floors carry the effect of superseded values, so a clear raises floors instead.
+    /// Returns whether a whole-key clear hides the family's versions. Counter entries and floors
+    /// are cumulative totals, so a deletion raises the floors instead.
     #[must_use]
     pub const fn is_clearable(self) -> bool {
         !matches!(

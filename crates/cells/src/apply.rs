@@ -1,16 +1,16 @@
 //! The only mutator of a cell.
 //!
 //! Live replication, hint delivery, read repair and exchange all come through here. Applying is
-//! idempotent (a known dot changes nothing) and commutative: what an operation supersedes before
-//! it arrives is remembered in `gone`, and `gone` is not knowledge. A context dot that was merely
-//! observed as superseded is never counted as applied, or its own removals would be lost.
+//! idempotent (a known dot changes nothing) and commutative: a dot that is superseded before it
+//! arrives is remembered in `gone`. A dot in `gone` never counts as applied: its operation must
+//! still be applied when it arrives, or the removals that it carries would be lost.
 
 use causality::{Dot, Millis};
 use smallvec::SmallVec;
 
 use crate::{Body, Cell, Op, Version};
 
-/// What the replica knows beside the cell.
+/// The replica state that applying depends on, besides the cell.
 pub trait Facts {
     /// Is the dot in the applied clock?
     fn is_applied(&self, dot: Dot) -> bool;
@@ -23,9 +23,9 @@ pub trait Facts {
 /// What an operation did to the cell, for everything that is derived from live versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effect<'a> {
-    /// Versions that were live and are not.
+    /// The versions that the operation removed.
     pub dropped: SmallVec<[Version<'a>; 2]>,
-    /// The version that is live and was not.
+    /// The version that the operation added.
     pub inserted: Option<Version<'a>>,
 }
 

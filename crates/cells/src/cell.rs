@@ -10,7 +10,7 @@ use smallvec::{SmallVec, smallvec};
 pub struct Version<'a> {
     /// The operation that inserted it.
     pub dot: Dot,
-    /// When, for ties and ages.
+    /// The timestamp of the write, for last-writer-wins and for ages.
     pub time: HybridTime,
     /// When it expires.
     pub expiry: Option<Millis>,
@@ -72,7 +72,7 @@ impl<'a> Cell<'a> {
         self.live.iter().map(|version| version.time).max().unwrap_or_default()
     }
 
-    /// Takes a live version out.
+    /// Removes and returns a live version.
     pub fn take(&mut self, dot: Dot) -> Option<Version<'a>> {
         let at = self.live.iter().position(|version| version.dot == dot)?;
         Some(self.live.remove(at))

@@ -1,7 +1,7 @@
 //! The interface between data types and a replica: reading cells, and proposing changes.
 //!
 //! A command on a data type reads through [`ReadCells`] and returns [`Change`]s; the coordinator
-//! gives each a dot and a time and applies it. So the types know no replica.
+//! gives each a dot and a timestamp and applies it. So the types do not depend on the replica.
 
 use causality::{Clock, Dots, Millis};
 
@@ -33,8 +33,8 @@ pub trait ReadCells {
     /// Reads one cell and hands it to `see`; an absent cell is an empty one.
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError>;
 
-    /// Visits the cells with live versions whose columns begin with `prefix`, in order, from a
-    /// column on (inclusive), until `visit` stops or fails. It gets the column without the prefix.
+    /// Visits the cells with live versions whose columns begin with `prefix`, in order from `from`
+    /// (inclusive), until `visit` stops or fails. `visit` gets the column without the prefix.
     fn scan(
         &mut self,
         prefix: &[u8],
@@ -69,8 +69,8 @@ pub trait ReadCells {
     /// The number of fields of a hash or members of a sorted set, if it is known without a scan.
     fn cardinality(&mut self, part: Part) -> Result<Option<u64>, TypeError>;
 
-    /// Tells what is known of the key's families without looking at its cells: it saves looking for
-    /// what most keys do not have.
+    /// Returns what is known about the key's families without reading its cells. Callers use it to
+    /// skip lookups of families that most keys do not have.
     fn families(&self) -> Families;
 
     /// The time against which expiries are checked.
@@ -80,6 +80,6 @@ pub trait ReadCells {
     /// one.
     fn written_since(&self, moment: Millis) -> Clock;
 
-    /// Returns whether every operation of a clock is applied here, or can never come.
+    /// Returns whether every operation of a clock is applied here, or can never arrive.
     fn has_all(&self, clock: &Clock) -> bool;
 }

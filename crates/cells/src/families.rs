@@ -10,11 +10,11 @@ pub struct Families {
 }
 
 impl Families {
-    /// Nothing is known: there may be any.
+    /// Nothing is known: any family may be present.
     pub const UNKNOWN: Self = Self { possible: u32::MAX, certain: 0 };
-    /// Nothing can be there.
+    /// No family is present.
     pub const NONE: Self = Self { possible: 0, certain: 0 };
-    /// Nothing but the string's register can be there.
+    /// Only the string's register may be present.
     pub const PLAIN: Self = Self { possible: bit(Family::Register), certain: 0 };
 
     /// Records that a family may have visible versions.
@@ -30,7 +30,7 @@ impl Families {
         Self { certain: known.certain | bit(family), ..known }
     }
 
-    /// Whether nothing but the string's register can be there.
+    /// Whether only the string's register may be present.
     #[must_use]
     pub const fn is_plain(self) -> bool {
         self.possible & !bit(Family::Register) == 0

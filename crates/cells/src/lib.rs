@@ -2,8 +2,8 @@
 //!
 //! All data is cells: (keyspace, key, column) -> live versions, each named by a dot. [`apply()`] is
 //! the only way an operation changes a cell; it is idempotent and commutative, so delivery may be
-//! late, repeated and out of order. The data types read cells and return [`Change`]s; they decide
-//! nothing about nodes, networks or disks.
+//! late, repeated and out of order. The data types read cells and return [`Change`]s; they do not
+//! depend on nodes, networks or disks.
 
 mod address;
 mod apply;

@@ -1,4 +1,4 @@
-//! An operation: what one dot does to one cell.
+//! Operations: the unit of replication, each identified by one dot.
 
 use std::borrow::Cow;
 
@@ -28,8 +28,8 @@ pub enum Body<'a> {
     Remove,
     /// Inserts a version.
     Insert(Insert<'a>),
-    /// Inserted a version that the sender no longer holds: the receiver needs evidence that it was
-    /// superseded, cleared or expired.
+    /// An insert, without its value, whose version the sender no longer holds. The receiver needs
+    /// evidence that the version was superseded, cleared or expired.
     Dead {
         /// The expiry the version carried, which may be the evidence.
         expiry: Option<Millis>,
@@ -74,7 +74,7 @@ pub struct OwnedOp {
     pub body: OwnedBody,
 }
 
-/// [`CellAddress`] with its bytes.
+/// An owned [`CellAddress`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OwnedCellAddress {
     /// The keyspace.
@@ -85,7 +85,7 @@ pub struct OwnedCellAddress {
     pub column: Box<[u8]>,
 }
 
-/// [`Body`] with its bytes.
+/// An owned [`Body`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnedBody {
     /// Supersedes only.
@@ -97,7 +97,7 @@ pub enum OwnedBody {
         /// When it expires.
         expiry: Option<Millis>,
     },
-    /// Inserted a version that the sender no longer holds.
+    /// An insert, without its value, whose version the sender no longer holds.
     Dead {
         /// The expiry the version carried.
         expiry: Option<Millis>,

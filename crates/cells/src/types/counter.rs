@@ -1,15 +1,15 @@
 //! The counter that is part of strings, map fields and scores: every increment counts once.
 //!
-//! Each actor that increments owns an entry, keyed by its birth: the dot of the change that made
-//! it. An entry holds what its owner has added and subtracted in all, written by the owner alone;
-//! a floor of the same birth holds how much of that was reset. The value is the sum, over present
-//! entries, of what exceeds their floors. A reset raises floors to what it saw, so increments that
-//! it did not see survive exactly, and concurrent resets are one.
+//! Each actor that increments owns an entry, keyed by its birth: the dot of the change that created
+//! it. An entry holds the totals that its owner has added and subtracted, and only the owner writes
+//! it. A floor with the same birth holds how much of that was reset. The value is the sum, over all
+//! entries, of what exceeds their floors. A reset raises the floors to the totals it has read, so
+//! concurrent increments survive exactly, and concurrent resets do not subtract twice.
 //!
-//! Siblings of one entry or floor are joined by their maximum: an entry only grows, so a version
-//! of it that comes twice, or late under a new name, changes nothing. For the same reason an entry
-//! may be deleted only when its floor hides all of it, and the floor must outlive every copy of
-//! the entry that may still come: see [`sweep()`].
+//! Siblings of one entry or floor are merged by maximum. An entry only grows, so a version that
+//! arrives twice, or late under a new dot, changes nothing. For the same reason an entry may be
+//! deleted only when its floor hides all of it, and the floor must outlive every copy of the entry
+//! that may still arrive: see [`sweep()`].
 //!
 //! ```text
 //! column:  family | subkey of the register | birth actor 8 B | birth counter 8 B (big-endian)
@@ -33,24 +33,24 @@ pub use integer::{begin, grow};
 pub(crate) use sweep::reset_entry;
 pub use sweep::{Fate, Swept, sweep};
 
-/// An entry beyond this starts a new birth, so that no amount ever leaves 128 bits with sign.
+/// An entry that would exceed this is continued in a new one, so that every amount fits an `i128`.
 const AMOUNT_MAX: u128 = 1 << 126;
 const PLACES: u8 = 17;
-/// One, in units of the seventeenth place.
+/// The number 1, in units of 10^-17.
 const ONE: u128 = 10u128.pow(17);
 const HIGH: u8 = 0x20;
 const BIRTH_SIZE: usize = 16;
-/// Two small whole amounts.
+/// The encoded size of two small integer amounts.
 const AMOUNTS_SIZE_USUAL: usize = 4;
 
 /// Which counters: those of the string, of map fields, or of scores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Additions to the string.
+    /// Increments of the string.
     String,
-    /// Additions to map fields.
+    /// Increments of map fields.
     Map,
-    /// Additions to scores.
+    /// Increments of scores.
     Zset,
 }
 
@@ -70,7 +70,7 @@ struct Entry {
     floor_dots: Dots,
 }
 
-/// Every birth of one counter, by dot: few, about one for each actor that increments it.
+/// All entries of one counter, sorted by birth; about one for each actor that increments it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     entries: SmallVec<[(Dot, Entry); 1]>,
@@ -122,10 +122,10 @@ impl Observed {
 }
 
 impl Part {
-    /// All of them.
+    /// Every part.
     pub const ALL: [Self; 3] = [Self::String, Self::Map, Self::Zset];
 
-    /// Returns the part to whose entries a family belongs.
+    /// Returns the part whose entries are stored in `family`, if any.
     #[must_use]
     pub const fn of_count(family: Family) -> Option<Self> {
         match family {
@@ -196,7 +196,7 @@ impl Amounts {
 }
 
 impl Entry {
-    /// What is counted beyond the floor; an old copy of an entry may lie below it.
+    /// The totals above the floor; zero where a stale copy of the entry is below it.
     fn excess(&self) -> Amounts {
         Amounts {
             plus: self.counted.plus.saturating_sub(self.floor.plus),
@@ -263,7 +263,7 @@ impl Tally {
         draft.insert(column(part.count(), subkey, birth), removed, grown.encode(), None);
     }
 
-    /// Resets every increment that is seen here.
+    /// Resets every increment in this tally.
     pub fn reset(&self, part: Part, subkey: &[u8], draft: &mut Draft) {
         for (birth, entry) in &self.entries {
             entry.reset(column(part.floor(), subkey, *birth), draft);
@@ -294,7 +294,7 @@ pub fn tally(cells: &mut impl ReadCells, part: Part, subkey: &[u8]) -> Result<Ta
     Ok(tally)
 }
 
-/// Reads every counter of a part of the key, by the subkeys of what they add to.
+/// Reads every counter of one part of the key, indexed by the subkey of its register.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -320,7 +320,7 @@ pub fn tallies(
     Ok(tallies)
 }
 
-/// Whether a type that has no registers exists through an increment that was not reset.
+/// Whether a part has an increment that was not reset. Call only if it has no live registers.
 pub(crate) fn has_any(cells: &mut impl ReadCells, part: Part) -> Result<bool, TypeError> {
     match cells.cardinality(part)? {
         Some(count) => Ok(count > 0),
@@ -328,8 +328,8 @@ pub(crate) fn has_any(cells: &mut impl ReadCells, part: Part) -> Result<bool, Ty
     }
 }
 
-/// Returns the subkeys of up to `limit` counters that were not reset, in order: those that begin
-/// with `prefix`, from `from` on, and fit.
+/// Returns the subkeys of up to `limit` counters that were not reset, in order from `from`. Only
+/// subkeys that begin with `prefix` and satisfy `fits` are returned.
 pub(crate) fn page(
     cells: &mut impl ReadCells,
     part: Part,
@@ -389,8 +389,8 @@ pub fn split_birth(subkey: &[u8], family: Family) -> Result<(&[u8], Dot), TypeEr
     Ok((&subkey[..at], read_birth(&subkey[at..], family)?))
 }
 
-/// Returns the subkey for the name of a field or member: its length, then its bytes. So no name's
-/// entries lie among those of another.
+/// Returns the subkey for the name of a field or member: its length, then its bytes. The length
+/// keeps the entries of different names from interleaving.
 pub(crate) fn name_subkey(name: &[u8]) -> Vec<u8> {
     let mut subkey = Vec::with_capacity(name.len() + 2);
     put_slice(&mut subkey, name);
@@ -412,7 +412,7 @@ fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
 }
 
 /// Splits an amount into its digits without trailing decimal zeros, and the number of decimal
-/// places. Most amounts are whole, and dividing 128 bits is slow.
+/// places. Integers are checked first: they are common, and 128-bit division is slow.
 fn without_zeros(amount: u128) -> (u128, u8) {
     if amount.is_multiple_of(ONE) {
         return (amount / ONE, 0);
@@ -425,7 +425,7 @@ fn without_zeros(amount: u128) -> (u128, u8) {
     (digits, places)
 }
 
-/// Most amounts are whole, so trailing zeros are left out: one byte holds the number of decimal
+/// Most amounts are integers, so trailing zeros are left out: one byte holds the number of decimal
 /// places.
 fn put_amount(out: &mut Vec<u8>, amount: u128) {
     let (digits, places) = without_zeros(amount);

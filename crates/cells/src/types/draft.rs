@@ -1,7 +1,7 @@
 //! The changes of one command, in the order in which they will be minted.
 //!
-//! Some payloads and columns name the very dot they will get (counter births, list positions), so a
-//! draft knows the first dot and counts on: the replica gives its operations consecutive dots from
+//! Some payloads and columns contain their own dot (counter births, list positions), so a draft
+//! starts with the first dot and counts up. The replica gives the operations consecutive dots from
 //! there, the clear first, and mints nothing else in between.
 
 use causality::{Actor, Clock, Dot, Dots, Millis};
@@ -15,7 +15,7 @@ pub struct Draft {
     scope: Scope,
     history: History,
     changes: Vec<Change>,
-    /// The changes must get times after this.
+    /// The changes must get timestamps later than this.
     after: Millis,
 }
 
@@ -36,12 +36,12 @@ enum Scope {
     WholeKey,
 }
 
-/// A clear that covers exactly the versions of some neighbouring cells.
+/// A clear of specific versions in a contiguous range of cells.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeClear {
     /// The column of the clear, which encodes the range.
     pub column: Vec<u8>,
-    /// The versions.
+    /// The dots of the versions to remove.
     pub covered: Clock,
 }
 
@@ -89,7 +89,7 @@ impl Draft {
         self.next.counter += 1;
     }
 
-    /// Adds a change; it will get the dot that [`Draft::next_dot`] named before the call.
+    /// Adds a change; it will get the dot that [`Draft::next_dot`] returned before the call.
     pub fn push(&mut self, change: Change) {
         self.changes.push(change);
         self.next.counter += 1;
@@ -139,12 +139,12 @@ impl Draft {
         Ok(was_there)
     }
 
-    /// Requires the changes to get times after `moment`.
+    /// Requires the changes to get timestamps later than `moment`.
     pub(crate) fn write_after(&mut self, moment: Millis) {
         self.after = self.after.max(moment);
     }
 
-    /// Returns the moment that the times of all changes have to be later than.
+    /// Returns the time that the timestamps of all changes must exceed.
     #[must_use]
     pub const fn after(&self) -> Millis {
         self.after

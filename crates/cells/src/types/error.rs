@@ -33,12 +33,12 @@ pub enum TypeError {
     /// The write would exceed the register's sibling limit.
     #[error("{count} concurrent values, at most {limit}: resolve them with their context")]
     Siblings {
-        /// How many it would have.
+        /// The number of siblings after the write.
         count: usize,
-        /// How many it may have.
+        /// The maximum number of siblings.
         limit: usize,
     },
-    /// The list's positions have nested too deep at this place.
+    /// Repeated inserts at one spot have made the list position too long.
     #[error("too many insertions at this position of the list: rewrite the list")]
     PositionTooLong,
     /// The index is outside the list.

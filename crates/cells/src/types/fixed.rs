@@ -1,7 +1,7 @@
-//! Decimal numbers with seventeen places: what counters add up.
+//! Fixed-point numbers with seventeen decimal places, used for counter sums.
 //!
-//! Sums of these are exact and do not depend on their order, which binary fractions are not. The
-//! range is that of 64-bit integers; seventeen places are what Redis prints of a float.
+//! Unlike floating-point sums, these are exact and independent of order. The range is that of
+//! 64-bit integers; seventeen places are what Redis prints of a float.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ impl Fixed {
         if !value.is_finite() {
             return None;
         }
-        // The shortest text that means this float: 0.1 is a tenth, as the client meant.
+        // Go through the shortest decimal text, so that 0.1 is exactly a tenth.
         Self::parse(format!("{value:e}").as_bytes())
     }
 
@@ -137,7 +137,7 @@ impl fmt::Display for Fixed {
     }
 }
 
-/// Rounds to a multiple of a step, and halves to an even one.
+/// Rounds to the nearest multiple of `step`; ties go to the even multiple.
 const fn round_to_even(value: u128, step: u128) -> u128 {
     let (count, rest) = (value / step, value % step);
     let is_up = rest * 2 > step || (rest * 2 == step && count % 2 == 1);

@@ -1,4 +1,4 @@
-//! Floats as C's `strtod` reads them, and so Redis: decimal, hexadecimal, or infinite.
+//! Parses floats as C's `strtod`, and so Redis, does: decimal, hexadecimal, or infinite.
 
 /// Parses a number. NaN gives `None`; out-of-range values become zero or infinite.
 #[must_use]

@@ -17,7 +17,7 @@ const CELL_COUNT_MAX: usize = 4;
 /// How many cells are sampled to estimate a key's last write.
 const SAMPLED_COUNT_MAX: usize = 8;
 
-/// Where the cells of types begin.
+/// The lowest column of any data type; clears and the expiry record sort before it.
 const FIRST_TYPE: [u8; 1] = [Family::Register as u8];
 
 /// The type of a key.
@@ -44,12 +44,12 @@ pub enum Kind {
 pub struct Kinds {
     /// The type with the newest live version.
     pub shown: Kind,
-    /// The others.
+    /// The other types that have live data.
     pub hidden: Vec<Kind>,
 }
 
 impl Kind {
-    /// All of them, in the order of their families.
+    /// Every type, in the order of their families.
     const ALL: [Self; 7] =
         [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Sketch, Self::Stream];
 
@@ -68,7 +68,7 @@ impl Kind {
         }
     }
 
-    /// Returns the first family of a type; those of one type follow each other.
+    /// Returns the first family of a type; the families of one type have consecutive numbers.
     const fn first_family(self) -> Family {
         match self {
             Self::String => Family::Register,
@@ -233,8 +233,8 @@ pub fn persist(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Ty
     change_expiry(cells, None, draft)
 }
 
-/// Makes a draft that writes elements to an expired key start it afresh: its writes are later than
-/// all that has expired, and the expiry of a key that has since become empty is removed.
+/// Prepares a draft that writes elements, so that an expired key starts afresh. The writes get
+/// timestamps after the expired data, and an expiry left on a now empty key is removed.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -402,7 +402,7 @@ fn needs_expiry_record(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
     Ok(found)
 }
 
-/// Returns removals of all that a clear would hide, unless that is more than a few cells.
+/// Returns one removal for each clearable cell; `None` if there are more than `CELL_COUNT_MAX`.
 fn few_cells(cells: &mut impl ReadCells) -> Result<Option<Vec<Change>>, TypeError> {
     let mut removals = Vec::new();
     scan_types(cells, &FIRST_TYPE, |family, column, cell| {
@@ -414,7 +414,7 @@ fn few_cells(cells: &mut impl ReadCells) -> Result<Option<Vec<Change>>, TypeErro
     Ok((removals.len() <= CELL_COUNT_MAX).then_some(removals))
 }
 
-/// Visits the cells of the key's types; cells of a future format are passed over.
+/// Visits the cells of the key's types; cells of a future format are skipped.
 fn scan_types(
     cells: &mut impl ReadCells,
     from: &[u8],

@@ -1,11 +1,11 @@
-//! The expiry of a key as a whole: one cell that hides many.
+//! The expiry of a whole key: a single cell that hides all expired elements.
 //!
-//! A register carries its expiry in each version. A key of many cells cannot, so it has a record:
-//! when it expires, and what has already expired. A replica that writes to a key it sees as expired
-//! stamps the version more than [`AHEAD_MS`] after the expiry; any earlier version is hidden once
-//! the key expires. So it does not matter that clocks differ a little, and that the time of a
-//! version may be ahead of its writer's clock. Versions whose times are further ahead, as after a
-//! clock change, are listed when the expiry is set.
+//! A register carries its expiry in each version. A key of many cells has an expiry record instead:
+//! when the key expires, and what has already expired. A replica that writes to a key it sees as
+//! expired stamps the version more than [`AHEAD_MS`] after the expiry; any earlier version is
+//! hidden once the key expires. This tolerates small clock skew, and timestamps that are ahead of
+//! their writer's clock. Versions with timestamps further ahead, as after a clock change, are
+//! listed explicitly when the expiry is set.
 //!
 //! An expired record is never simply removed: the versions it hides would reappear.
 //!
@@ -37,7 +37,7 @@ const NAMED: u8 = 2;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyExpiry {
     expiry: Millis,
-    /// The versions that expire then.
+    /// The versions that expire at `expiry`.
     expiring: ExpiredVersions,
     /// The versions hidden by earlier expiries.
     expired: ExpiredVersions,
@@ -47,14 +47,14 @@ pub struct KeyExpiry {
 /// The versions of a key that an expiry covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExpiredVersions {
-    /// All with an earlier time.
+    /// Covers every version with an earlier timestamp.
     before: Millis,
-    /// And these, whatever their time.
+    /// Also covers these dots, whatever their timestamps.
     named: Clock,
 }
 
 impl ExpiredVersions {
-    /// Whether the version with this dot and time is one of them.
+    /// Whether the version with this dot and timestamp is covered.
     #[must_use]
     pub fn contains(&self, dot: Dot, time: HybridTime) -> bool {
         time.millis() < self.before || self.named.contains(dot)
@@ -154,7 +154,7 @@ impl KeyExpiry {
         }
     }
 
-    /// Gives the key an expiry, or none, unless it has that already.
+    /// Sets or removes the key's expiry; writes nothing if it is unchanged.
     pub(crate) fn set(
         cells: &mut impl ReadCells,
         expiry: Option<Millis>,
@@ -172,7 +172,7 @@ impl KeyExpiry {
         draft.remove(Family::KeyExpiry.column(&[]), self.dots.clone());
     }
 
-    /// The lowest timestamp that a version needs so as not to be expired now.
+    /// Versions with a timestamp below the result are expired at `now`.
     pub(crate) fn expired_before(&self, now: Millis) -> Millis {
         if self.expiry <= now {
             self.expiring.before.max(self.expired.before)

@@ -8,21 +8,21 @@ use causality::Dots;
 use super::{Draft, TypeError, between};
 use crate::{Cell, Family, ReadCells, ReadControl};
 
-/// Which end of the list, or which way through it.
+/// An end of the list; also the end at which a scan starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The first element, and on from there.
+    /// The head; scans run forward.
     Front,
-    /// The last element, and back from there.
+    /// The tail; scans run backward.
     Back,
 }
 
-/// Where a new element goes, seen from another.
+/// The side of the pivot on which an element is inserted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Just before it.
+    /// Directly before the pivot.
     Before,
-    /// Just after it.
+    /// Directly after the pivot.
     Behind,
 }
 
@@ -85,7 +85,7 @@ pub fn pop(
     Ok(items.into_iter().map(take).collect())
 }
 
-/// Puts a value beside the first element that equals `pivot`; returns whether there was one.
+/// Inserts a value next to the first element that equals `pivot`; returns whether there was one.
 ///
 /// # Errors
 /// `PositionTooLong`; reading failed, or a `Malformed` cell.
@@ -117,7 +117,7 @@ pub fn set(
     Ok(())
 }
 
-/// Removes at most `limit` elements that equal `value`, from an end on; returns how many.
+/// Removes at most `limit` elements that equal `value`, searching from `end`; returns how many.
 ///
 /// # Errors
 /// Reading failed.
@@ -189,7 +189,7 @@ pub fn range(cells: &mut impl ReadCells, start: i64, stop: i64) -> Result<Vec<Ve
     let total = count(cells)?;
     let wanted = indices(total, start, stop);
     let (mut values, mut index) = (Vec::new(), 0);
-    // Walking from the nearer end.
+    // Scan from the nearer end.
     let (end, skipped) = if wanted.start <= total.saturating_sub(wanted.end) {
         (End::Front, wanted.start)
     } else {
@@ -253,7 +253,7 @@ pub fn find(
     Ok(found)
 }
 
-/// Resolves `start..=stop` to a range of `count` elements; negative indices count from the back.
+/// Resolves `start..=stop` in a list of `count` elements; negative indices count from the back.
 #[must_use]
 pub fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
     let from_front = |index: i64| {
@@ -295,7 +295,7 @@ fn first_items(cells: &mut impl ReadCells, end: End, limit: usize) -> Result<Vec
     Ok(items)
 }
 
-/// Two positions with nothing between them.
+/// The positions of two adjacent elements; `None` stands for an end of the list.
 type Neighbours = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 fn find_gap(
@@ -332,7 +332,7 @@ fn visit(
     if end == End::Front {
         return cells.scan_prefix(&prefix, visit);
     }
-    // The first column that could follow the list; should it exist, it is not the list's.
+    // Start at the first column after the list's family, and skip it if it exists.
     let after = [Family::ListItem as u8 + 1];
     cells.scan_back(&after, |column, cell| match column.strip_prefix(&prefix) {
         Some(position) => visit(position, cell),

@@ -1,7 +1,7 @@
 //! The map: fields that are registers, counters, or both; writing wins over a concurrent removal.
 //!
-//! A field's subkey is its name with the length before it. A field that was only ever incremented
-//! has no register; it is there as long as an increment of it has not been reset.
+//! A field's subkey is its length-prefixed name. A field that was only ever incremented has no
+//! register; it exists as long as one of its increments has not been reset.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub fn set(
     address(&name_subkey(field)).write(cells, value, draft)
 }
 
-/// Writes a field with an expiry, or removes it when that has passed.
+/// Writes a field with an expiry, or removes the field if the expiry is in the past.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -189,7 +189,7 @@ pub fn count(cells: &mut impl ReadCells) -> Result<u64, TypeError> {
     }
 }
 
-/// Returns the names of up to `limit` fields after one, in the order of their subkeys.
+/// Returns the names of up to `limit` fields after `after`, in the order of their subkeys.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -225,7 +225,7 @@ pub fn is_counter_field(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<boo
         && counter::tally(cells, Part::Map, subkey)?.total().is_some())
 }
 
-/// Counts those fields by scanning all counters.
+/// Counts the fields that have increments and no register, by scanning all counters.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.

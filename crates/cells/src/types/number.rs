@@ -1,4 +1,4 @@
-//! A register to which counters add: what strings and map fields are made of.
+//! A register combined with a counter: the representation of strings and map fields.
 //!
 //! The value is the register plus the increments. A write resets the increments it observes;
 //! concurrent ones are added to the written value. If the register is not a number, increments are
@@ -28,7 +28,7 @@ pub(crate) struct Number {
 }
 
 impl ValueAddress<'_> {
-    /// Reads everything about the value.
+    /// Reads the register and its counter.
     pub(crate) fn read(self, cells: &mut impl ReadCells) -> Result<Number, TypeError> {
         let tally = counter::tally(cells, self.part, self.subkey)?;
         if !cells.families().may_have(self.register) {
@@ -92,8 +92,8 @@ impl ValueAddress<'_> {
         Ok(sum)
     }
 
-    /// Adds a decimal number; returns the sum. What seventeen places and the range of integers
-    /// cannot hold is written as a value instead, and then the last writer wins.
+    /// Adds a decimal number; returns the sum. An operand or sum outside the range of `Fixed` makes
+    /// this a plain write of the sum, for which the last writer wins.
     pub(crate) fn add_decimal(
         self,
         number: &Number,
@@ -187,7 +187,7 @@ pub(crate) fn show(written: Option<&[u8]>, tally: &Tally) -> Option<Vec<u8>> {
     }
 }
 
-/// Reads an integer as it is printed: no plus, no spaces, no leading zeros.
+/// Parses an integer in canonical form: no plus sign, spaces or leading zeros.
 fn parse_integer(text: &[u8]) -> Option<i64> {
     let value: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
     (value.to_string().as_bytes() == text).then_some(value)

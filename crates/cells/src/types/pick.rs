@@ -1,9 +1,8 @@
 //! Random sampling of elements without a full scan.
 //!
-//! Of up to `UNIFORM_COUNT_MAX` elements each has the same chance. In larger collections the
-//! choice goes down the tree of common prefixes, taking a random next byte at each branch: a few
-//! seeks, however large the collection is. Elements that share their beginning with few others
-//! then come up more often.
+//! Up to `UNIFORM_COUNT_MAX` elements, sampling is uniform. In larger collections it descends the
+//! tree of common prefixes, taking a random next byte at each branch. That costs a few seeks,
+//! however large the collection is, but favours elements that share their prefix with few others.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +37,7 @@ pub trait Ordered {
     fn walk(&mut self, visit: &mut dyn FnMut(&[u8]) -> ReadControl) -> Result<(), TypeError>;
 }
 
-/// Returns `wanted` different elements of a collection of `total`, or all; in a random order.
+/// Samples up to `wanted` distinct elements from a collection of `total`, in random order.
 ///
 /// # Errors
 /// Reading failed.
@@ -134,7 +133,7 @@ fn scattered(
     Ok(found.into_iter().collect())
 }
 
-/// Goes from the root of the common prefixes to one element.
+/// Picks one element by a random descent through the tree of common prefixes.
 fn descend(from: &mut impl Ordered, rng: &mut Rng) -> Result<Option<Vec<u8>>, TypeError> {
     let mut prefix = Vec::new();
     loop {

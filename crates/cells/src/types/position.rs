@@ -1,11 +1,11 @@
 //! Positions in a list: byte strings that sort like the list, with room between any two.
 //!
 //! Positions are the paths of a tree whose in-order walk is the list, after Weidner and Kleppmann,
-//! "The Art of the Fugue", 2023. A node is a *run*: elements that one actor put one after (or
+//! "The Art of the Fugue", 2023. A node is a *run*: elements that one actor inserted one after (or
 //! before) the other. An actor extends its own run as long as it can, so concurrent runs at one
-//! place never interleave, and a thousand pushes differ in a byte or two only. Where the neighbours
-//! are another actor's, a new run takes the next free index of the shallowest level that lies
-//! between them, so that actors taking turns do not nest.
+//! spot never interleave, and a thousand pushes differ in only a byte or two. Where the neighbours
+//! are another actor's, a new run takes the next free index of the shallowest level between them,
+//! so that positions do not get deeper when actors alternate.
 //!
 //! No position is ever used twice: each holds the counter of the dot of its element.
 //!
@@ -27,11 +27,11 @@ use codec::{DecodeError, Reader};
 use super::TypeError;
 use crate::Family;
 
-/// The longest position; only an adversary nests so deep.
+/// The maximum size of a position, in bytes; only adversarial inserts reach it.
 pub const POSITION_SIZE_MAX: usize = 1_024;
 
 const END: u8 = 0x80;
-/// Added to or taken from the places of index zero by the sign of the index.
+/// Added to a side's byte for a positive index, subtracted for a negative one.
 const SIGN: u8 = 0x20;
 /// Kinds of runs: bit 0 is the direction, bit 1 is set if the actor is encoded explicitly.
 const FORWARD: u8 = 1;
@@ -63,7 +63,7 @@ enum Direction {
     Backward,
 }
 
-/// One step of a path, with where its parts end in the bytes.
+/// One step of a path, with the byte offsets of its parts.
 #[derive(Clone, Copy, Debug)]
 struct Level {
     index: i64,
@@ -105,7 +105,7 @@ pub fn between(left: Option<&[u8]>, right: Option<&[u8]>, dot: Dot) -> Result<Ve
     Ok(position)
 }
 
-/// A place to put an element.
+/// The neighbours between which a new element goes, and the element's dot.
 struct Gap<'a> {
     left: Option<&'a Parsed<'a>>,
     right: Option<&'a Parsed<'a>>,
@@ -224,7 +224,7 @@ impl<'a> Parsed<'a> {
         self.levels.last().expect("a position has a level")
     }
 
-    /// For each level: what comes before it, and the next place at one side of it.
+    /// For each level: the bytes before it, and the place whose index is `step` away from its own.
     fn around(&self, step: i64) -> impl Iterator<Item = (&'a [u8], Place)> + '_ {
         let above =
             std::iter::once(None).chain(self.levels.iter().map(|level| Some(level.run.actor)));
@@ -316,7 +316,7 @@ fn read_number(reader: &mut Reader<'_>, flip: u8) -> Result<u64, DecodeError> {
     Ok(reader.take(count)?.iter().fold(0, |sum, byte| sum << 8 | u64::from(byte ^ flip)))
 }
 
-/// Appends a number; flipped, it sorts the other way round.
+/// Appends a number XORed with `flip`; a mask of `0xff` reverses its sort order.
 fn put_flipped(out: &mut Vec<u8>, flip: u8, number: u64) {
     let from = out.len();
     put_number(out, number);

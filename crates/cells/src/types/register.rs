@@ -1,8 +1,8 @@
 //! The register: one value, or siblings after concurrent writes.
 //!
 //! The last writer wins on reads. The other siblings stay until a write observes them, and the next
-//! one becomes visible if the winner expires. Giving a value another expiry writes the value again,
-//! but such a touch keeps the rank of the write it repeats, so it never wins over a concurrent
+//! one becomes visible if the winner expires. Changing a value's expiry writes the value again (a
+//! touch). A touch keeps the rank of the original write, so it cannot displace a newer, concurrent
 //! write of another value.
 //!
 //! ```text
@@ -34,7 +34,7 @@ pub struct Sibling<'a> {
     pub expiry: Option<Millis>,
     /// The value.
     pub value: &'a [u8],
-    /// The write that gave the value: itself, or the one it touches.
+    /// The timestamp and dot of the original write: its own, unless this is a touch.
     origin: (HybridTime, Dot),
 }
 

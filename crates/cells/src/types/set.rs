@@ -18,8 +18,8 @@ pub fn add(
     draft.overwrite(cells, Family::SetMember.column(member), Vec::new(), None)
 }
 
-/// As [`add`], for a key of which the draft removes nothing: a member stays as it is when no other
-/// node can have removed it.
+/// Like [`add`], but does not rewrite an existing member if no other node can have removed it. The
+/// draft must not remove anything from the key.
 ///
 /// # Errors
 /// Reading failed.
@@ -46,7 +46,7 @@ pub fn remove(
     draft.delete(cells, Family::SetMember.column(member))
 }
 
-/// Returns whether a member is there.
+/// Returns whether the set contains a member.
 ///
 /// # Errors
 /// Reading failed.

@@ -1,8 +1,8 @@
-//! The HyperLogLog: how many different elements were added, within about 0.81 %.
+//! The HyperLogLog: estimates the number of distinct elements added, with about 0.81 % error.
 //!
-//! Concurrent sketches are joined register by register, so no addition is lost. Hash, registers
-//! and estimate are those of Redis, so counts are the same. A deletion concurrent with an addition
-//! loses to it, with everything the addition had seen: a sketch cannot tell its elements apart.
+//! Concurrent sketches are merged register by register, so no addition is lost. Hash, registers and
+//! estimate are those of Redis, so counts are the same. An addition wins over a concurrent deletion
+//! and keeps all elements of its sketch, because a sketch cannot separate them.
 //!
 //! ```text
 //! payload: 0 | registers as 16,384 times 6 bits, little-endian          dense
@@ -39,11 +39,11 @@ impl Default for Sketch {
 }
 
 impl Sketch {
-    /// Adds an element; returns whether a register rose.
+    /// Adds an element; returns whether a register increased.
     pub fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur64a(element);
         let index = usize::try_from(hash & (REGISTER_COUNT as u64 - 1)).expect("fourteen bits");
-        // The bit above the rest ends the count of zeros.
+        // A sentinel bit bounds the count of trailing zeros.
         let rest = (hash >> INDEX_BITS) | 1 << RANK_BITS;
         let rank = u8::try_from(rest.trailing_zeros() + 1).expect("at most 51");
         let rises = rank > self.registers[index];
@@ -210,7 +210,7 @@ fn read(cells: &mut impl ReadCells) -> Result<(Sketch, Dots), TypeError> {
     })?
 }
 
-/// Austin Appleby's MurmurHash64A with the seed that Redis uses, on any machine little-endian.
+/// Austin Appleby's MurmurHash64A with the seed that Redis uses; little-endian on every platform.
 fn murmur64a(bytes: &[u8]) -> u64 {
     const MULTIPLIER: u64 = 0xc6a4_a793_5bd1_e995;
     let mut hash = HASH_SEED ^ (bytes.len() as u64).wrapping_mul(MULTIPLIER);

@@ -16,7 +16,7 @@
 //!               2 | node 4 B                        watermark
 //! ```
 //!
-//! A stream exists while it has entries or state. Marks are bookkeeping: they keep no key alive.
+//! A stream exists while it has entries or state. Marks are bookkeeping and do not count.
 
 mod copying;
 mod entries;
@@ -137,7 +137,7 @@ impl Merge for Header {
 pub struct Stream<'r, R> {
     cells: &'r mut R,
     exists: bool,
-    /// Its `last` is the highest id of all: of the stored header, the entries and the fences.
+    /// Its `last` is the highest id among the stored header, the entries, trim offsets and fences.
     header: Header,
     tails: SmallVec<[Tail; 3]>,
     trimmed: Trimmed,
@@ -168,8 +168,8 @@ impl<'r, R: ReadCells> Stream<'r, R> {
         Ok(stream)
     }
 
-    /// Sets the last id, and perhaps the count of all entries ever added and the highest deleted
-    /// id. Refuses what contradicts the entries.
+    /// Sets the last id and, if given, the count of all entries ever added and the highest deleted
+    /// id. Refuses values that contradict the entries.
     pub fn set_last_id(
         &mut self,
         last: StreamId,
@@ -238,7 +238,7 @@ impl<'r, R: ReadCells> Stream<'r, R> {
         self.cells.read(column, T::of)?
     }
 
-    /// Returns all cells below a prefix, by the rest of their columns.
+    /// Returns all cells whose columns begin with `prefix`, each with the remainder of its column.
     fn get_all<T: Merge>(&mut self, prefix: &[u8]) -> Result<Vec<(Vec<u8>, T)>, TypeError> {
         let mut all = Vec::new();
         self.cells.scan_prefix(prefix, |name, cell| {
@@ -276,7 +276,7 @@ fn decode<T: Coded>(payload: &[u8]) -> Result<T, TypeError> {
     T::from_bytes(payload).map_err(|_| MALFORMED)
 }
 
-/// Raises each offset to the other one of its partition.
+/// Merges `others` into `offsets`, keeping the higher offset for each partition.
 fn raise(offsets: &mut Offsets, others: Offsets) {
     for (node, id) in others {
         offsets.entry(node).and_modify(|held| *held = id.max(*held)).or_insert(id);

@@ -1,8 +1,8 @@
 //! The string: a register, and counters that add to it.
 //!
-//! Whatever changes it by its bytes (APPEND, SETRANGE, bits) writes the register and resets the
-//! increments it saw. An expiry lives in the register's version; increments expire with the key's
-//! own record, so that one made by a replica that does not know the expiry expires all the same.
+//! Byte-level changes (APPEND, SETRANGE, bits) write the register and reset the observed
+//! increments. The expiry is stored in the register's version. Increments expire through the key's
+//! expiry record, so they expire even if their replica did not know of the expiry.
 
 use causality::{Dot, Dots, HybridTime, Millis};
 
@@ -12,7 +12,7 @@ use super::register::SIBLING_COUNT_MAX;
 use super::{Draft, KeyExpiry, TypeError, counter, register};
 use crate::{Family, ReadCells};
 
-/// The longest string: what one operation carries.
+/// The maximum string size: it must fit in one operation.
 pub const STRING_SIZE_MAX: usize = 64 * 1024 * 1024 - 1024;
 
 const ADDRESS: ValueAddress<'_> =
@@ -74,7 +74,7 @@ pub fn siblings(cells: &mut impl ReadCells) -> Result<Vec<OwnedSibling>, TypeErr
     })?
 }
 
-/// Writes the string; its expiry is this one, or none.
+/// Writes the string and replaces its expiry with `expiry`.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -92,9 +92,9 @@ pub fn set(
 /// The client's context for a string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// The siblings.
+    /// The dots of the siblings that the client has read.
     pub dots: Vec<Dot>,
-    /// The increments.
+    /// The increments that the client has read.
     pub added: Observed,
 }
 

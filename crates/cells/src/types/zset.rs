@@ -11,7 +11,7 @@ use super::pick::Ordered;
 use super::{Draft, Elements, Fixed, TypeError};
 use crate::{Cell, Family, ReadCells, ReadControl};
 
-/// Increments nearer to zero would lose more than their ninth digit in seventeen places.
+/// Smaller increments would keep only nine or fewer significant digits in seventeen places.
 const INCREMENT_MIN: f64 = 1e-8;
 
 /// The direction of a scan.
@@ -43,7 +43,7 @@ pub fn score_of_key(key: [u8; 8]) -> Option<f64> {
     Some(f64::from_bits(bits)).filter(|score| !score.is_nan())
 }
 
-/// Returns the bytes under which an index by score lists a member.
+/// Returns a member's key in the index by score.
 #[must_use]
 pub fn index_key(score: f64, member: &[u8]) -> Vec<u8> {
     [&score_key(score)[..], member].concat()
@@ -196,7 +196,7 @@ pub fn members(cells: &mut impl ReadCells) -> Result<Vec<(Vec<u8>, f64)>, TypeEr
     Ok(members)
 }
 
-/// Returns up to `limit` members after one, in the order of their names.
+/// Returns up to `limit` members after `after`, in the order of their names.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.

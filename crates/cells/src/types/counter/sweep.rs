@@ -1,4 +1,4 @@
-//! Removes what reset counters leave behind, a few cells of a key at a time.
+//! Garbage collection of reset counters, a few cells of a key at a time.
 
 use causality::Dot;
 
@@ -6,7 +6,7 @@ use super::{Amounts, Entry, Part, split_birth};
 use crate::types::{Draft, TypeError};
 use crate::{Family, ReadCells, ReadControl};
 
-/// What may be deleted of a counter's birth.
+/// Which cells of one counter entry may be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Nothing: another actor may still write to it.
@@ -14,8 +14,8 @@ pub enum Fate {
     /// The entry, once its floor hides all of it: this replica is the owner and will never write
     /// to it again, or the owner is retired and every replica has all that it minted.
     Owned,
-    /// The floor as well: no operation of the birth can come any more, under no name, because
-    /// every replica has all of them.
+    /// The floor as well: every replica has all operations on the entry, so none can still arrive,
+    /// not even under a new dot.
     Settled,
 }
 
@@ -28,9 +28,11 @@ pub struct Swept {
     pub next: Option<Vec<u8>>,
 }
 
-/// Deletes entries that their floors hide, and floors that have nothing to hide, among `visit_max`
-/// cells from a column on. `fate` decides for each birth: a floor deleted too early would let a
-/// late copy of its entry count again. `stored` must show expired cells too.
+/// Scans up to `visit_max` cells from `from`; deletes fully reset entries, and floors without an
+/// entry.
+///
+/// `fate` decides for each birth: a floor deleted too early would let a late copy of its entry
+/// count again. `stored` must include expired cells.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.

@@ -13,7 +13,7 @@ use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 use crate::{ReadCells, ReadControl};
 
-/// Everything that a stream holds. Entries keep their partitions, to which positions refer.
+/// A complete copy of a stream. Entries keep their partitions, which group positions refer to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamCopy {
     header: Header,

@@ -23,12 +23,12 @@ pub struct Entry {
 }
 coded_struct!(Entry { id, fields });
 
-/// Ids from one to another, both included.
+/// An inclusive range of ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdRange {
-    /// The lowest.
+    /// The lowest id.
     pub first: StreamId,
-    /// The highest.
+    /// The highest id.
     pub last: StreamId,
 }
 coded_struct!(IdRange { first, last });
@@ -75,7 +75,7 @@ impl IdRange {
     /// Every id.
     pub const ALL: Self = Self::from(StreamId::ZERO);
 
-    /// Every id from one on.
+    /// Every id from `first` on.
     #[must_use]
     pub const fn from(first: StreamId) -> Self {
         Self { first, last: StreamId::MAX }
@@ -112,7 +112,7 @@ pub(super) fn insert(
     draft.insert(place.column().to_vec(), Dots::new(), payload, None);
 }
 
-/// Adds to the size of an answer, and refuses one that is too large.
+/// Adds an entry's size to the size of a reply; fails if the reply gets too large.
 pub(super) fn grow(size: &mut usize, entry: &Entry) -> Result<(), StreamError> {
     *size += entry.size();
     if *size > ANSWER_SIZE_MAX { Err(StreamError::AnswerTooLarge) } else { Ok(()) }
@@ -229,8 +229,8 @@ impl<R: ReadCells> Stream<'_, R> {
             .collect()
     }
 
-    /// Visits entries in order. One partition is scanned until it is another one's turn, so a range
-    /// costs one seek for each change of partition.
+    /// Visits entries in id order, merging the partitions. A partition is scanned until another has
+    /// the next id, so a range costs one seek for each change of partition.
     pub(super) fn visit(
         &mut self,
         mut heads: Starts,
@@ -280,7 +280,7 @@ impl<R: ReadCells> Stream<'_, R> {
         Ok(())
     }
 
-    /// The last stored entry up to a place, of that partition or an earlier one.
+    /// The last stored entry at or before `place`, in that partition or one that sorts before it.
     pub(super) fn last_up_to(&mut self, place: EntryAddress) -> Result<Option<Tail>, TypeError> {
         let mut found = None;
         self.cells.scan_back(&place.column(), |column, cell| {

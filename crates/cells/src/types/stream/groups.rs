@@ -1,8 +1,8 @@
 //! Consumer groups: their positions, their consumers, and the delivery of new entries.
 //!
-//! A position has an offset in each partition, so an entry that comes late with a low id is still
-//! ahead of it. Groups therefore wait for no other datacenter. Datacenters that have not received
-//! each other's deliveries may both deliver an entry; none is skipped.
+//! A position has an offset in each partition, so an entry that arrives late with a low id is still
+//! delivered. Groups therefore never wait for another datacenter. Datacenters that have not
+//! received each other's deliveries may both deliver an entry; none is skipped.
 
 use causality::{Clock, Counters, Dot, Millis, NodeId};
 use codec::{coded_struct, put_slice};
@@ -24,7 +24,7 @@ const SEEN_PRECISION_MS: u64 = 500;
 pub struct Consumer {
     /// The group.
     pub group: Vec<u8>,
-    /// Its name there.
+    /// The consumer's name within the group.
     pub name: Vec<u8>,
 }
 coded_struct!(Consumer { group, name });
@@ -32,7 +32,7 @@ coded_struct!(Consumer { group, name });
 /// The position requested for a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupStart {
-    /// After this id; without it, after the entries that are here now.
+    /// Start after this id; `None` starts after the current local entries.
     pub after: Option<StreamId>,
     /// How many entries count as read, if that is known.
     pub read_count: Option<u64>,
@@ -140,7 +140,7 @@ impl<R: ReadCells> Stream<'_, R> {
         let was_there = self.remove(&group_column(group), draft)?;
         if was_there {
             self.empty_group(group, draft)?;
-            // The stream stays, also if the group was all it had.
+            // Writing the header keeps the stream in existence if the group was its only cell.
             self.write_header(0, draft)?;
         }
         Ok(was_there)
@@ -207,8 +207,8 @@ impl<R: ReadCells> Stream<'_, R> {
         self.put(column, &now, draft)
     }
 
-    /// The next entries after a position. A partition is read only as far as it has arrived without
-    /// a gap: its offset would pass the entries that are missing.
+    /// The next entries after a position. A partition is read only up to its first gap, or its
+    /// offset would skip the entries that have not arrived yet.
     fn undelivered(&mut self, position: &Position, limit: u64) -> Result<Vec<Stored>, TypeError> {
         let mut starts = self.starts(|node| position.offset(node).next());
         loop {

@@ -7,7 +7,7 @@ use codec::{coded_enum, coded_struct};
 
 use super::StreamError;
 
-/// How many sequence numbers of each millisecond belong to one node, where several append.
+/// How many sequence numbers of each millisecond are reserved per node when several nodes append.
 const SEQUENCES_PER_NODE: u64 = 1_000_000;
 
 /// The id of an entry.
@@ -25,9 +25,9 @@ coded_struct!(StreamId { millis, sequence });
 pub enum NewId {
     /// Generated from the current time.
     Any,
-    /// The next one of this millisecond.
+    /// The next free id within this millisecond.
     Within(u64),
-    /// This one.
+    /// An explicit id.
     Exactly(StreamId),
 }
 coded_enum!(NewId { 0 => Any, 1 => Within(millis), 2 => Exactly(id) });
@@ -44,7 +44,7 @@ pub enum Writers {
 impl StreamId {
     /// Lower than the id of any entry.
     pub const ZERO: Self = Self::from_bits(0);
-    /// The highest one.
+    /// The highest id.
     pub const MAX: Self = Self::from_bits(u128::MAX);
 
     #[expect(clippy::cast_possible_truncation, reason = "the two halves")]
@@ -68,7 +68,7 @@ impl StreamId {
         self.bits().checked_sub(1).map(Self::from_bits)
     }
 
-    /// The lowest id from this one on that belongs to a node.
+    /// The lowest id at or above this one that is in `node`'s range of sequence numbers.
     fn owned_by(self, node: NodeId) -> Option<Self> {
         let first = u64::from(node.0) * SEQUENCES_PER_NODE;
         if self.sequence < first + SEQUENCES_PER_NODE {

@@ -16,7 +16,7 @@ use crate::{ReadCells, ReadControl};
 pub struct StreamInfo {
     /// How many entries it has.
     pub length: u64,
-    /// How many it ever had.
+    /// How many entries were ever added.
     pub added_count: u64,
     /// The highest id that it ever had.
     pub last: StreamId,
@@ -38,7 +38,7 @@ pub struct GroupInfo {
     pub last: StreamId,
     /// How many entries it has read, if that is known.
     pub read_count: Option<u64>,
-    /// How many it has not, if that is known.
+    /// How many entries it has not read yet, if that is known.
     pub lag: Option<u64>,
     /// The lowest and the highest pending id.
     pub pending_range: Option<IdRange>,
@@ -56,7 +56,7 @@ pub struct ConsumerInfo {
     pub seen: Millis,
     /// How many entries are pending for it.
     pub pending_count: u64,
-    /// The first of them.
+    /// Its first pending entries.
     pub pending: Vec<Pending>,
 }
 coded_struct!(ConsumerInfo { seen, pending_count, pending });
@@ -127,7 +127,7 @@ impl<R: ReadCells> Stream<'_, R> {
         groups.into_iter().map(|(name, position)| self.group(name, &position, limit)).collect()
     }
 
-    /// The first entry is looked up only if the group's count depends on it.
+    /// Like `extent`, but also looks up the first entry if the group's read count depends on it.
     pub(super) fn extent_for(&mut self, position: &Position) -> Result<Extent, TypeError> {
         let mut extent = self.extent()?;
         if position.read_count.is_none() || extent.has_deleted_from(position.last) {

@@ -1,7 +1,7 @@
 //! Pending entries: delivered to a consumer and not acknowledged yet.
 //!
-//! An entry is pending while the cell of its first delivery is there. Claims and repeated
-//! deliveries go to a second cell, which means nothing alone. So an acknowledgement wins over a
+//! An entry is pending while the cell of its first delivery exists. Claims and redeliveries are
+//! written to a second cell, which is ignored without the first. So an acknowledgement wins over a
 //! concurrent claim, and needs no tombstone.
 
 use causality::Millis;
@@ -28,21 +28,21 @@ pub struct Pending {
     pub delivered: Millis,
     /// The delivery count.
     pub count: u64,
-    /// The claiming consumer.
+    /// The consumer that it was last delivered to.
     pub consumer: Vec<u8>,
 }
 coded_struct!(Pending { id, delivered, count, consumer });
 
-/// Which pending entries are wanted.
+/// Selects pending entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingFilter {
-    /// Their ids.
+    /// The range of ids.
     pub range: IdRange,
-    /// How many at most.
+    /// The maximum number of entries.
     pub limit: u64,
     /// The minimum idle time.
     pub idle_ms: u64,
-    /// Of one consumer only.
+    /// If set, only this consumer's entries.
     pub consumer: Option<Vec<u8>>,
 }
 coded_struct!(PendingFilter { range, limit, idle_ms, consumer });
@@ -60,7 +60,7 @@ coded_enum!(Deliveries { 0 => Add(count), 1 => Set(count) });
 /// The options of `XCLAIM` and `XAUTOCLAIM`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The consumer it was delivered to.
+    /// The claiming consumer.
     pub by: Consumer,
     /// The minimum idle time.
     pub idle_ms: u64,
@@ -80,7 +80,7 @@ coded_struct!(Claim { by, idle_ms, delivered, deliveries, is_forced, last });
 pub struct Claimed {
     /// The entries that were claimed.
     pub entries: Vec<Entry>,
-    /// Entries that are pending no more because they were deleted.
+    /// Entries that are no longer pending because they were deleted from the stream.
     pub deleted: Vec<StreamId>,
     /// The cursor to resume from; zero at the end.
     pub next: StreamId,
@@ -116,7 +116,7 @@ impl<R: ReadCells> Stream<'_, R> {
         Ok(())
     }
 
-    /// Delivers the pending entries of a consumer after an id again.
+    /// Redelivers a consumer's pending entries with ids above `after`.
     pub fn deliver_again(
         &mut self,
         by: &Consumer,

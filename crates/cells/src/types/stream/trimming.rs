@@ -1,8 +1,8 @@
 //! Trimming: removes the oldest of the locally observed entries.
 //!
-//! A few are removed one by one. Many are hidden at once by one cell with an offset for each
-//! partition; their rows are reclaimed afterwards, a range with each operation. Either way an entry
-//! that another datacenter has added meanwhile stays, however low its id.
+//! A few entries are removed one by one. Many are hidden at once by a single cell with an offset
+//! for each partition; their rows are reclaimed later, one range per operation. Either way, an
+//! entry that another datacenter has added concurrently stays, however low its id.
 
 use std::cmp::Reverse;
 
@@ -17,15 +17,15 @@ use crate::{ReadCells, ReadControl};
 
 /// The most entries that are removed one by one.
 const REMOVED_COUNT_MAX: u64 = 256;
-/// The entries whose rows one operation reclaims.
+/// The most entries whose rows one operation reclaims.
 const RECLAIMED_COUNT_MAX: u64 = 1_024;
 
-/// Which entries stay.
+/// Which entries a trim keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
     /// This many of the newest.
     Last(u64),
-    /// Those from an id on.
+    /// Entries with this id or a higher one.
     From(StreamId),
 }
 coded_enum!(Keep { 0 => Last(count), 1 => From(id) });
@@ -33,7 +33,7 @@ coded_enum!(Keep { 0 => Last(count), 1 => From(id) });
 /// How a stream is trimmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trim {
-    /// Which entries stay at least.
+    /// The entries that must be kept; `step` and `limit` may keep more.
     pub keep: Keep,
     /// Entries are removed in blocks of this size, aligned to the first entry ever added, unless
     /// all are removed.

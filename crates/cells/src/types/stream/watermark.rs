@@ -1,9 +1,9 @@
 //! Watermarks: a reader that resumes from the last id it received never misses an entry.
 //!
-//! Such a reader is given an entry only when no acknowledged entry with a lower id can follow.
+//! An entry is returned only when no acknowledged entry with a lower id can still arrive.
 //!
-//! - A fence is a write by the primary of a datacenter: its last id. Once a majority there has it,
-//!   no primary of that datacenter gives an id at or below it, whatever its clock reads.
+//! - A fence is a write in which a datacenter's primary records its last id. Once a majority there
+//!   has it, no primary of that datacenter assigns an id at or below it, whatever its clock reads.
 //! - A watermark is the lowest fence of all datacenters, with the operations that their primaries
 //!   had. At a replica that has those operations, the stream is complete up to that id.
 //!
@@ -21,9 +21,9 @@ use crate::types::{Draft, TypeError};
 /// A replica that covers `clock` has every entry up to `id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watermark {
-    /// The id.
+    /// The id up to which the stream is complete.
     pub id: StreamId,
-    /// The operations.
+    /// The operations that a replica must have applied first.
     pub clock: Clock,
 }
 coded_struct!(Watermark { id, clock });
@@ -33,7 +33,7 @@ coded_struct!(Watermark { id, clock });
 pub enum Committed {
     /// None.
     Nothing,
-    /// Those that this operation, or an earlier one of its actor, has added; and all below them.
+    /// Entries added by this operation or an earlier one of its actor, and all with lower ids.
     Through(Dot),
     /// All.
     Everything,
@@ -61,8 +61,8 @@ impl Merge for StreamId {
 }
 
 impl<R: ReadCells> Stream<'_, R> {
-    /// Returns the entries after an id, as far as no earlier entry can still arrive, and whether
-    /// more were withheld. A `new` watermark is used and stored for later readers.
+    /// Returns the entries after an id, up to the point where an earlier entry could still arrive,
+    /// and whether more were withheld. A `new` watermark is used and stored for later readers.
     pub fn read(
         &mut self,
         after: StreamId,
@@ -88,8 +88,8 @@ impl<R: ReadCells> Stream<'_, R> {
         Ok((entries.take_while(|entry| entry.id <= until).collect(), until < top))
     }
 
-    /// Writes a fence; returns the watermark of this datacenter, which holds once a majority has
-    /// the write. It is written even if it is there: the earlier write may not have a majority.
+    /// Writes a fence; returns this datacenter's watermark, valid once a majority has the write. An
+    /// identical fence is written again, because the earlier write may lack a majority.
     pub fn fence(&mut self, draft: &mut Draft) -> Result<Watermark, TypeError> {
         self.expect_stream()?;
         let id = self.header.last;
@@ -114,7 +114,7 @@ impl<R: ReadCells> Stream<'_, R> {
         draft: &mut Draft,
     ) -> Result<StreamId, TypeError> {
         let stored: Vec<(_, Watermark)> = self.get_all(&WATERMARKS)?;
-        // One above the last id is that of an earlier stream under the same key.
+        // A watermark above the last id belongs to an earlier stream under the same key.
         let holds = |one: &&Watermark| one.id <= self.header.last && self.cells.has_all(&one.clock);
         let valid = stored.iter().map(|(_, one)| one).filter(holds);
         let highest = valid.map(|one| one.id).max().unwrap_or_default();
@@ -126,7 +126,7 @@ impl<R: ReadCells> Stream<'_, R> {
     }
 }
 
-/// Each node has a cell of its own, so that its writes depend on none of another datacenter.
+/// Each node writes its own cell, so that its writes never depend on another datacenter's.
 fn own_column(prefix: [u8; 2], draft: &Draft) -> Vec<u8> {
     [&prefix[..], &draft.actor().node().0.to_be_bytes()].concat()
 }
