@@ -1,7 +1,7 @@
 //! The source of dots: a node in one of its incarnations.
 //!
-//! A node takes a new incarnation on any doubt about what it minted before, so that no dot is ever
-//! minted twice.
+//! A node takes a new incarnation whenever it is unsure which dots it has minted, so that no dot is
+//! ever minted twice.
 
 use std::fmt;
 
@@ -30,7 +30,7 @@ impl Actor {
         Self(bits)
     }
 
-    /// Returns the actor as 64 bits: the node above, the incarnation below.
+    /// Returns the actor as 64 bits: the node in the high half, the incarnation in the low half.
     #[must_use]
     pub const fn bits(self) -> u64 {
         self.0

@@ -1,7 +1,7 @@
 //! The applied clock: the exact set of dots whose whole effect a replica holds.
 //!
 //! Entries are sorted by actor and never empty, so equal sets are equal values. A clock is not
-//! wall time and not a version vector: it names holes exactly.
+//! wall time and not a version vector: it also records gaps exactly.
 
 use crate::{Actor, Counters, Dot};
 
@@ -61,7 +61,7 @@ impl Clock {
         self.entries.retain(|(_, counters)| !counters.is_empty());
     }
 
-    /// Takes one actor's entry out.
+    /// Removes and returns one actor's entry.
     pub fn remove(&mut self, actor: Actor) -> Option<Counters> {
         self.find(actor).ok().map(|at| self.entries.remove(at).1)
     }
@@ -123,7 +123,7 @@ impl Clock {
         self.entries.len()
     }
 
-    /// Counts the runs above the bases of all actors: the holes in what is known.
+    /// Counts the gaps: the runs above the bases of all actors.
     #[must_use]
     pub fn run_count(&self) -> usize {
         self.entries.iter().map(|(_, counters)| counters.runs().len()).sum()

@@ -1,8 +1,8 @@
-//! Client contexts: the exact dots a client has read, handed out and taken back as opaque bytes.
+//! Client contexts: the exact dots that a client has read, encoded as an opaque token.
 //!
-//! A context names dots and nothing else: no version vector, so it never claims to have seen what
-//! it has not. It is bound by a keyed hash to one cluster, shard and key, because a context that
-//! names dots of the future would supersede writes before they are made.
+//! A context lists individual dots, not a version vector, so it never covers a version that the
+//! client has not read. A keyed hash binds it to one cluster, shard and key, because a context that
+//! lists future dots would supersede writes before they are made.
 //!
 //! ```text
 //! version 1 B | count varint
@@ -43,7 +43,7 @@ pub struct ContextScope {
     pub key: u64,
 }
 
-/// The cluster's secret from which contexts and tokens are hashed.
+/// The cluster's secret key for the MACs of contexts and session tokens.
 #[derive(Clone)]
 pub struct ContextKey([u8; 16]);
 
@@ -73,7 +73,7 @@ impl ContextKey {
         Self(secret)
     }
 
-    /// Hashes bytes under the secret; the label keeps uses of one secret apart.
+    /// Computes the MAC of `bytes`; `label` separates different uses of the same secret.
     #[must_use]
     pub fn mac(&self, label: &str, bytes: &[u8]) -> u64 {
         let mut hasher = SipHasher24::new_with_key(&self.0);
@@ -88,8 +88,8 @@ impl Context {
     /// The most dots one context may name: far above the sibling limit of a register.
     pub const DOTS_MAX: usize = 1_024;
 
-    /// Builds the context of a read; what exceeds the limit is left out, oldest dots kept, so the
-    /// client merely supersedes less than it saw.
+    /// Builds the context of a read. Above the limit only the lowest dots are kept, which is safe:
+    /// the client then supersedes fewer versions than it read.
     #[must_use]
     pub fn new(dots: impl IntoIterator<Item = Dot>) -> Self {
         let mut dots: Vec<Dot> = dots.into_iter().collect();

@@ -209,7 +209,7 @@ impl Counters {
         true
     }
 
-    /// Puts a run that starts above `base + 1` in its place and joins what touches it.
+    /// Inserts a run that starts above `base + 1`, merging it with overlapping and adjacent runs.
     fn merge_run(&mut self, run: Run) {
         let from = self.runs.partition_point(|held| held.last < run.first - 1);
         let to = self.runs.partition_point(|held| held.first <= run.last.saturating_add(1));

@@ -11,7 +11,7 @@ use crate::Actor;
 pub struct Dot {
     /// The actor that minted the operation.
     pub actor: Actor,
-    /// Its place in the actor's order; the first is 1.
+    /// The position in the actor's sequence, starting at 1.
     pub counter: u64,
 }
 
@@ -19,7 +19,7 @@ pub struct Dot {
 pub type Dots = SmallVec<[Dot; 2]>;
 
 impl Dot {
-    /// Names the operation `counter` of `actor`.
+    /// Creates a dot.
     #[must_use]
     pub const fn new(actor: Actor, counter: u64) -> Self {
         Self { actor, counter }

@@ -1,4 +1,4 @@
-//! Dots and clocks in bytes, as rows, records, tokens and messages between nodes hold them.
+//! The encoding of dots and clocks in rows, log records, tokens and peer messages.
 //!
 //! Little-endian actors, varint counters; a clock is its actors with a base and runs above it:
 //!
@@ -7,7 +7,7 @@
 //! counters: base varint | runs varint | runs x (gap varint | length varint)
 //! ```
 //!
-//! Decoders are total and refuse what an encoder never writes.
+//! Decoders never panic, and reject anything that an encoder would not write.
 
 use codec::{Coded, DecodeError, Reader, coded_struct, put_varint};
 

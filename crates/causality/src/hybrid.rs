@@ -1,15 +1,15 @@
-//! Hybrid time: 48 bits of milliseconds and 16 bits that count within one.
+//! Hybrid logical timestamps: 48 bits of milliseconds and a 16-bit logical counter.
 //!
-//! It breaks ties between concurrent versions, carries expiry and measures age. It never decides
-//! causality and never what may be forgotten. Skew is bounded where operations enter; a replica
-//! applies whatever time an operation carries, but does not let it drag its own clock ahead.
+//! They break ties between concurrent versions, and serve for expiry and ages. They never decide
+//! causality, or what may be forgotten. Skew is bounded where operations enter: a replica applies
+//! an operation with any timestamp, but advances its own clock only within the bound.
 
 use std::fmt;
 
 /// The most that observing peers' timestamps may push a node's timestamps ahead of its clock.
 pub const SKEW_BOUND_MS: u64 = 500;
 
-/// Milliseconds since the Unix epoch, as some clock saw them.
+/// Milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(pub u64);
 
@@ -27,7 +27,7 @@ impl Millis {
     }
 }
 
-/// A moment that orders the operations of one actor strictly, and others by wall time.
+/// A timestamp: strictly increasing for one actor, ordered by wall time across actors.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HybridTime(u64);
 
@@ -48,19 +48,19 @@ impl HybridTime {
         Self(bits)
     }
 
-    /// Returns the time as 64 bits that sort like it.
+    /// Returns the timestamp as 64 bits, preserving order.
     #[must_use]
     pub const fn bits(self) -> u64 {
         self.0
     }
 
-    /// Returns the wall part.
+    /// Returns the millisecond part.
     #[must_use]
     pub const fn millis(self) -> Millis {
         Millis(self.0 >> LOGICAL_BITS)
     }
 
-    /// Returns the next moment; a full logical part moves on to the next millisecond.
+    /// Returns the next timestamp; the logical counter overflows into the next millisecond.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -95,9 +95,9 @@ impl HybridClock {
         Self { last: floor, newest: floor, bound_ms }
     }
 
-    /// Mints the next time: after everything minted before, and after `seen` (the newest version in
-    /// the operation's cell) unless that lies beyond the bound; causal dominance, not time, then
-    /// makes the operation win.
+    /// Returns the next timestamp: after all earlier ones, and after `seen` (the newest version in
+    /// the cell) unless that is beyond the skew bound. The operation then still wins, by
+    /// superseding it.
     pub fn mint(&mut self, now: Millis, seen: HybridTime) -> HybridTime {
         let wall = HybridTime::at(now);
         let near = if seen < self.limit(now) { seen.next() } else { HybridTime::default() };

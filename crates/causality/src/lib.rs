@@ -1,8 +1,8 @@
 //! Dots, clocks, hybrid time and client contexts: the tracking of causality.
 //!
-//! A dot names one operation for ever. A clock is the exact set of dots a replica has applied in
-//! full. Hybrid time orders only what causality leaves unordered. Nothing here knows a wall
-//! clock, a node's address or a byte of data.
+//! A dot identifies one operation for ever. A clock is the exact set of dots that a replica has
+//! fully applied. Hybrid time orders only concurrent operations. This crate does not depend on wall
+//! clocks, node addresses or user data.
 
 mod actor;
 mod clock;
