@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::{DecodeError, Reader, put_slice, put_varint};
 
-/// A value with one layout, of at least one byte.
+/// A type with a fixed encoding that takes at least one byte.
 pub trait Coded: Sized {
     /// Appends the value.
     fn put(&self, out: &mut Vec<u8>);
@@ -15,7 +15,7 @@ pub trait Coded: Sized {
     /// Reads a value.
     ///
     /// # Errors
-    /// The bytes are not of this layout.
+    /// The bytes are malformed.
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError>;
 
     /// Returns the bytes of the value.
@@ -25,10 +25,10 @@ pub trait Coded: Sized {
         out
     }
 
-    /// Reads a value that takes all of the bytes.
+    /// Decodes a value that must consume all of `bytes`.
     ///
     /// # Errors
-    /// The bytes are not of this layout.
+    /// The bytes are malformed, or some are left over.
     fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         let value = Self::read(&mut reader)?;
@@ -36,9 +36,9 @@ pub trait Coded: Sized {
     }
 }
 
-/// Lays a struct out as the listed fields. A missing field does not compile.
+/// Implements `Coded` for a struct: the listed fields, in order. Omitting a field does not compile.
 ///
-/// `field = function` reads that field with a function that checks more than its type does.
+/// `field = function` decodes that field with a custom function, for extra validation.
 #[macro_export]
 macro_rules! coded_struct {
     ($name:ty { $($field:tt $(= $read:path)?),+ $(,)? }) => {
@@ -54,8 +54,8 @@ macro_rules! coded_struct {
     };
 }
 
-/// Lays an enum out as the number of its variant and the fields, listed as for [`coded_struct`].
-/// Never reuse a number.
+/// Implements `Coded` for an enum: the variant's tag, then its fields, listed as for
+/// [`coded_struct`]. Never reuse a tag.
 #[macro_export]
 macro_rules! coded_enum {
     ($name:ty {
@@ -100,7 +100,7 @@ macro_rules! read_field {
     };
 }
 
-/// Lays newtypes of a `u64` out as 8 bytes, little-endian: hashes are seldom small.
+/// Encodes `u64` newtypes as 8 bytes, little-endian. For hashes, which a varint would not shorten.
 #[macro_export]
 macro_rules! coded_fixed {
     ($($name:ty),+) => {$(

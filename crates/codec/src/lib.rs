@@ -1,7 +1,7 @@
-//! The byte cursor under every format of ours: varints, fixed integers, bounded slices.
+//! The encoding primitives of all formats: varints, fixed-width integers, length-prefixed slices.
 //!
-//! Decoders are total: any bytes give a value or an error, and nothing is allocated for a length
-//! that the input does not hold. Formats themselves live with their owners (`wire`, `replica`).
+//! Decoders never panic: any input gives a value or an error, and nothing is allocated for a length
+//! that exceeds the input. The formats themselves are defined in `wire` and `replica`.
 //! Integers of fixed width are little-endian, except where a format needs bytewise order.
 
 mod coded;
@@ -106,7 +106,7 @@ impl<'a> Reader<'a> {
     /// Reads a varint in its shortest form.
     ///
     /// # Errors
-    /// `Truncated` at the end; `Number` over 64 bits or padded.
+    /// `Truncated` at the end; `Number` if it exceeds 64 bits or is padded.
     #[inline]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
         let first = self.byte()?;
@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
         Err(DecodeError::Number)
     }
 
-    /// Reads a varint that counts or measures something that must fit `limit`.
+    /// Reads a count or length of at most `limit`; `what` names it in the error.
     ///
     /// # Errors
     /// As [`Reader::varint`]; `Limit` above `limit`.
@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
         Ok(u128::from_le_bytes(self.array()?))
     }
 
-    /// Ends the reading of a complete value.
+    /// Checks that all input has been read.
     ///
     /// # Errors
     /// `Trailing` when bytes are left.
@@ -177,7 +177,7 @@ impl<'a> Reader<'a> {
         if self.rest.is_empty() { Ok(()) } else { Err(DecodeError::Trailing) }
     }
 
-    /// Returns what has not been read.
+    /// Returns the unread bytes.
     #[must_use]
     pub const fn rest(&self) -> &'a [u8] {
         self.rest
