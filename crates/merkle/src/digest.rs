@@ -11,7 +11,7 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Digest(pub u128);
 
-/// The 64 bits that stand for a digest in a message.
+/// A 64-bit hash of a digest, sent in its place to keep messages small.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Fingerprint(pub u64);
 
@@ -19,16 +19,16 @@ impl Digest {
     /// The empty sum.
     pub const ZERO: Self = Self(0);
 
-    /// Returns the 64 bits that stand for this digest in a message.
+    /// Returns the 64-bit hash of this digest that is sent to peers.
     ///
     /// Two different digests share a fingerprint with probability 2^-64: a node that compares a
-    /// thousand million differing sums every hour misses one in two million years. A miss is
-    /// recoverable: it leaves one range out of a walk, while the roots, compared at 128 bits, still
-    /// differ and call for the next one.
+    /// billion differing sums every hour misses one in two million years. A miss is recoverable:
+    /// the walk skips one range, but the roots, compared at 128 bits, still differ and trigger
+    /// another walk.
     ///
-    /// The halves are mixed, not cut off. The two sides' sums of a range differ by a constant until
-    /// it is repaired; were that constant a multiple of 2^64, the low halves would stay equal
-    /// whatever else was written. Mixed fingerprints diverge at the next write to the range.
+    /// The digest is mixed, not truncated. Two replicas' sums of a range differ by a constant until
+    /// it is repaired. If that constant were a multiple of 2^64, the low halves would stay equal
+    /// after any later write. Mixed fingerprints diverge at the next write to the range.
     #[must_use]
     pub fn fingerprint(self) -> Fingerprint {
         const MASK: u128 = u64::MAX as u128;

@@ -1,7 +1,7 @@
 //! One cached inner level of a tree, and which of its sums are out of date.
 //!
-//! Invariant: a sum whose bit is clear equals the sum of its 16 children, unless a child's bit is
-//! set; refreshing the levels bottom-up clears both.
+//! Invariant: a sum not marked stale equals the sum of its 16 children, unless a child is marked
+//! stale. Refreshing the levels bottom-up clears all marks.
 
 use crate::digest::Digest;
 use crate::node::{FANOUT, node_count};

@@ -22,7 +22,7 @@ pub type ChildSums = [Fingerprint; FANOUT];
 pub enum WalkRequest {
     /// The first request: compare roots, and return the root's children if they differ.
     Open {
-        /// The sum of all elements, at full width: here equality means identity.
+        /// The sum of all elements, at the full 128 bits: equal roots are taken as equal contents.
         root: Digest,
         /// The number of elements.
         count: u64,
@@ -57,12 +57,12 @@ pub enum WalkRequestError {
     /// The request names no node.
     #[error("the request names no node")]
     Empty,
-    /// The request names more nodes than this side answers for.
+    /// The request names more nodes than the responder allows.
     #[error("the request names {asked} nodes, more than {max}")]
     TooMany {
         /// How many nodes were named.
         asked: usize,
-        /// How many this side answers for.
+        /// The responder's limit.
         max: usize,
     },
 }

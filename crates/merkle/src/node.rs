@@ -1,8 +1,8 @@
 //! The shape every tree shares: depths, nodes, and the key-hash ranges they stand for.
 //!
 //! Invariants: a `Depth` is within its bounds and a `NodeRef` names a node that exists at its
-//! level, so code that holds one never checks again. Both are built from bytes by a peer, hence
-//! fallible constructors.
+//! level, so code that holds one never checks again. Both can come from a peer's message, so their
+//! constructors validate.
 //!
 //! ```text
 //!   level 0   the root: every key hash
@@ -28,7 +28,7 @@ const LEAF_ELEMENTS_MAX: u64 = 128;
 /// Below this mean per leaf the tree shrinks. It is half of the 8 after growing, for hysteresis.
 const LEAF_ELEMENTS_MIN: u64 = 4;
 
-/// A depth or node reference that no tree has; nothing was changed.
+/// An invalid depth or node reference; nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -48,7 +48,7 @@ impl Depth {
     /// 16 leaves: where every tree starts.
     pub const MIN: Self = Self(1);
 
-    /// 2^24 leaves, enough for two thousand million elements; beyond that leaves fill up.
+    /// 2^24 leaves, enough for two billion elements; beyond that, each leaf holds more.
     pub const MAX: Self = Self(6);
 
     /// Checks a depth.
@@ -63,7 +63,7 @@ impl Depth {
         }
     }
 
-    /// Chooses the shallowest depth whose leaves hold 128 elements or fewer in the mean.
+    /// Chooses the shallowest depth with at most 128 elements per leaf on average.
     #[must_use]
     pub fn for_count(count: u64) -> Self {
         (Self::MIN.0..Self::MAX.0)
@@ -72,7 +72,7 @@ impl Depth {
             .unwrap_or(Self::MAX)
     }
 
-    /// Returns the depth that a tree of this one should change to when it holds `count` elements.
+    /// Returns the depth to resize to for `count` elements; `None` if this one fits.
     pub(crate) fn wanted(self, count: u64) -> Option<Self> {
         let leaves = self.leaf_count() as u64;
         let too_coarse = count > LEAF_ELEMENTS_MAX * leaves && self < Self::MAX;
@@ -100,7 +100,7 @@ impl Depth {
     }
 }
 
-/// The name of one node: its level and its place within the level; 4 bytes in a message.
+/// Identifies a node by its level and its index within the level; 4 bytes in a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeRef(u32);
 
@@ -108,7 +108,7 @@ impl NodeRef {
     /// The node over every key hash.
     pub const ROOT: Self = Self(0);
 
-    /// Reads a reference out of its message form.
+    /// Decodes a reference from its message form.
     ///
     /// # Errors
     /// No tree has such a node.
@@ -141,7 +141,7 @@ impl NodeRef {
         HashRange { first, last: first | (u64::MAX >> bits) }
     }
 
-    /// Returns the node's place within its level, in key-hash order.
+    /// Returns the node's index within its level, in key-hash order.
     pub(crate) const fn index(self) -> usize {
         (self.0 & ((1 << INDEX_BITS) - 1)) as usize
     }

@@ -3,8 +3,8 @@
 //! Invariants: every node's value is the sum over its range, not a hash of its children, so trees
 //! of different depth compare level by level; the root is the sum of all elements, always up to
 //! date; the levels between are caches, brought up to date by `settle` before they are read.
-//! The tree cannot tell an element from its absence: taking out what was never put in leaves a
-//! wrong sum, as a wrong element does, and comparing trees is how both are found.
+//! The tree does not know which elements it contains: subtracting one that was never added leaves a
+//! wrong sum, as adding a wrong one does. Only comparing trees detects either.
 //!
 //! Out of scope: what an element is and how it is hashed; when to change depth; bytes.
 
@@ -28,7 +28,7 @@ pub struct Tree {
 /// The sum of one leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leaf {
-    /// The leaf's place among all leaves, in key-hash order.
+    /// The leaf's index among all leaves, in key-hash order.
     pub index: u32,
     /// The sum of the leaf's elements.
     pub digest: Digest,
@@ -64,13 +64,13 @@ impl Tree {
         *self.touch(key_hash) += digest;
     }
 
-    /// Takes out an element that was added before.
+    /// Removes an element that was added before.
     #[inline]
     pub fn subtract(&mut self, key_hash: u64, digest: Digest) {
         self.subtract_many(key_hash, digest, 1);
     }
 
-    /// Takes out `count` elements of one key, given the sum of their digests.
+    /// Removes `count` elements of one key, given the sum of their digests.
     #[inline]
     pub fn subtract_many(&mut self, key_hash: u64, digest: Digest, count: u64) {
         // The count may come from a damaged checkpoint: saturate, a verification will see it.
@@ -79,7 +79,7 @@ impl Tree {
         *self.touch(key_hash) -= digest;
     }
 
-    /// Makes the tree shallower, exactly and at once: the cached sums become its leaves.
+    /// Makes the tree shallower without a rescan: the cached sums at `depth` become its leaves.
     ///
     /// Does nothing when the tree is no deeper than `depth`. Growing needs the elements again: they
     /// are added to a new tree.
@@ -95,8 +95,8 @@ impl Tree {
 
     /// Brings the cached inner sums up to date, along the changed paths only.
     ///
-    /// Walks and answers do this themselves. A tree about to be cloned is better settled first, or
-    /// the clone does the same work again.
+    /// Walks and answers call this themselves. Call it before cloning a tree, or the clone repeats
+    /// the work.
     pub fn settle(&mut self) {
         let mut children = &self.leaves[..];
         let mut levels = &mut self.inner[..];
@@ -127,7 +127,7 @@ impl Tree {
 
     /// Returns the depth that the tree should change to, once its leaves are too full or too empty.
     ///
-    /// When it is shallower, `shrink_to` does it; when it is deeper, a new tree.
+    /// To shrink, call `shrink_to`; to grow, build a new tree.
     #[must_use]
     pub fn wants_depth(&self) -> Option<Depth> {
         self.depth.wanted(self.count)

@@ -1,10 +1,10 @@
-//! Finding where two trees differ: the side that keeps the state, one request at a time.
+//! The initiator's side of a tree comparison: it keeps the state and sends one request at a time.
 //!
 //! Invariants: the frontier is in key-hash order, its deepest nodes first, so that differing ranges
 //! come out in order and the frontier never holds more than 16 nodes per level for each node of a
 //! full request; every accepted answer makes progress, so a walk ends whatever the other side
-//! replies. Both trees may change between rounds: a range that changed may then be named though it
-//! is equal by now, or be missed though it differs, and the next walk will see it.
+//! replies. Both trees may change between rounds: a changed range may then be reported although it
+//! is now equal, or be missed although it differs. The next walk finds a missed one.
 //!
 //! Out of scope: sending, repeating lost requests (`next_request` is the same until an answer
 //! is taken), and what to do about the ranges found.
@@ -25,8 +25,8 @@ use crate::message::{ChildSums, WalkRequest, WalkResponse};
 use crate::node::{Depth, HashRange, NodeRef};
 use crate::tree::Tree;
 
-/// A walk over two trees, of which one is here and the other answers; a plain value that can be
-/// kept, cloned and taken up again at any time.
+/// A comparison of the local tree with a remote one. It is a plain value that can be stored, cloned
+/// and resumed at any time.
 #[derive(Clone, Debug)]
 pub struct Walk {
     nodes_max: NonZeroUsize,
@@ -46,7 +46,7 @@ pub enum WalkResponseError {
     /// The walk has ended.
     #[error("a response to a walk that has ended")]
     Unsolicited,
-    /// The answer is of a kind that this request does not get.
+    /// The answer is of the wrong kind for the request.
     #[error("a response of the wrong kind for the request")]
     WrongKind,
     /// The answer is about more or fewer nodes than the request.
@@ -105,7 +105,7 @@ impl Walk {
         }
     }
 
-    /// Takes out the differing ranges found so far, ascending and merged where they touch.
+    /// Drains the differing ranges found so far, ascending, with adjacent ones merged.
     ///
     /// A caller that takes them after every answer keeps the walk's memory bounded however much
     /// differs.
@@ -167,7 +167,7 @@ impl Walk {
         deeper: &mut Vec<NodeRef>,
     ) {
         if node.level() >= self.depth.get() {
-            // Our own tree shrank since the request: the node is fine enough by now.
+            // The local tree shrank since the request, so this node cannot be split further.
             return self.found(node);
         }
         for (child, theirs) in node.children().zip(sums) {
