@@ -9,8 +9,8 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ReplicaError {
-    /// The store failed. If the operation at hand is in the log without its effect, the replica
-    /// is broken from now on, and opening it again repairs that.
+    /// The store failed. If the operation was logged but not applied to the rows, the replica is
+    /// broken until it is reopened.
     #[error(transparent)]
     Store(#[from] StoreError),
     /// A row, record or blob read back is malformed.
@@ -18,7 +18,7 @@ pub enum ReplicaError {
     Damaged {
         /// The shard.
         shard: u16,
-        /// Row, record or state.
+        /// What is damaged, such as a row, a log record or the state.
         what: &'static str,
         /// The decoding error.
         source: DecodeError,
@@ -35,14 +35,14 @@ pub enum ReplicaError {
         /// The dot.
         dot: Dot,
     },
-    /// The dot's actor is being retired; try again when that is over.
+    /// The dot's actor is being retired; retry when sealing has finished.
     #[error("{dot} is a new operation of an actor that is being retired")]
     Frozen {
         /// The dot.
         dot: Dot,
     },
-    /// A version was declared dead without anything that could have removed it: the sender lost
-    /// it. The rest of its group was applied; the dot is still missing.
+    /// A version arrived as dead, but no known operation or expiry removed it: the sender lost it.
+    /// The rest of its group was applied; the dot is still missing.
     #[error("no evidence for the removal of {}", .dots[0])]
     NoEvidence {
         /// The dots left missing.
@@ -68,7 +68,7 @@ pub enum ReplicaError {
     /// The sender has dropped versions as expired that are not expired by this node's clock.
     #[error("the sender's expiry horizon {0:?} lies in this node's future")]
     HorizonAhead(Millis),
-    /// A version cannot be reinstated: the source knows less, or the receiver did not lose it.
+    /// A version cannot be reinstated: the source lacks operations, or it was not lost here.
     #[error("{dot} cannot be reinstated: {why}")]
     NotReinstated {
         /// The version.
@@ -76,7 +76,7 @@ pub enum ReplicaError {
         /// Which condition failed.
         why: &'static str,
     },
-    /// The snapshot of a state exchange is no longer held.
+    /// The snapshot of a snapshot sync is no longer open.
     #[error("the state snapshot is gone")]
     SnapshotGone,
     /// The cells of a snapshot do not match its source's digest: rows were lost there. Nothing was
@@ -86,7 +86,7 @@ pub enum ReplicaError {
     /// A message contradicts the protocol or the session.
     #[error("unexpected {0}")]
     Unexpected(&'static str),
-    /// An actor that may not be retired: this replica mints with it.
+    /// The actor cannot be retired, because this replica mints with it.
     #[error("{0} is this replica's own actor")]
     OwnActor(Actor),
 }

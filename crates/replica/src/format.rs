@@ -1,7 +1,7 @@
 //! What a replica keeps in its store: rows of cells, records of operations, the state blob.
 //!
-//! Drawn byte by byte in `docs/formats/store.md`. Each format starts with or is governed by a
-//! version; decoders are total.
+//! `docs/formats/store.md` shows the byte layouts. Each format starts with or is governed by a
+//! version. Decoders never panic.
 
 pub(crate) mod layout;
 mod record;

@@ -1,12 +1,12 @@
 //! One shard replica: apply, log, exchange, snapshot sync, verification, sealing.
 //!
-//! A deterministic machine over an abstract store: no clock, randomness, thread or IO inside. Only
-//! five paths change replicated state, and all go through one module (`edit`, with a fast path in
-//! `overwrite`): [`Replica::apply`], a whole-key clear, the expiry horizon, the publication of a
-//! snapshot from a verified source, and the reinstatement of a version that was lost here. A
-//! version is never removed for being absent elsewhere, except in that publication.
+//! A deterministic state machine over an abstract store, without clock, randomness, threads or IO.
+//! Only five paths change replicated state: [`Replica::apply`], a clear, the expiry horizon, the
+//! publication of a verified snapshot, and the reinstatement of a locally lost version. They go
+//! through `edit`, except for the fast paths for overwrites and large clears. A version is never
+//! removed for being absent elsewhere, except when a snapshot is published.
 //!
-//! It leaves to others: finding the other replicas, when to talk to them, and levels.
+//! Out of scope: finding the other replicas, when to contact them, and consistency levels.
 
 mod anti_entropy;
 mod error;

@@ -1,7 +1,7 @@
 //! Known-wrong variants of the rules, each behind a switch that only the test suite can set.
 //!
-//! A rule that no test can break is not known to be tested. Without the feature `mutation`
-//! [`Replica::is_mutated`] is constantly false and the variants are not compiled in.
+//! Each variant checks that the tests catch a violation of one rule. Without the feature
+//! `mutation`, [`Replica::is_mutated`] is always false and the variants are not compiled in.
 
 use cells::{Cell, Effect};
 
@@ -19,11 +19,11 @@ use crate::replica::Replica;
 pub enum Mutation {
     /// Dots that a context names count as applied (as in bigset, section 6.5.2).
     ContextCountsAsApplied,
-    /// Dots superseded before they come are not remembered.
+    /// Dots superseded before they arrive are not remembered.
     GoneForgotten,
     /// A version declared dead needs no evidence.
     DeadNeedsNoEvidence,
-    /// Missing log entries are taken for superseded ones.
+    /// Operations missing from the log are treated as superseded.
     TruncatedMeansSuperseded,
     /// The clock is joined when a session ends, not with each group.
     ClockJoinedAtEnd,
@@ -55,7 +55,7 @@ pub enum Mutation {
     FreezeIgnored,
     /// An actor is sealed before every replica has all it minted.
     SealedIncomplete,
-    /// A restarted node goes on counting where its surviving log ends.
+    /// A restarted node keeps its actor and continues counting from the end of its surviving log.
     DotReused,
     /// Clocks are cut by when operations arrived, not by when they were minted.
     CutByArrival,

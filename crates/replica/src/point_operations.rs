@@ -1,8 +1,8 @@
 //! Fast reads and writes of plain keys: those with only a string, only fields or only members.
 //!
-//! The key of a plain string has no metadata row, and that of a plain collection lists one kind of
-//! cells. Other keys need a [`crate::Reader`] and a draft, which give the same result for a plain
-//! one. Everything here returns `None` for a key that is not plain.
+//! A plain string has no metadata row, and the metadata of a plain collection lists one family.
+//! Other keys need a [`crate::Reader`] and a draft, which would give the same result for a plain
+//! key. Every function here returns `None` for a key that is not plain.
 
 use causality::{Dot, Dots, Millis};
 use cells::types::{History, Item, counter};
@@ -18,7 +18,7 @@ use crate::replica::Replica;
 /// The result of [`Replica::overwrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overwritten {
-    /// The operation; none for a member that stays as it is, see [`cells::types::set::ensure`].
+    /// The new dot; `None` if the member was not rewritten, see [`cells::types::set::ensure`].
     pub dot: Option<Dot>,
     /// There was no previous value.
     pub is_new: bool,
@@ -111,8 +111,8 @@ impl Replica {
         Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))
     }
 
-    /// Adds to a string that does not exist, or that was never set and only this replica has added
-    /// to. Returns the operation and the sum.
+    /// Increments a string that does not exist, or that was never set and that only this actor has
+    /// incremented. Returns the operation's dot and the new value.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].

@@ -40,7 +40,7 @@ pub struct Settings {
     pub skew_bound_ms: u64,
     /// How long after its expiry a version is dropped: skew and delivery lag together.
     pub expiry_margin_ms: u64,
-    /// Expiry horizons are multiples of this, so that replicas meet on the same ones.
+    /// Expiry horizons are multiples of this, so that replicas arrive at the same values.
     pub expiry_grid_ms: u64,
     /// The largest key.
     pub key_size_max: usize,
@@ -52,18 +52,18 @@ pub struct Settings {
     pub snapshot_bytes_max: usize,
     /// From this many cells on, a key is cleared with a range tombstone.
     pub bulk_clear_min: u64,
-    /// How many operations of the log are looked at one by one for a request about few keys;
-    /// beyond, they are listed by key.
+    /// A request for specific keys reads up to this many missing operations from the log one by
+    /// one; above that, the log is indexed by key.
     pub unlisted_max: u64,
     /// The most elements that a hash tree is sized for before they are counted. It bounds the
     /// memory that a corrupt count can cost.
     pub expected_count_max: u64,
 }
 
-/// What a replica may do at the moment.
+/// The replica's status, which decides what it may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Everything.
+    /// Normal operation.
     Serving,
     /// It is in a snapshot sync and accepts no other changes.
     Fetching,
@@ -136,8 +136,8 @@ impl Default for Settings {
 }
 
 impl Replica {
-    /// Opens a replica over what its store holds. `me` must be an actor that has either minted
-    /// exactly the dots found here, or none at all: on any doubt, a new incarnation.
+    /// Opens a replica from its store. `me` must be an actor that has minted either exactly the
+    /// dots found here, or none at all. If that is uncertain, use a new incarnation.
     ///
     /// # Errors
     /// The store failed or holds a malformed state.
@@ -180,7 +180,7 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Applies one entry of the log again after a crash; entries known already change nothing.
+    /// Replays one log entry after a crash; an entry that is already applied changes nothing.
     ///
     /// # Errors
     /// The record is malformed or the store failed.
@@ -223,7 +223,7 @@ impl Replica {
         Ok(store.set_state(self.shard, &self.state.to_bytes())?)
     }
 
-    /// Takes a new incarnation: called on any doubt about what was minted before.
+    /// Switches to a new incarnation; called whenever it is uncertain which dots were minted.
     pub fn reincarnate(&mut self, now: Millis, me: Actor) {
         assert_eq!(me.node(), self.me.node(), "a node does not become another");
         assert!(me > self.me, "incarnations only rise");
@@ -244,7 +244,7 @@ impl Replica {
         self.shard
     }
 
-    /// Returns what the replica may do.
+    /// Returns the replica's status.
     #[must_use]
     pub const fn condition(&self) -> Condition {
         self.condition
@@ -268,7 +268,7 @@ impl Replica {
         self.state.applied.get(dot.actor).is_none_or(|counters| counters.base() + 1 < dot.counter)
     }
 
-    /// Returns whether every operation in a clock has had its whole effect here.
+    /// Returns whether every operation in a clock has been applied here.
     #[must_use]
     pub fn covers(&self, clock: &Clock) -> bool {
         self.state.covers(clock)
@@ -290,13 +290,13 @@ impl Replica {
             && !self.state.freezes.get(&dot.actor).is_some_and(is_refused)
     }
 
-    /// Returns whether an operation has had its whole effect here.
+    /// Returns whether an operation has been applied here.
     #[must_use]
     pub fn is_applied(&self, dot: Dot) -> bool {
         self.state.is_applied(dot)
     }
 
-    /// Returns up to when expired versions have been dropped.
+    /// Returns the expiry horizon: versions that expire up to this time have been dropped.
     #[must_use]
     pub const fn horizon(&self) -> Millis {
         self.state.horizon

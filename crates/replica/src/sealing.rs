@@ -1,7 +1,7 @@
 //! Retiring an actor: all replicas of the shard agree on what it minted, then it is sealed.
 //!
-//! A retired actor would stay in every clock for ever, and `gone` dots that it minted but never
-//! delivered would wait for ever. Sealing ends both. The rounds, led by any owner:
+//! Without sealing, an old actor would stay in every clock for ever, and so would `gone` entries
+//! for dots that it minted but never delivered. Any owner can lead the rounds:
 //!
 //! ```text
 //! Freeze(a, b)  -> every replica refuses new dots of a, answers which it has
@@ -10,9 +10,9 @@
 //! Seal(a, U)    -> sent when ALL are complete; the entry moves from the applied clock to sealed
 //! ```
 //!
-//! Safety: a dot outside U is on no replica once all are frozen, and none accepts it afterwards, so
-//! it may be minted again under another dot. A higher ballot repeats the rounds; unions only count
-//! what replicas have, so a dot that was lost with its only holder drops out.
+//! Safety: once all are frozen, no replica has a dot outside U, and none accepts one later. So such
+//! an operation may be minted again under another dot. A higher ballot repeats the rounds; U
+//! includes only dots that some replica has, so a dot lost with its only holder drops out.
 
 pub(crate) mod remint;
 
@@ -28,7 +28,7 @@ use crate::format::layout::{Index, read_index_cell};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 
-/// Which attempt to retire an actor this is; higher ones override.
+/// The number of an attempt to retire an actor; a higher ballot overrides a lower one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ballot(pub u64);
 
@@ -44,7 +44,7 @@ pub struct Freeze {
     pub is_sealed_elsewhere: bool,
 }
 
-/// The promises by actor.
+/// The freezes, by actor.
 pub(crate) type Freezes = BTreeMap<Actor, Freeze>;
 
 impl Freeze {
@@ -156,8 +156,8 @@ impl Replica {
     /// applies any operation.
     ///
     /// # Errors
-    /// This replica's own actor was sealed without it, or it holds operations that do not count:
-    /// they must be minted again under another actor.
+    /// This replica's own actor was sealed without it, or it holds operations outside a sealed set:
+    /// those must be minted again under another actor.
     pub fn learn_sealed(
         &mut self,
         store: &mut dyn Store,
@@ -267,7 +267,7 @@ impl Replica {
             if ballot < freeze.ballot {
                 return Ok(None);
             }
-            // What others have sealed stays the limit, or a dot outside it could slip in.
+            // Keep the limit that peers have sealed, or a dot outside it could be accepted.
             let allowed = freeze.allowed.take().filter(|_| freeze.is_sealed_elsewhere);
             *freeze = Freeze { ballot, allowed, ..*freeze };
         }
@@ -302,7 +302,7 @@ impl Replica {
         self.state.applied.remove(actor);
         self.state.sealed.insert(actor, counters.clone());
         self.state.freezes.remove(&actor);
-        // Every owner has all of it: no peer will ask the log for it.
+        // Every owner has all of the actor's operations, so the log need not keep them.
         self.state.floors.insert(actor, counters.highest());
         store.forget(self.shard, actor.bits(), counters.highest())?;
         self.trim_clears(actor, counters);
@@ -310,7 +310,7 @@ impl Replica {
         self.drop_lost_gone(store, actor, counters)
     }
 
-    /// Drops gone dots that the sealed actor minted and no replica has: they cannot come any more.
+    /// Drops the gone dots of a sealed actor that are outside its final set: they can never arrive.
     pub(crate) fn drop_lost_gone(
         &mut self,
         store: &mut dyn Store,

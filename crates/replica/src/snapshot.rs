@@ -1,8 +1,8 @@
 //! Frozen snapshots of a replica, for snapshot sync.
 //!
-//! A snapshot is the hash tree of one moment, and the preimages of rows that changed since. Reading
-//! a cell of the snapshot reads its preimage, or else the row itself. A snapshot that outgrows its
-//! budget is dropped and the receiver starts again.
+//! A snapshot is a copy of the hash tree, plus the preimages (old contents) of the rows that have
+//! changed since. A snapshot read uses a row's preimage, or else the row itself. A snapshot that
+//! outgrows its budget is dropped, and the receiver starts again.
 
 pub(crate) mod receiver;
 pub(crate) mod source;
@@ -18,12 +18,12 @@ const SNAPSHOTS_MAX: usize = 2;
 /// Group and column of a row.
 type RowKey = (Vec<u8>, Vec<u8>);
 
-/// The state of one moment.
+/// A replica's state at one point in time.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) session: SnapshotId,
     pub(crate) tree: Tree,
-    /// What changed rows were; `None` if they did not exist.
+    /// The old contents of changed rows; `None` if a row did not exist.
     preimages: BTreeMap<RowKey, Option<Vec<u8>>>,
     preimage_bytes: usize,
     budget: usize,
@@ -37,7 +37,7 @@ pub(crate) struct Snapshots {
 }
 
 impl Snapshot {
-    /// Returns whether a row has changed since.
+    /// Returns whether a row has changed since the snapshot was opened.
     fn has_preimage(&self, group: &[u8], column: &[u8]) -> bool {
         self.preimages.contains_key(&(group.to_vec(), column.to_vec()))
     }

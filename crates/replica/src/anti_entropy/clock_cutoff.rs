@@ -1,11 +1,11 @@
 //! Clocks cut off at a recent time, so that comparisons ignore operations in flight.
 //!
 //! Operations in flight are on one replica and not yet on the other; comparing whole clocks would
-//! take them for missing. An actor's dots rise with their times, so "minted before a moment" is one
-//! counter per actor: below the first counter that was minted after it. Times are those of the
-//! minting node and travel with the operation, so both sides cut at the same place; the time of
-//! arrival would cut each side elsewhere. A few seconds are remembered; older operations, and those
-//! with a time in the future, count as settled.
+//! report them as missing. An actor's counters increase with its timestamps, so a cutoff time maps
+//! to one counter per actor: the first one minted at or after that time. The timestamps are the
+//! minting node's and travel with the operation, so both sides cut at the same counter; arrival
+//! times would differ between them. A few seconds are remembered; older operations, and those with
+//! a timestamp in the future, count as settled (not in flight).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -60,7 +60,7 @@ impl MintTimes {
         }
     }
 
-    /// The first operation of an actor minted at a moment or later.
+    /// The lowest counter that an actor minted at or after `moment`.
     fn first_since(&self, actor: Actor, moment: Millis) -> Option<u64> {
         let step = moment.0 / CUT_GRID_MS;
         let slices = self.by_actor.get(&actor)?;
@@ -93,8 +93,8 @@ fn note_late(slices: &mut VecDeque<Slice>, late: Slice) {
 }
 
 impl Replica {
-    /// Returns the part of the clock that was minted before a moment (a multiple of
-    /// [`CUT_GRID_MS`]).
+    /// Returns the part of the clock that was minted before `moment`, which is a multiple of
+    /// [`CUT_GRID_MS`].
     #[must_use]
     pub fn clock_before(&self, moment: Millis) -> Clock {
         let mut clock = self.state.whole_clock();
@@ -126,13 +126,13 @@ impl Replica {
         hash
     }
 
-    /// Returns whether an operation counts as settled: minted before the moment.
+    /// Returns whether an operation counts as settled: minted before `moment`.
     pub(crate) fn is_before(&self, dot: Dot, moment: Millis) -> bool {
         self.mint_times.first_since(dot.actor, moment).is_none_or(|first| dot.counter < first)
     }
 
-    /// Records when an operation was minted. A time ahead of every clock within the skew bound
-    /// would keep its actor out of comparisons until then.
+    /// Records when an operation was minted. A timestamp beyond the skew bound is ignored: it would
+    /// keep the actor's operations out of comparisons until that time.
     pub(crate) fn record_mint_time(&mut self, now: Millis, dot: Dot, time: HybridTime) {
         let time = if self.is_mutated(Mutation::CutByArrival) { HybridTime::at(now) } else { time };
         if time.millis() <= now.plus(self.settings.skew_bound_ms) {

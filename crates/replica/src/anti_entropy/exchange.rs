@@ -40,17 +40,17 @@ pub(crate) enum Missed {
     Unknown,
 }
 
-/// Clears go before what they cover, or their evidence would come too late.
+/// The order of groups. Clears come first: they are the evidence for the versions they cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Order {
     Clear,
     Cell,
-    /// Wrong, and kept for the suite to catch.
+    /// Deliberately wrong; used only by a mutation test.
     AfterCells,
 }
 
 impl Replica {
-    /// Asks for everything missing here.
+    /// Builds a request for all operations that this replica lacks.
     #[must_use]
     pub fn groups_request(&self, budget: u32, sealed: SealedDetail) -> OpsRequest {
         let sealed = match sealed {
@@ -79,9 +79,11 @@ impl Replica {
         self.build_response(store, query, None)
     }
 
-    /// Answers like [`Replica::serve_groups`], but leaves out the cells on which only operations
-    /// minted since a moment are missing: those are probably in flight. A cell that is sent is sent
-    /// with all that is missing on it, or its dead versions would come without evidence.
+    /// Like [`Replica::serve_groups`], but skips cells whose missing operations were all minted at
+    /// or after `moment`: those are probably in flight.
+    ///
+    /// Any other cell is sent with all its missing operations, or its dead versions would lack
+    /// evidence.
     ///
     /// # Errors
     /// As [`Replica::serve_groups`].
@@ -175,9 +177,9 @@ impl Replica {
         }
     }
 
-    /// Applies one group. Members that supersede others come first: they leave their evidence in
-    /// the cell's gone dots, and whatever prefix of the batch survives a crash, no version is dead
-    /// without evidence.
+    /// Applies one group. Members that supersede others come first and leave their evidence in the
+    /// cell's gone dots. So whatever prefix of the batch survives a crash, every dead version in it
+    /// has evidence.
     fn apply_group(
         &mut self,
         store: &mut dyn Store,
@@ -197,7 +199,7 @@ impl Replica {
                     outcome.is_refused = true;
                     continue;
                 }
-                // A retired actor's dot that no other replica has does not count.
+                // The actor was sealed without this dot, so it is skipped.
                 Err(ReplicaError::Sealed { .. }) => continue,
                 other => other?,
             }
@@ -219,7 +221,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Looks for what may have removed a version that the sender no longer holds.
+    /// Returns false for a dead version that nothing here has superseded, cleared or expired.
     fn has_evidence(
         &mut self,
         store: &mut dyn Store,
@@ -309,8 +311,8 @@ impl Replica {
         cell: OwnedCellAddress,
         dots: &Dots,
     ) -> Result<Group, ReplicaError> {
-        // Untrusted rows are ignored: operations go as they were minted, and the receiver finds
-        // what superseded them in the same group, or has it.
+        // A quarantined replica ignores its rows and sends operations as logged. Whatever
+        // superseded them is in the same group, or the receiver has it already.
         let is_trusted = self.condition != Condition::Quarantined;
         let row = if is_trusted { self.read_row(store, cell.borrow())? } else { vec![0] };
         let stored = self.decode_row(&row)?;
@@ -394,7 +396,7 @@ fn in_order_of_evidence(members: &[Member]) -> Vec<&Member> {
             }
         }
     }
-    // Only a forged group has a cycle; its members stay out.
+    // Only a forged group can have a cycle; the members in it are dropped.
     ordered
 }
 

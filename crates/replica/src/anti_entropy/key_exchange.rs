@@ -1,11 +1,11 @@
 //! Fetches the missing operations of specific keys, ahead of the rest of the shard.
 //!
-//! A read that asks other owners needs one key, not the shard. The requester names it, with its
-//! clock and the sum of the hash tree's leaf around each key. Where the sums are equal, both hold
-//! the same versions of the key, whatever else they miss: nothing is sent. Otherwise all that the
-//! requester misses on the cells of the key is sent, in the groups of any exchange, and the clears
-//! that hit the key before them; so the requester's clock gets holes, and the rest of the exchange
-//! fills them.
+//! A read that consults other owners needs one key, not the shard. The requester sends the keys,
+//! its clock, and the digest of each key's hash tree leaf. If the digests are equal, both sides
+//! hold the same versions of the key, and nothing is sent. Otherwise the source sends all
+//! operations that the requester lacks on the key's cells, as ordinary exchange groups, preceded by
+//! the clears that apply to the key. This leaves gaps in the requester's clock, which the regular
+//! exchange fills.
 //!
 //! The operations on a key are found in the log. While few are missing they are read one by one;
 //! after an outage, an index is built on the first request and kept up to date.
@@ -24,10 +24,10 @@ use crate::replica::{Condition, Replica};
 /// After how many rounds without a request the index is dropped.
 const IDLE_ROUNDS_MAX: u8 = 10;
 
-/// No tree has this depth, so no sum is equal.
+/// An invalid depth, so that the leaf comparison always fails.
 const NO_DEPTH: u8 = 0;
 
-/// The operations of the log by the hash of their key.
+/// An index of the log's operations by key hash.
 #[derive(Debug, Default)]
 pub(crate) struct LogKeyIndex {
     /// The indexed dots.
@@ -112,7 +112,7 @@ impl Replica {
         digests.fold(u128::from(depth.get()), |sum, one| sum.rotate_left(1).wrapping_add(one.0))
     }
 
-    /// Answers like [`Replica::serve_groups`], but only with what touches some keys.
+    /// Like [`Replica::serve_groups`], but sends only the operations that touch `keys`.
     ///
     /// # Errors
     /// As [`Replica::serve_groups`].
@@ -149,7 +149,7 @@ impl Replica {
         !self.covers(&query.applied) && keys.iter().any(|key| !self.is_leaf_equal(key))
     }
 
-    /// Returns whether the requester holds the same versions of a key, and of its neighbours.
+    /// Returns whether the requester holds the same versions in the key's hash tree leaf.
     fn is_leaf_equal(&self, key: &KeySum) -> bool {
         let Ok(depth) = Depth::new(key.depth) else { return false };
         let digest = self.tree.sum_containing(key.address().hash(), depth);
@@ -218,7 +218,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// Forgets the index: the state was replaced, and its log with it.
+    /// Drops the index; it is rebuilt on demand.
     pub(crate) fn drop_index(&mut self) {
         self.by_key = LogKeyIndex::default();
     }

@@ -1,8 +1,8 @@
 //! Log truncation, driven by the clocks that the other owners report.
 //!
 //! An operation that every owner has applied need not stay in the log. Reports are always stale,
-//! and that is safe: clocks only grow. An unknown owner falls below the truncation point and uses
-//! snapshot sync instead.
+//! and that is safe: clocks only grow. An owner that was not taken into account may fall behind the
+//! truncation point, and then uses snapshot sync.
 
 use causality::{Actor, Clock, Counters, Dot, NodeId};
 use storage::Store;

@@ -12,7 +12,7 @@ use crate::format::decode_cell;
 use crate::format::layout::{is_cell_column, scan_keys, split_group, successor};
 use crate::replica::Replica;
 
-/// Whether a tree fits its elements.
+/// Whether the tree's depth suits its number of elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fit {
     Good,
@@ -30,7 +30,7 @@ pub(crate) struct TreeResize {
 }
 
 impl TreeResize {
-    /// Returns the new tree if a cell has already been scanned, so that it must follow its changes.
+    /// Returns the new tree if the cell was already scanned, so that its changes go there too.
     pub(crate) fn tree_with(
         &mut self,
         address: CellAddress<'_>,
@@ -89,7 +89,7 @@ impl Replica {
         Ok(Fit::Good)
     }
 
-    /// Adds the elements of the next cells; returns whether those were the last.
+    /// Adds the elements of the next cells to the new tree; returns whether the scan is finished.
     fn scan_step(
         &self,
         store: &mut dyn Store,

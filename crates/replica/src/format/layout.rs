@@ -42,7 +42,7 @@ impl Index {
     }
 }
 
-/// Writes the group of a key into `out`, unless it is there; returns the key's hash.
+/// Writes the group of a key into `out`, unless `out` already holds it; returns the key's hash.
 pub(crate) fn put_group(key: KeyAddress<'_>, out: &mut Vec<u8>) -> u64 {
     if let Some((present, hash)) = split_group(out)
         && present == key
@@ -80,7 +80,7 @@ pub(crate) fn successor(group: &[u8]) -> Vec<u8> {
     [group, &[0]].concat()
 }
 
-/// Visits a row of a key: with the key and its hash, and with its bytes.
+/// A row visitor; it gets the row's address, its key with the key's hash, and its bytes.
 pub(crate) type VisitRow<'v> = dyn FnMut(Row<'_>, (KeyAddress<'_>, u64), &[u8]) -> ScanControl + 'v;
 
 /// Scans the rows of all keys from a group on. Index groups sort within keyspace 0 and are skipped

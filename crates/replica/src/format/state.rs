@@ -1,4 +1,4 @@
-//! The state blob of a replica: everything beside rows and log that must survive with them.
+//! The encoding of a replica's state blob: all durable state other than rows and log.
 //!
 //! ```text
 //! format 1 B | applied clock | sealed | floor count varint, count x (actor 8 B, counter)

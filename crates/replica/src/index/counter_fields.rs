@@ -12,7 +12,7 @@ use crate::error::ReplicaError;
 use crate::replica::Replica;
 use crate::write::edit::Edit;
 
-/// A field of which a cell is about to change.
+/// A field that has a cell about to change.
 pub(crate) struct ChangedField<'a> {
     subkey: &'a [u8],
     was_counted: bool,
@@ -77,7 +77,7 @@ impl Replica {
         self.write_metadata(store, group, &metadata)
     }
 
-    /// Malformed cells count, so that their key is not taken for deleted.
+    /// Returns true for malformed cells, so that their key does not appear deleted.
     fn is_counter_field(&self, store: &mut dyn Store, key: KeyAddress<'_>, subkey: &[u8]) -> bool {
         let cells = self.stored_reader(store, key);
         cells.and_then(|mut cells| map::is_counter_field(&mut cells, subkey)).unwrap_or(true)

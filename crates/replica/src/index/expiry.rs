@@ -119,8 +119,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Reads a key's expiry record. A malformed one counts as absent: the key's data is worth more
-    /// than its expiry.
+    /// Reads a key's expiry record. A malformed one counts as absent: losing the expiry is better
+    /// than losing the data.
     pub(crate) fn read_key_expiry(
         &self,
         store: &mut dyn Store,

@@ -62,7 +62,7 @@ impl KeyMetadata {
         Ok(metadata)
     }
 
-    /// Reads the count of a key that has one kind of cells.
+    /// Returns the only (kind, count) pair of a metadata row; `None` unless there is exactly one.
     pub(crate) fn only(bytes: &[u8]) -> Option<(u8, u64)> {
         let mut reader = Reader::new(bytes);
         let only = (reader.byte().ok()?, reader.varint().ok()?);
@@ -102,7 +102,7 @@ impl KeyMetadata {
         self.counts.iter().find(|(counted, _)| *counted == kind).map_or(0, |(_, count)| *count)
     }
 
-    /// Whether some of the fields that are counted may have expired.
+    /// Whether any field has an expiry, so that the field count may include expired ones.
     pub(crate) fn has_expiring_fields(&self) -> bool {
         self.count_of(EXPIRING_FIELDS) > 0
     }

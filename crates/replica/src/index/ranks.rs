@@ -16,10 +16,10 @@ use crate::error::ReplicaError;
 use crate::read::reader::Reader;
 use crate::write::edit::Listed;
 
-/// How many members lie between two marks, when they are made.
+/// The number of members between two marks when they are created.
 const STEP: u64 = 512;
 
-/// The most sorted sets with marks; with one more, all are forgotten.
+/// The most sorted sets with marks; exceeding it drops all marks.
 const SETS_MAX: usize = 1_024;
 
 /// The marks of every sorted set that has some, by group.
@@ -36,9 +36,9 @@ struct Marks {
 
 #[derive(Debug)]
 struct Mark {
-    /// An index key; whether a member has it does not matter.
+    /// An index key; it need not belong to a current member.
     place: Box<[u8]>,
-    /// How many members lie between the mark before, or the beginning, and this one.
+    /// The number of members between the previous mark (or the start) and this one.
     count: u64,
 }
 
@@ -50,7 +50,7 @@ struct RankedKey {
     place: Option<Vec<u8>>,
 }
 
-/// Counts members one by one, and leaves marks.
+/// Counts members during a scan, and collects new marks.
 #[derive(Debug)]
 struct Count {
     rank: u64,
@@ -68,7 +68,7 @@ impl Ranks {
         }
     }
 
-    /// Forgets everything: the rows were replaced.
+    /// Drops all marks, after rows were replaced in bulk.
     pub(crate) fn clear(&mut self) {
         self.sets.get_mut().clear();
     }
@@ -115,7 +115,7 @@ impl Marks {
         self.marks.partition_point(|mark| &*mark.place <= place)
     }
 
-    /// The position of the last of the first `count` marks.
+    /// The index key and rank of mark number `count`; the start of the set for 0.
     fn known(&self, count: usize) -> RankedKey {
         let marks = &self.marks[..count];
         let place = marks.last().map(|mark| mark.place.to_vec());
@@ -167,7 +167,7 @@ impl Count {
 }
 
 impl Reader<'_> {
-    /// Counts the members before a place in the index, as [`Reader::visit_scores`] sees it.
+    /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
     pub(crate) fn rank_of(&mut self, place: &[u8]) -> Result<u64, ReplicaError> {
         let known = self.replica.ranks.near_place(&self.group, place);
         let mut count = Count::from(&known);
@@ -182,7 +182,7 @@ impl Reader<'_> {
         Ok(count.rank)
     }
 
-    /// Visits the index from a rank on, rising, as [`Reader::visit_scores`] does.
+    /// Like [`Reader::visit_scores`], but ascending from a rank.
     pub(crate) fn visit_ranks(
         &mut self,
         from: u64,

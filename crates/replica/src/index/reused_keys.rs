@@ -10,7 +10,7 @@ use cells::types::ExpiredVersions;
 
 const KEYS_MAX: usize = 4_096;
 
-/// By group: the expired versions of which none is stored.
+/// For each key's group: a set of expired versions, none of which is still stored.
 #[derive(Debug, Default)]
 pub(crate) struct ReusedKeys(RefCell<BTreeMap<Vec<u8>, ExpiredVersions>>);
 

@@ -24,7 +24,7 @@ pub(crate) struct Scored<'a> {
     after: After,
 }
 
-/// Its score afterwards.
+/// The member's score after the change.
 enum After {
     Known(Option<f64>),
     /// It includes increments, so it is read after the write.

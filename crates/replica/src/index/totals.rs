@@ -16,8 +16,8 @@ use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
 use crate::write::edit::{CellSummary, Edit, Listed};
 
-/// The most expired keys subtracted from a shard's key count. Any more are counted until their rows
-/// are removed, which takes seconds.
+/// The most expired keys subtracted from a shard's key count. Further ones stay in the count until
+/// their rows are removed, which takes seconds.
 const EXPIRED_MAX: usize = 4_096;
 
 /// With more keys than this, a range deletion is cheaper than deleting each.
@@ -84,7 +84,7 @@ impl Totals {
         };
     }
 
-    /// Whether a keyspace has nearly all keys, and the replica has only clearable cells.
+    /// Whether a keyspace is large, all others are small, and every cell is clearable.
     pub(crate) fn is_nearly_all(&self, keyspace: Keyspace) -> bool {
         let others = self.keys.iter().filter(|(other, _)| **other != keyspace);
         let others: u64 = others.map(|(_, count)| count).sum();

@@ -2,11 +2,11 @@
 
 use cells::TypeError;
 
-/// The cost of an element that is handed to a data type, and of a row that is only passed.
+/// The cost of an element that is returned to a data type, and of a row that is only skipped.
 pub(super) const ELEMENT: u64 = 8;
 pub(super) const ROW: u64 = 1;
 
-/// So many bytes of a row that is looked up cost as much as passing one.
+/// A point lookup costs one `ROW` per this many bytes.
 pub(super) const BYTES_PER_ROW: usize = 128;
 
 /// The cost that is left; `None` once it was exceeded.
@@ -22,7 +22,7 @@ impl Budget {
         self.0.map(|cost| cost / ELEMENT)
     }
 
-    /// Spends a cost; returns whether it fitted.
+    /// Deducts a cost; returns whether the budget covered it.
     #[inline]
     pub(super) fn spend(&mut self, cost: u64) -> bool {
         self.0 = self.0.and_then(|left| left.checked_sub(cost));

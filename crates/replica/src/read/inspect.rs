@@ -120,7 +120,7 @@ impl Replica {
         failed
     }
 
-    /// Visits the columns of an index from one on; what `visit` cannot decode is damage.
+    /// Visits the columns of an index from `from` on; a decoding error in `visit` counts as damage.
     pub(crate) fn scan_index(
         &self,
         store: &mut dyn Store,

@@ -1,5 +1,5 @@
-//! Scans the keys of a keyspace, each once however many rows it has, and finds those with hidden
-//! rows.
+//! Key scans, which visit each key once however many rows it has, and the search for keys that need
+//! cleanup.
 
 use causality::Millis;
 use cells::{Family, KeyAddress, Keyspace};
@@ -75,8 +75,8 @@ impl Replica {
         failed.map(|()| found)
     }
 
-    /// Returns keys with expired data, in order of expiry, up to a given time; and where to resume
-    /// if there may be more.
+    /// Returns keys whose expiry record has expired by `until`, in order of expiry, and the
+    /// position to resume at if there may be more.
     ///
     /// # Errors
     /// The store failed, or an index or key metadata is malformed.

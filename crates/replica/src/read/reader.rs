@@ -18,7 +18,7 @@ use crate::index::key_metadata::KeyMetadata;
 use crate::index::scores::SCORE_COLUMN;
 use crate::replica::Replica;
 
-/// A view of one key of a replica at a moment.
+/// A view of one key of a replica at a point in time.
 #[derive(Debug)]
 pub struct Reader<'a> {
     pub(crate) replica: &'a Replica,
@@ -27,7 +27,7 @@ pub struct Reader<'a> {
     metadata: KeyMetadata,
     families: Families,
     expiries: Expiries,
-    /// Nothing is hidden.
+    /// Expired versions are visible too.
     shows_all: bool,
     budget: Budget,
 }
@@ -37,7 +37,7 @@ pub struct Reader<'a> {
 #[derive(Debug)]
 pub struct LastGroup(Vec<u8>);
 
-/// What hides versions of the key.
+/// The time and the expiry record that decide which versions are hidden.
 #[derive(Debug)]
 struct Expiries {
     now: Millis,
@@ -115,7 +115,7 @@ impl Replica {
         key::exists(&mut self.reader(store, key, now)?)
     }
 
-    /// Returns whether a key exists, ignoring expiry. One with malformed cells does.
+    /// Returns whether a key exists, ignoring expiry; true if its cells are malformed.
     pub(crate) fn is_stored(&self, store: &mut dyn Store, key: KeyAddress<'_>) -> bool {
         self.stored_reader(store, key).and_then(|mut cells| key::exists(&mut cells)).unwrap_or(true)
     }
@@ -158,12 +158,12 @@ impl<'a> Reader<'a> {
         Ok(Self { replica, store, group, metadata, families, expiries, shows_all, budget })
     }
 
-    /// Limits how many elements its scans may visit in all.
+    /// Limits the total number of elements that this reader's scans may visit.
     pub const fn set_budget(&mut self, count: u64) {
         self.budget = Budget::of(count);
     }
 
-    /// How many more they may visit; `None` once a scan has failed for that reason.
+    /// Returns how many more elements scans may visit; `None` once the budget was exceeded.
     #[must_use]
     pub fn budget_left(&self) -> Option<u64> {
         self.budget.elements_left()
@@ -175,8 +175,8 @@ impl<'a> Reader<'a> {
         LastGroup(self.group)
     }
 
-    /// Visits the members of a sorted set by their [index keys](zset::index_key), from one on
-    /// (inclusive) or from the end, rising or falling.
+    /// Visits the members of a sorted set by their [index keys](zset::index_key) in either
+    /// direction, starting at `from` (inclusive), or at the first or last member for `None`.
     ///
     /// # Errors
     /// Reading failed, or `Malformed` cells.
@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// As [`Self::scan_scores`], from a rank on, rising.
+    /// Like [`Self::scan_scores`], but ascending from a rank.
     pub fn scan_ranks(
         &mut self,
         from: u64,

@@ -8,7 +8,7 @@ use storage::{ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::replica::Replica;
 
-/// How many keys of one shard a sample of expiries has at most.
+/// The most keys of one shard in a sample of expiries.
 const SAMPLED_COUNT_MAX: usize = 128;
 
 impl Replica {

@@ -1,5 +1,5 @@
-//! Accepts rows as authoritative on the operator's order: the last resort when every replica of a
-//! shard is damaged and none can restore the loss.
+//! Accepts the local rows as authoritative at an operator's request: the last resort when every
+//! replica of a shard is damaged and none can restore the loss.
 
 use cells::{Cell, CellAddress, OwnedCellAddress};
 use merkle::Tree;
@@ -19,7 +19,7 @@ impl Replica {
     /// checkpoint must follow at once.
     ///
     /// # Errors
-    /// The rows are not in doubt, or the store failed; then it stays as it was.
+    /// The rows are not in doubt (nothing was changed), or the store failed.
     pub fn trust_rows(&mut self, store: &mut dyn Store) -> Result<u64, ReplicaError> {
         if !self.is_in_doubt() {
             return Err(ReplicaError::Unexpected("trust in rows that are not in doubt"));

@@ -1,9 +1,9 @@
 //! Verification: the digest recomputed from the rows, and versions reinstated after a loss.
 //!
-//! Two replicas with equal clocks and horizons must have equal digests. If they do not, one has
-//! lost rows, and the repair is union, never deletion: a version that one holds live and the other
-//! does not, under equal clocks, was removed by no operation. The clocks need only agree on that
-//! version's cell: the log shows which cells are touched by the operations that the source lacks.
+//! Two replicas with equal clocks and horizons must have equal digests. If not, one has lost rows.
+//! The repair is union, never deletion: under equal clocks, no operation can have removed a version
+//! that is still live on one side. The clocks need only agree on that version's cell: the log shows
+//! which cells are touched by the operations that the source lacks.
 
 use causality::{Clock, HybridTime, Millis};
 use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
@@ -41,7 +41,7 @@ struct Sums {
     digest: u128,
     element_count: u64,
     gone_digest: u128,
-    /// Live versions that were never applied here: rows of another time, or damaged ones.
+    /// Live versions that were never applied here: rows are corrupt, or do not match the clock.
     unknown_count: u64,
     newest: HybridTime,
     totals: Totals,
@@ -129,7 +129,7 @@ impl Replica {
         Ok(())
     }
 
-    /// A broken replica stays broken: only opening it again helps.
+    /// Quarantines the replica, unless it is broken: only reopening clears that condition.
     fn quarantine(&mut self) {
         if self.condition != Condition::Broken {
             self.condition = Condition::Quarantined;
@@ -167,8 +167,8 @@ impl Replica {
         Ok(Reinstate { clock: self.state.whole_clock(), cell: cell.clone(), version })
     }
 
-    /// Reinstates a version that was lost here. Legal only if the source still held the version and
-    /// knew everything that was done to its cell here: then no operation known here removed it.
+    /// Reinstates a version that was lost here. Allowed only if the source still held it after
+    /// applying every operation on its cell that is applied here: then none of them removed it.
     ///
     /// # Errors
     /// `NotReinstated` when a condition fails; nothing was changed.
@@ -205,9 +205,8 @@ impl Replica {
         self.replace_cell(store, offered.cell.borrow(), &old, &new)
     }
 
-    /// Returns whether a version of a cell may have been removed here by an operation that is not
-    /// in a clock. Operations in that clock did not remove it: the clock's sender still held the
-    /// version.
+    /// Returns whether an operation applied here but not in `clock` may have removed a version of a
+    /// cell. Those in `clock` did not: the sender of that clock still held the version.
     pub(crate) fn may_be_removed(
         &self,
         store: &mut dyn Store,

@@ -7,7 +7,7 @@
 //! produce the same operation. The old dots are then removed from the clock.
 //!
 //! The log has no record of an operation that came by snapshot sync. Its inserts are in the rows;
-//! its removals are known only to its minter, which also renames it if it returns.
+//! its removals are known only to its minter, which also mints them again if it comes back.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::replica::Replica;
 pub struct Reminted {
     /// How many operations.
     pub count: u64,
-    /// Those whose new dot is of this replica's actor.
+    /// The operations whose new dot belongs to this replica's actor.
     pub minted: Vec<OwnedOp>,
 }
 
@@ -143,7 +143,7 @@ impl Replica {
                 op.removed.push(dot);
                 op.body = OwnedBody::Insert { payload: live.payload.into(), expiry: live.expiry };
             }
-            // What it inserted is gone from here, by an operation, a clear or its expiry.
+            // The version that it inserted, if any, has been superseded, cleared or has expired.
             (_, None) => op.body = OwnedBody::Remove,
         }
         Ok(Some(op))

@@ -1,9 +1,9 @@
 //! The receiver's side of a snapshot sync: staged, then published atomically.
 //!
-//! Used when the log no longer has the missing operations, and by replicas that start empty. While
-//! it lasts this replica changes nothing else, so what was compared stays what is published. In the
-//! published join, absence at the source means deletion: legal only because the snapshot is frozen
-//! and verified, and because clock and cells are published together.
+//! Used when the log no longer has the missing operations, and by replicas that start empty. The
+//! replica accepts no other changes meanwhile, so the comparison is still valid at publication.
+//! Publishing treats absence at the source as deletion. That is safe only because the snapshot is
+//! frozen and verified, and because clock and cells are published together.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub struct StagedSnapshot {
     opened: SnapshotOpened,
     /// The completed ranges, disjoint: first hash to last hash.
     ranges: BTreeMap<u64, u64>,
-    /// By the hash of the key first, so that a range is found at once.
+    /// The received cells, sorted by key hash first, so that a hash range is contiguous.
     staged: BTreeMap<(u64, OwnedCellAddress), StateCell>,
 }
 
@@ -34,11 +34,11 @@ pub struct StagedSnapshot {
 pub const EVERY_KEY: HashRange = HashRange { first: 0, last: u64::MAX };
 
 impl StagedSnapshot {
-    /// Adds cells of the snapshot, with their values; the last ones of a range complete it: what is
-    /// not staged there is absent at the source.
+    /// Stages cells of the snapshot, with their values. The last page completes its range: any cell
+    /// of that range that is not staged is absent at the source.
     ///
     /// # Errors
-    /// Cells of another snapshot, or a range that does not add up: give up and start again.
+    /// The cells are of another snapshot or range, or do not match the digest: restart the sync.
     pub fn stage(&mut self, range: HashRange, cells: CellsResponse) -> Result<(), ReplicaError> {
         if cells.session != self.opened.session {
             return Err(ReplicaError::Unexpected("cells of another snapshot"));
@@ -263,7 +263,7 @@ impl Replica {
             self.state.sealed.insert(actor, counters.clone());
             self.state.freezes.remove(&actor);
         }
-        // An actor sealed on one side may still be open on the other: sealed wins, and it has all.
+        // An actor may be sealed on one side only. The sealed set wins: it is complete.
         let sealed: Vec<_> = self.state.sealed.iter().map(|(actor, _)| actor).collect();
         for actor in sealed {
             self.state.applied.remove(actor);

@@ -1,8 +1,8 @@
 //! The source's side of a snapshot sync: a frozen, verified snapshot, read range by range.
 //!
 //! The tree of a snapshot also sums the gone dots (superseded before they arrived). The receiver
-//! needs all of those too: the snapshot's clock includes the operations that superseded them, so
-//! these are never sent again.
+//! needs them too: the snapshot's clock includes the operations that superseded them, so those
+//! operations are never sent again.
 
 use std::ops::Bound;
 
@@ -104,8 +104,8 @@ impl Replica {
         Ok(CellsResponse { session: query.session, cells, next, digest })
     }
 
-    /// Reads about a budget of the cells of a range, in store order, as they are in a snapshot or
-    /// else now, and none after `until`. Returns the last cell too if more may follow.
+    /// Reads the cells of a range in store order, up to about the budget and none after `until`,
+    /// from `snapshot` or else the current rows. Also returns the last cell if more may follow.
     pub(crate) fn range_cells(
         &self,
         store: &mut dyn Store,
@@ -163,7 +163,7 @@ fn row_of(cell: &OwnedCellAddress) -> RowKey {
 struct RangeScan<'a> {
     snapshot: Option<&'a Snapshot>,
     query: &'a CellsRequest,
-    /// The rows that are wanted lie after this one, and up to that one.
+    /// The scan starts after `after` and ends at `until`, inclusive.
     after: Option<RowKey>,
     until: Option<RowKey>,
     size: usize,
@@ -210,8 +210,8 @@ impl RangeScan<'_> {
         if self.is_over_budget() { ScanControl::Stop } else { ScanControl::Continue }
     }
 
-    /// Adds the preimages of the range, and sorts all into store order. Those beyond the last
-    /// scanned row are left out when the scan stopped at the budget: they come next time.
+    /// Adds the preimages of the range, and sorts all rows into store order. If the scan stopped at
+    /// the budget, preimages beyond its last row are left for the next page.
     fn add_preimages(&mut self, snapshot: &Snapshot) {
         let end = self.rows.last().filter(|_| self.is_over_budget()).map(|(key, _)| key.clone());
         let start = self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded);

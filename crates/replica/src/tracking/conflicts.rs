@@ -29,7 +29,7 @@ pub struct Conflict {
     pub key: Vec<u8>,
     /// Family byte and subkey.
     pub column: Vec<u8>,
-    /// The dot and time of each value, latest arrival first.
+    /// The dot and timestamp of each sibling; the one that just arrived is first.
     pub versions: Vec<(Dot, HybridTime)>,
 }
 

@@ -1,7 +1,7 @@
-//! Applying operations: one by one as they arrive, and by groups from an exchange.
+//! Applying one operation, whether it was minted here, replicated, or received in an exchange.
 //!
-//! The order within a call is: check, change rows, append to the log, add to the clock. A crash
-//! in between loses the rows' memory only: recovery applies the log again.
+//! The order within a call is: check, append to the log, change the rows, add to the clock. After a
+//! crash in between, recovery replays the log.
 
 use std::borrow::Cow;
 
@@ -107,7 +107,7 @@ impl Replica {
         let appended = store.append(self.shard, id, &record);
         self.scratch.record = record;
         appended?;
-        // The dot is in the log: unless its effect follows, nothing may be minted or applied here.
+        // The operation is logged: if it does not reach the rows, the replica must stop serving.
         let done = self.apply_logged(store, now, op, before);
         done.inspect_err(|error| self.note_failure(error, op))
     }

@@ -2,7 +2,7 @@
 //! its rows, the metadata and the score index included.
 //!
 //! Invariant: the result equals that of dropping cell by cell. Cells that survive the clear, or are
-//! listed in an index of the shard, are removed the ordinary way first and written back afterwards.
+//! listed in an index of the shard, are removed one by one first, and written back afterwards.
 
 use causality::Clock;
 use cells::{Cell, CellAddress, CellHash, KeyAddress, element_digest};
@@ -73,7 +73,7 @@ impl Replica {
         Ok(true)
     }
 
-    /// Returns `None` if more than `others_max` cells need the ordinary way, or all do.
+    /// Returns `None` if more than `others_max` cells must be removed one by one, or all must.
     fn scan_covered(
         &self,
         store: &mut dyn Store,

@@ -49,8 +49,8 @@ impl Replica {
         self.state.clears = clears;
     }
 
-    /// Drops the live versions that a clear covers. `range` holds the first and the last column in
-    /// which they can be, if those are known.
+    /// Drops the live versions that a clear covers. `range` is the first and the last column that
+    /// can hold them, concatenated; it is empty if they can be anywhere in the key.
     pub(crate) fn drop_covered(
         &mut self,
         store: &mut dyn Store,

@@ -1,11 +1,10 @@
 //! The single write path for the rows of cells.
 //!
 //! Every change of a cell (an operation, a clear, expiry, a published snapshot, a reinstated
-//! version) goes through here, and derived data is updated only here: digest and hash tree, the
-//! key's metadata row, the expiry and gone indexes, preimages for open snapshots. So they cannot
-//! disagree.
+//! version) goes through here, so that derived data stays consistent with the rows: digest and hash
+//! tree, the key's metadata row, the indexes, and preimages for open snapshots.
 //!
-//! Overwriting a single value changes little of that, and has a fast path: `overwrite`.
+//! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
 
 use causality::{Dot, Dots, Millis};
 use cells::{Cell, CellAddress, CellHash, Effect, Family, element_digest};
@@ -223,7 +222,7 @@ impl Replica {
         edit.inserted.iter().for_each(|(dot, _)| self.add_version(cell, key_hash, *dot));
     }
 
-    /// Takes a version out of the hash tree and the sums.
+    /// Removes a version from the hash tree, the digest and the element count.
     pub(crate) fn subtract_version(
         &mut self,
         (address, cell): (CellAddress<'_>, CellHash),
@@ -242,7 +241,7 @@ impl Replica {
         self.state.element_count = self.state.element_count.saturating_sub(1);
     }
 
-    /// Adds a version to the hash tree and the sums.
+    /// Adds a version to the hash tree, the digest and the element count.
     pub(crate) fn add_version(
         &mut self,
         (address, cell): (CellAddress<'_>, CellHash),

@@ -1,10 +1,10 @@
-//! Expiry without tombstones and without disagreement: the horizon.
+//! The expiry horizon: it drops expired versions without tombstones, and keeps replicas comparable.
 //!
 //! A version whose expiry has passed is hidden on read. It is dropped when the replica moves its
 //! horizon past it; then no version that expires up to the horizon is live here, and none is ever
-//! inserted. So the rows are a function of the clock and the horizon, and two replicas compare
-//! digests only at equal horizons: the one behind moves up first. A horizon is a point on a coarse
-//! grid, safely in the past of every clock within the skew bound.
+//! inserted. So the rows are a function of the applied clock and the horizon. Two replicas compare
+//! digests only at equal horizons: the one behind advances first. A horizon is rounded to a coarse
+//! grid, and is in the past for every node within the skew bound.
 
 use causality::Millis;
 use cells::{Body, Op, OwnedCellAddress};
@@ -16,14 +16,14 @@ use crate::mutation::Mutation;
 use crate::replica::Replica;
 
 impl Replica {
-    /// Returns the newest horizon that this node's clock allows.
+    /// Returns the latest horizon allowed at `now`.
     #[must_use]
     pub const fn horizon_limit(&self, now: Millis) -> Millis {
         let past = now.minus(self.settings.expiry_margin_ms).0;
         Millis(past - past % self.settings.expiry_grid_ms)
     }
 
-    /// Moves the horizon as far as the clock allows.
+    /// Advances the horizon as far as `now` allows, dropping expired versions.
     ///
     /// # Errors
     /// The store failed; versions dropped so far stay dropped, the horizon has not moved.
@@ -32,9 +32,8 @@ impl Replica {
         self.advance_horizon(store, self.horizon_limit(now))
     }
 
-    /// Moves up to a peer's horizon, so that both can be compared. Clocks differ, so a peer's may
-    /// lie past what this node's own clock allows; what it dropped has expired here too as long as
-    /// it is not past the clock itself.
+    /// Advances to a peer's horizon, so that both can be compared. Clock skew may put it past the
+    /// local horizon limit. Up to `now` that is safe: what the peer dropped has expired here too.
     ///
     /// # Errors
     /// `HorizonAhead` when it lies in this node's future.

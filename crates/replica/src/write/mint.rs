@@ -1,6 +1,6 @@
 //! Minting: giving changes a dot and a time, and applying them here first.
 //!
-//! Own dots have no gaps, and their times rise with them.
+//! This replica's own dots have no gaps, and their timestamps increase with their counters.
 
 use std::borrow::Cow;
 
@@ -89,9 +89,11 @@ impl Replica {
         Ok(OwnedOp { dot, time, cell: cell.into(), removed: Dots::new(), body })
     }
 
-    /// Gives a late operation of a retired actor, which no replica has, a new dot: same time, same
-    /// effect. Done twice, it is harmless: sets and registers hold the value twice, and counter
-    /// entries of one birth are joined by their maximum.
+    /// Gives a new dot to a late operation of a retired actor that no replica has; timestamp and
+    /// effect stay the same.
+    ///
+    /// Doing it twice is harmless: sets and registers then hold the value twice, and counter
+    /// entries with the same birth are merged by maximum.
     ///
     /// # Errors
     /// Nothing was minted; see [`ReplicaError`].
@@ -148,7 +150,7 @@ impl Replica {
         Ok((op.dot, time))
     }
 
-    /// Reads a cell, once for the time of its new version and for the version itself.
+    /// Reads a cell into `row`, so that one read serves both to choose the timestamp and to apply.
     fn cell_before<'a>(
         &mut self,
         store: &mut dyn Store,

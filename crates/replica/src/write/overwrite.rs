@@ -1,9 +1,9 @@
 //! The fast path for overwriting a single value, which most writes do.
 //!
-//! A cell holds one version and nothing else, and an operation that has seen it writes the next
-//! one. Then no key is created or deleted and no index changes: only the row, the digests and the
-//! size are updated. That is little enough to stay in the L1 instruction cache, which the general
-//! path of [`crate::write::edit`] does not.
+//! It applies when a cell holds exactly one version and the operation replaces that version. Then
+//! no key is created or deleted and no index changes: only the row, the digests and the size are
+//! updated. This code fits in the L1 instruction cache, which the general path of
+//! [`crate::write::edit`] does not.
 //!
 //! Invariant: the result equals that of the general path. A build with debug assertions compares
 //! them each time.

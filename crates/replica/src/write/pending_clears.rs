@@ -2,7 +2,7 @@
 //!
 //! A clear carries the clock its coordinator had: every covered version of the key is hidden,
 //! also one that arrives later. It is kept until everything it covers has been applied here;
-//! after that no covered version can arrive as new. Its record stays in the log as any other.
+//! after that no covered version can arrive as new. Its log record is kept like any other.
 
 use causality::{Clock, Dot};
 use cells::{KeyAddress, Keyspace};
@@ -15,9 +15,9 @@ pub struct Clear {
     pub keyspace: Keyspace,
     /// The key; empty for the whole keyspace.
     pub key: Vec<u8>,
-    /// The operation.
+    /// The dot of the clear operation.
     pub dot: Dot,
-    /// What its coordinator had applied: the versions it hides.
+    /// The dots of the versions that it hides; usually all that its coordinator had applied.
     pub covered: Clock,
 }
 
