@@ -17,7 +17,7 @@ pub use views::{Contact, MintedIn, ReplicaStatus, Roster, RosterHash, ShardRepor
 /// A control message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlMessage {
-    /// A message of one gossip machine to another.
+    /// A message of the gossip protocol.
     Rumours(gossip::Message),
     /// Everything the sender knows of the members.
     Roster(Roster),
@@ -28,18 +28,18 @@ pub enum ControlMessage {
         /// The hash of its whole roster.
         roster: RosterHash,
     },
-    /// Asks what the receiver holds of some shards.
+    /// Asks for the state of the receiver's replicas of some shards.
     ReportsRequest {
         /// The requester's view.
         view: ViewHash,
         /// The shards.
         shards: Vec<ShardId>,
     },
-    /// What the sender holds of some shards.
+    /// The state of the sender's replicas of some shards.
     ReportsResponse {
-        /// The view by which the sender acts.
+        /// The hash of the sender's current view.
         view: ViewHash,
-        /// Each shard.
+        /// One report per shard.
         reports: Vec<ShardReport>,
     },
     /// Requests the receiver's time.
@@ -49,7 +49,7 @@ pub enum ControlMessage {
     },
     /// The sender's time.
     TimeResponse {
-        /// Which request it answers.
+        /// The `sent_at` of the request that this answers.
         sent_at: u64,
         /// Cluster time, in milliseconds since 1970.
         time: u64,
@@ -65,9 +65,9 @@ pub enum ControlMessage {
     },
     /// What the sender knows of the receiver.
     HistoryResponse {
-        /// The latest incarnation that it has reported.
+        /// The latest incarnation that the receiver has reported.
         incarnation: Incarnation,
-        /// What it has minted, by shards.
+        /// The dots that the receiver has minted, per shard.
         minted: Vec<MintedIn>,
     },
     /// A message to relay between two nodes that have no direct link.
@@ -81,20 +81,20 @@ pub enum ControlMessage {
     },
     /// Asks which of some clocks the receiver has applied, for a client's `WAIT`.
     AppliedRequest {
-        /// The answer repeats it.
+        /// Identifies the request.
         request: u64,
-        /// The clocks, by shards.
+        /// The clocks, one per shard.
         clocks: Vec<MintedIn>,
     },
     /// Which of those clocks the sender has applied.
     AppliedResponse {
         /// Which request it answers.
         request: u64,
-        /// Their shards.
+        /// The shards whose clocks are applied.
         shards: Vec<ShardId>,
         /// Where the sender's log ends.
         end: u64,
-        /// Up to where its log is on the disk.
+        /// The position up to which the sender's log is durable.
         synced: u64,
     },
 }

@@ -20,7 +20,7 @@ const VERSION_AND_KIND_SIZE: usize = 2;
 /// The size of a frame without its body.
 pub const HEADER_SIZE: usize = LENGTH_SIZE + VERSION_AND_KIND_SIZE;
 
-/// How long a frame may be, its first four bytes not counted.
+/// The maximum length of a frame, excluding the four-byte length field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FrameLimit(pub u32);
 
@@ -29,13 +29,13 @@ pub struct FrameLimit(pub u32);
 pub struct Frame<'a> {
     /// The protocol version its body is written in.
     pub version: ProtocolVersion,
-    /// What its body is.
+    /// The kind of message in the body.
     pub kind: Kind,
     /// The body.
     pub body: &'a [u8],
 }
 
-/// What the front of a buffer holds.
+/// The result of looking for a frame at the start of a buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scan<'a> {
     /// Not yet a frame.
@@ -59,9 +59,9 @@ pub enum WireError {
     /// The frame is longer than allowed, or shorter than its own header.
     #[error("a frame of {found} bytes: 2 to {max} are allowed")]
     Length {
-        /// The length it states.
+        /// The length in the frame's header.
         found: u32,
-        /// How long it may be.
+        /// The maximum length.
         max: u32,
     },
     /// The frame is written in a version that this node does not speak.
@@ -92,15 +92,15 @@ pub enum WireError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("a {kind:?} message takes {size} bytes, more than the {max} of a frame")]
 pub struct TooLong {
-    /// What was to be sent.
+    /// The kind of the message.
     pub kind: Kind,
     /// How long the frame would be.
     pub size: usize,
-    /// How long it may be.
+    /// The maximum length.
     pub max: u32,
 }
 
-/// A refusal: a request of ten bytes at most, a reason, and a text with its length.
+/// The largest `Refused` frame: a request id of up to ten bytes, a reason, a length and a text.
 const REFUSED_SIZE_MAX: usize = VERSION_AND_KIND_SIZE + 10 + 1 + 2 + TEXT_SIZE_MAX;
 const _: () = assert!(REFUSED_SIZE_MAX <= 1040, "a handshake holds a refusal");
 

@@ -28,9 +28,9 @@ codec::coded_fixed!(RootHash);
 
 /// 48 bits of a hash of one shard's clock.
 ///
-/// With its shard it costs 7 bytes. Two differing clocks look equal once in 2^48 comparisons: a
-/// thousand shards that differ all the time, compared every second, meet that once in nine
-/// thousand years, and the next write ends it.
+/// With its shard id it takes 7 bytes. Two different clocks collide once in 2^48 comparisons: once
+/// in nine thousand years for a thousand shards that always differ and are compared every second.
+/// The next write ends the collision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClockHash(u64);
 

@@ -97,7 +97,7 @@ use variants;
 pub(crate) struct DeltaBase {
     /// The index of the actor last named.
     index: u16,
-    /// The actor of the last stamp, and its place in the list.
+    /// The actor of the last stamp, and its index in the link's dictionary.
     stamped: Option<(Actor, actors::Slot)>,
     /// The wall part of the last stamp.
     millis: u64,

@@ -1,4 +1,4 @@
-//! Every message of one peer to another: a closed list.
+//! All messages between peers, as one closed enum.
 //!
 //! Their numbers are those of [`Kind`](crate::Kind). What a message does is decided by its
 //! receiver; the values that only replicas understand are in [`crate::shard`].
@@ -30,7 +30,7 @@ pub enum Message {
     },
     /// An encoded [`ControlMessage`](crate::ControlMessage): membership, liveness and the like.
     Gossip(Box<[u8]>),
-    /// The primaries of shards, in the node's own encoding.
+    /// A message about the primaries of shards, encoded by the `node` crate.
     Primaries(Box<[u8]>),
     /// A client's request, passed on to a node that can coordinate it.
     Forward {
@@ -56,7 +56,7 @@ pub enum Message {
         /// The operations; the messages to all owners share them.
         ops: Ops,
     },
-    /// What one transaction has written to several shards. Each part is taken and answered like a
+    /// One transaction's writes to several shards. Each part is handled and answered like a
     /// [`Message::Replicate`]; they arrive together or not at all.
     Transaction {
         /// One for each shard.
@@ -95,7 +95,7 @@ pub enum Message {
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// What the sender has.
+        /// The sender's clock, and the budget for the answer.
         query: OpsRequest,
     },
     /// Asks for the operations on some keys that the sender misses, ahead of all others; answered
@@ -111,7 +111,7 @@ pub enum Message {
         timeout_ms: u64,
         /// The keys.
         keys: Vec<KeySum>,
-        /// What the sender has.
+        /// The sender's clock, and the budget for the answer.
         query: OpsRequest,
     },
     /// The answer to [`Message::OpsRequest`].
@@ -120,7 +120,7 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
-        /// What it misses.
+        /// The operations that the requester is missing.
         response: OpsResponse,
     },
     /// Asks the receiver to freeze a snapshot of its state.
@@ -129,7 +129,7 @@ pub enum Message {
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// Expired versions are dropped up to here at the sender.
+        /// The sender has dropped versions that expired up to this time.
         horizon: Millis,
     },
     /// The answer to [`Message::SnapshotRequest`].
@@ -172,7 +172,7 @@ pub enum Message {
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// The snapshot whose tree is asked.
+        /// The snapshot whose tree is queried.
         session: SnapshotId,
         /// The request.
         query: WalkRequest,
@@ -183,18 +183,18 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
-        /// The snapshot whose tree answers.
+        /// The snapshot whose tree was queried.
         session: SnapshotId,
         /// The answer.
         response: WalkResponse,
     },
-    /// What the sender holds, for the receiver to compare with what it holds itself.
+    /// A summary of the sender's replica, for the receiver to compare with its own.
     Summary {
         /// The shard.
         shard: ShardId,
         /// Identifies the comparison.
         request: RequestId,
-        /// What the sender holds.
+        /// The sender's clock and digest.
         summary: Summary,
     },
     /// Restores a version that the receiver has lost.
@@ -269,7 +269,7 @@ pub enum Message {
         shard: ShardId,
         /// The comparison.
         request: RequestId,
-        /// How the receiver's replica compares with the summary.
+        /// How the sender's replica compares with the summary.
         comparison: Comparison,
     },
     /// The answer to [`Message::CellsRequest`] for the live replica instead of a snapshot.
@@ -278,7 +278,7 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
-        /// What is live there.
+        /// The live versions in the requested range.
         list: VersionList,
     },
     /// Asks for versions that the sender has lost; each comes back as [`Message::Reinstate`].
@@ -304,7 +304,7 @@ pub struct Hello {
     pub node: NodeId,
     /// Which of its incarnations this is.
     pub incarnation: Incarnation,
-    /// What the receiver has to answer.
+    /// The challenge for the receiver to answer.
     pub challenge: Challenge,
     /// The answer to the receiver's challenge; 0 before that was received.
     pub proof: Proof,
@@ -340,14 +340,14 @@ numbered! {
     /// The result of replicating a batch of operations. The numbers are part of the format.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum Outcome {
-        /// All of it is applied, as durably as the sender's policy promises.
+        /// The whole batch is applied, as durably as the sender's flush policy promises.
         Applied = 0,
         /// The sender is overloaded and promises nothing.
         Busy = 1,
-        /// Some of it can never be applied here.
+        /// Some of the batch can never be applied here.
         Refused = 2,
-        /// All of it is applied, and not in the order of a primary: the sender follows another one,
-        /// or lacks something that the receiver has written before.
+        /// The whole batch is applied, but not in a primary's order: the sender follows another
+        /// primary, or lacks an earlier write of the receiver.
         Unordered = 3,
     }
 }
@@ -370,7 +370,7 @@ numbered! {
         Damaged = 5,
         /// The snapshot is not, or no longer, held here.
         NoSession = 6,
-        /// The request makes no sense.
+        /// The request is invalid.
         Invalid = 7,
         /// The node is about to stop.
         Closing = 8,
@@ -379,7 +379,7 @@ numbered! {
     }
 }
 
-/// The bytes of text that a refusal carries at most.
+/// The maximum size in bytes of a refusal's text.
 pub const TEXT_SIZE_MAX: usize = 1024;
 
 impl Message {

@@ -11,7 +11,7 @@ macro_rules! numbered {
         pub enum $name { $($(#[$doc])* $variant = $number,)+ }
 
         impl $name {
-            /// Every one, by number.
+            /// All variants, in the order of their numbers.
             pub const ALL: [Self; [$($number),+].len()] = [$(Self::$variant),+];
         }
 

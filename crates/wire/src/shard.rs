@@ -6,22 +6,22 @@ use cells::{KeyAddress, Keyspace, OwnedBody, OwnedCellAddress};
 /// Asks a replica for the operations that the sender misses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpsRequest {
-    /// What the sender has applied, retired actors apart.
+    /// The sender's applied clock, excluding retired actors.
     pub applied: Clock,
-    /// What it has applied of retired actors.
+    /// The sender's applied dots of retired actors.
     pub sealed: SealedPart,
-    /// Expired versions are dropped up to here at the sender.
+    /// The sender has dropped versions that expired up to this time.
     pub horizon: Millis,
     /// Roughly how many bytes the answer may take.
     pub budget: u32,
 }
 
-/// What a replica knows of retired actors: usually the same as its peer.
+/// A replica's sealed clock (the dots of retired actors), which usually equals its peer's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SealedPart {
-    /// Its hash.
+    /// Only its hash.
     Hash(u64),
-    /// All of it.
+    /// The full sealed clock.
     Whole(Sealed),
 }
 
@@ -32,7 +32,7 @@ pub struct KeySum {
     pub keyspace: Keyspace,
     /// The key; not empty.
     pub key: Box<[u8]>,
-    /// How deep in the hash tree the sum was taken.
+    /// The depth of that subtree in the hash tree.
     pub depth: u8,
     /// The sum over the live versions of the key and of its neighbours in the tree.
     pub digest: u128,
@@ -68,14 +68,14 @@ pub enum OpsResponse {
         groups: Vec<Group>,
         /// Are there more than the budget allowed?
         rest: Remaining,
-        /// Expired versions are dropped up to here at the sender.
+        /// The sender has dropped versions that expired up to this time.
         horizon: Millis,
         /// The sender's retired actors, when the receiver's differ.
         sealed: Option<Sealed>,
     },
-    /// The log no longer holds what is missing: exchange state instead.
+    /// The log no longer has the missing operations: a snapshot sync is needed.
     SnapshotNeeded,
-    /// What the two know of retired actors differs: ask again with the whole.
+    /// The hashes of the sealed clocks differ: ask again with the full sealed clock.
     SealedNeeded,
 }
 
@@ -104,7 +104,7 @@ pub struct Member {
     pub dot: Dot,
     /// When it was minted.
     pub time: HybridTime,
-    /// What it supersedes.
+    /// The dots that it supersedes.
     pub removed: Dots,
     /// What it does; `Dead` when the version it inserted is no longer live at the sender.
     pub body: OwnedBody,
@@ -115,7 +115,7 @@ pub struct Member {
 pub struct Summary {
     /// Everything applied, retired actors included.
     pub clock: Clock,
-    /// Expired versions are dropped up to here.
+    /// Versions that expired up to this time have been dropped.
     pub horizon: Millis,
     /// The sum over all live versions.
     pub digest: u128,
@@ -128,12 +128,12 @@ pub struct Summary {
 pub enum Comparison {
     /// The clocks, the horizons and the rows are equal.
     Equal,
-    /// They are, but this replica knows that it has lost rows: a loss on both sides goes
-    /// undetected.
+    /// They are equal, but this replica knows that it has lost rows. Comparing cannot detect a loss
+    /// on both sides.
     EqualWithLosses,
     /// The clocks or the horizons differ, so the rows cannot be compared.
     ClocksDiffer {
-        /// Expired versions are dropped up to here at the answering replica.
+        /// The answering replica has dropped versions that expired up to this time.
         horizon: Millis,
     },
     /// Clocks and horizons are equal and the rows are not: one of the two has lost some.
@@ -147,7 +147,7 @@ pub enum Comparison {
 pub struct VersionList {
     /// Everything applied when the cells were read, retired actors included.
     pub clock: Clock,
-    /// Expired versions are dropped up to here.
+    /// Versions that expired up to this time have been dropped.
     pub horizon: Millis,
     /// Where to continue; `None` when the range is done.
     pub next: Option<OwnedCellAddress>,
@@ -155,7 +155,7 @@ pub struct VersionList {
     pub cells: Vec<StateCell>,
 }
 
-/// A version that a replica has lost: its dot is known there, its row is not.
+/// A version that a replica has lost: its clock has the dot, but the row is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostVersion {
     /// The cell.
@@ -180,17 +180,17 @@ impl SnapshotId {
 pub struct SnapshotOpened {
     /// The snapshot's id.
     pub session: SnapshotId,
-    /// The clock of the snapshot, retired actors apart.
+    /// The clock of the snapshot, excluding retired actors.
     pub applied: Clock,
     /// The retired actors.
     pub sealed: Sealed,
-    /// Expired versions are dropped up to here in the snapshot.
+    /// The snapshot omits versions that expired up to this time.
     pub horizon: Millis,
     /// Clears whose covered operations may still arrive.
     pub clears: Vec<StateClear>,
     /// The sum over the snapshot's live versions.
     pub digest: u128,
-    /// How many there are.
+    /// The number of live versions.
     pub element_count: u64,
 }
 
@@ -201,7 +201,7 @@ pub struct StateClear {
     pub cell: OwnedCellAddress,
     /// The operation.
     pub dot: Dot,
-    /// What it hides.
+    /// The dots that it clears.
     pub covered: Clock,
 }
 
@@ -212,7 +212,7 @@ pub struct StateCell {
     pub cell: OwnedCellAddress,
     /// Its live versions.
     pub versions: Vec<StateVersion>,
-    /// Dots superseded before they came.
+    /// Dots that were superseded before their operations arrived.
     pub gone: Dots,
 }
 
@@ -225,7 +225,7 @@ pub struct StateVersion {
     pub time: HybridTime,
     /// When it expires.
     pub expiry: Option<Millis>,
-    /// The value; absent when only names were asked for.
+    /// The value; `None` if only metadata was requested.
     pub payload: Option<Box<[u8]>>,
 }
 
@@ -240,7 +240,7 @@ pub struct CellsRequest {
     pub last: u64,
     /// Continue after this cell.
     pub after: Option<OwnedCellAddress>,
-    /// With values, or only names?
+    /// Whether to include values.
     pub detail: Detail,
     /// Roughly how many bytes the answer may take.
     pub budget: u32,
@@ -264,8 +264,8 @@ pub struct CellsResponse {
     pub cells: Vec<StateCell>,
     /// Where to continue; `None` when the range is done.
     pub next: Option<OwnedCellAddress>,
-    /// The sum over the whole range, by the snapshot's tree and not by its rows: the receiver sums
-    /// what it was sent, so that a row lost under way is noticed.
+    /// The digest of the whole range, taken from the snapshot's tree, not from its rows. The
+    /// receiver compares it with the cells it got, to detect a lost row.
     pub digest: u128,
 }
 
@@ -290,7 +290,7 @@ pub enum Sealing {
         /// Higher ballots override lower ones.
         ballot: u64,
     },
-    /// The answer: frozen, with these.
+    /// The answer to `Freeze`: the replica is frozen, and reports its dots.
     Frozen {
         /// The retiring actor.
         actor: Actor,
@@ -299,7 +299,7 @@ pub enum Sealing {
         /// The actor's dots applied here.
         counters: Counters,
     },
-    /// Every replica is frozen; accept exactly these.
+    /// Every replica is frozen; accept exactly these dots.
     Allow {
         /// The retiring actor.
         actor: Actor,
@@ -319,7 +319,7 @@ pub enum Sealing {
     Seal {
         /// The retiring actor.
         actor: Actor,
-        /// All it ever minted that counts.
+        /// The actor's final set of dots.
         counters: Counters,
     },
 }

@@ -56,7 +56,7 @@ impl ProtocolRange {
     /// Returns the newest version that both sides speak.
     ///
     /// # Errors
-    /// The ranges do not meet; the error names both.
+    /// The ranges do not overlap; the error names both.
     pub fn agree(self, theirs: Self) -> Result<ProtocolVersion, VersionError> {
         let version = self.newest.min(theirs.newest);
         if self.contains(version) && theirs.contains(version) {

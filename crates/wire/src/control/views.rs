@@ -37,11 +37,11 @@ pub struct Roster {
 pub struct ShardReport {
     /// The shard.
     pub shard: ShardId,
-    /// Whether and how it is held.
+    /// The status of the node's replica.
     pub status: ReplicaStatus,
-    /// What is applied durably.
+    /// The dots that are durably applied.
     pub clock: Clock,
-    /// How many live versions that makes.
+    /// The number of live versions in the replica.
     pub element_count: u64,
 }
 
@@ -55,10 +55,10 @@ pub struct MintedIn {
 }
 
 numbered! {
-    /// Whether and how a node holds a shard. The numbers are part of the format.
+    /// The status of a node's replica of a shard. The numbers are part of the format.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub enum ReplicaStatus {
-        /// Not at all, or no longer.
+        /// The node has no replica, or no longer has one.
         Absent = 0,
         /// Not complete yet.
         Bootstrap = 1,

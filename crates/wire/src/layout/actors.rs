@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use causality::Actor;
 use codec::DecodeError;
 
-/// The actors a link keeps at most: the distance between any two fits in two bytes.
+/// The maximum number of actors per link: the delta between any two indexes fits in two bytes.
 pub(crate) const ACTORS_MAX: u16 = 8191;
 
 /// An actor's index; `None` if the list was full.
@@ -41,7 +41,7 @@ struct Entry {
 }
 
 impl Actors {
-    /// Forgets the counters of the frame before.
+    /// Starts a new frame, which resets the counters used for delta encoding.
     pub(crate) fn begin_frame(&mut self) {
         self.frame += 1;
     }

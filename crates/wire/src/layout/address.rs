@@ -19,11 +19,11 @@ const SAME_KEY: u64 = 1;
 const SAME_KEYSPACE: u64 = 2;
 const EXTRA_SHIFT: u32 = 2;
 
-/// A longer key is never left out.
+/// Longer keys are always written out, even if they repeat.
 const REPEATED_KEY_SIZE_MAX: usize = 64;
 
 impl BodyWriter<'_> {
-    /// Writes an address with a small number of the caller's.
+    /// Writes an address, with the caller's `extra` packed into its head.
     pub(super) fn cell(&mut self, extra: usize, cell: CellAddress<'_>) {
         assert!(!cell.column.is_empty(), "a column begins with its family");
         let keyspace = cell.key.keyspace.0;
@@ -56,7 +56,7 @@ impl BodyWriter<'_> {
 }
 
 impl<'a> BodyReader<'a, '_> {
-    /// Reads an address and the small number before it.
+    /// Reads an address and its `extra`.
     pub(super) fn cell(&mut self) -> Result<(usize, CellAddress<'a>), DecodeError> {
         let head = self.bytes.varint()?;
         let extra = usize::try_from(head >> EXTRA_SHIFT).map_err(|_| DecodeError::Number)?;
@@ -82,7 +82,7 @@ impl<'a> BodyReader<'a, '_> {
         Ok((extra, CellAddress::new(Keyspace(self.delta_base.keyspace), key, column)))
     }
 
-    /// Reads an address that carries no number.
+    /// Reads an address whose `extra` must be 0.
     pub(super) fn unmarked_cell(&mut self) -> Result<CellAddress<'a>, DecodeError> {
         match self.cell()? {
             (0, cell) => Ok(cell),

@@ -1,13 +1,13 @@
 //! Clocks and counters: a base, then runs above it, in as few bytes as holes allow.
 //!
 //! ```text
-//! clock    = count | count x (actor, counters), ascending by actor; so is what is sealed
+//! clock    = count | count x (actor, counters), ascending by actor; `Sealed` is the same
 //! counters = base * 4 + form | [run count, when form is 3] | runs    form: 0, 1, 2 runs, 3 more
 //! run      = (length - 1) * 2 + (hole is wider than 1) | [hole - 2]
 //! ```
 //!
-//! A hole is what is missing before a run. Losses of single operations, the usual case, cost a
-//! bit for the hole and a varint for the run that follows it.
+//! A hole is the gap before a run. The usual hole, a single lost operation, costs one bit, plus a
+//! varint for the run that follows it.
 
 use causality::{Actor, Clock, Counters, Run, Sealed};
 use codec::DecodeError;
@@ -71,7 +71,7 @@ fn write_entries<'c>(
     }
 }
 
-/// Reads a count, then so many entries; actors ascend.
+/// Reads a count, then that many entries, which must ascend by actor.
 fn read_entries(
     reader: &mut BodyReader<'_, '_>,
     mut add: impl FnMut(Actor, Counters) -> Result<(), DecodeError>,

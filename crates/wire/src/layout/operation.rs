@@ -8,8 +8,8 @@
 //!           | removed count (bits 3-4: 0, 1, 2; 3: it is written out) | stamp flags (bits 5-7)
 //! ```
 //!
-//! Invariants: an operation never supersedes itself; a clear, and nothing else, stands in a
-//! column of the clear family.
+//! Invariants: an operation never supersedes itself; an operation is a clear exactly if its column
+//! is in the clear family.
 
 use std::borrow::Cow;
 
@@ -31,7 +31,7 @@ const REMOVED_SHIFT: u32 = 3;
 /// Marks an explicit count of removed dots.
 const REMOVED_COUNTED: u8 = 3;
 
-/// A head and a time.
+/// A head byte and at least one byte of timestamp.
 const MEMBER_SIZE_MIN: usize = 2;
 
 impl BodyWriter<'_> {

@@ -1,4 +1,4 @@
-//! Values that need no context: numbers, times, names, lists, and what may be absent.
+//! Values that need no context: numbers, times, names, lists and options.
 
 use causality::{HybridTime, Incarnation, Millis, NodeId};
 use cells::OwnedOp;
@@ -32,7 +32,7 @@ macro_rules! as_coded {
 as_coded!(u32, u64, Millis, NodeId, ShardId, RequestId, SnapshotId, RootHash);
 as_coded!(Outcome, Reason, Repair);
 
-/// Sixteen bytes: digests are as good as random.
+/// Fixed width, since digests are effectively random and a varint would not be shorter.
 impl Layout for u128 {
     const SIZE_MIN: usize = 16;
 
@@ -45,7 +45,7 @@ impl Layout for u128 {
     }
 }
 
-/// A time that stands alone: the wall part * 2 + (logical part is not 0), then the logical part.
+/// A time outside a stamp: the wall part * 2 + (logical part is not 0), then the logical part.
 impl Layout for HybridTime {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         let logical = logical(*self);
@@ -62,12 +62,12 @@ impl Layout for HybridTime {
     }
 }
 
-/// Returns the part of a time that counts within its millisecond.
+/// Returns the logical part of a time: the counter within its millisecond.
 pub(super) const fn logical(time: HybridTime) -> u64 {
     time.bits() & LOGICAL_MAX
 }
 
-/// Reads a logical part; one of 0 is not written.
+/// Reads a logical part. It cannot be 0, since 0 is never written.
 pub(super) fn read_logical(reader: &mut BodyReader<'_, '_>) -> Result<u64, DecodeError> {
     let logical = reader.bytes.varint()?;
     let is_valid = 0 < logical && logical <= LOGICAL_MAX;
@@ -136,7 +136,7 @@ impl Layout for Box<[u8]> {
     }
 }
 
-/// Text for people: a length, then UTF-8; what is too long is cut off between characters.
+/// Human-readable text: a length, then UTF-8. Long text is truncated at a character boundary.
 impl Layout for String {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         let end = self.floor_char_boundary(TEXT_SIZE_MAX);
@@ -150,7 +150,7 @@ impl Layout for String {
     }
 }
 
-/// The distance from the shard before, then six bytes of hash. Shards ascend.
+/// The delta from the previous shard, then six bytes of hash. Shards ascend.
 impl Layout for ShardHash {
     const SIZE_MIN: usize = 1 + ClockHash::SIZE;
 
@@ -174,7 +174,7 @@ impl Layout for ShardHash {
     }
 }
 
-/// All of fixed width, and alike in every protocol version, for ever.
+/// All fields have a fixed width. This layout must never change between protocol versions.
 impl Layout for Hello {
     fn write(&self, writer: &mut BodyWriter<'_>) {
         let Self { versions, cluster, node, incarnation, challenge, proof } = self;

@@ -27,7 +27,7 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         Self { bytes: Reader::new(body), delta_base: DeltaBase::default(), key: None, actors }
     }
 
-    /// Ends the reading of a complete body.
+    /// Checks that the whole body was read.
     pub(crate) fn finish(self) -> Result<(), DecodeError> {
         self.bytes.finish()
     }
@@ -70,7 +70,7 @@ impl<'a, 'l> BodyReader<'a, 'l> {
         Ok(Dot { actor, counter: self.counter(slot)? })
     }
 
-    /// Reads the stamp that a head byte announces; the head's other bits are the caller's.
+    /// Reads a stamp according to the stamp bits of `head`, ignoring its other bits.
     pub(super) fn stamp(&mut self, head: u8) -> Result<Stamp, DecodeError> {
         let (actor, slot) = if head & stamp_bits::SAME_ACTOR == 0 {
             self.actor()?

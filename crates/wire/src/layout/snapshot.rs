@@ -1,4 +1,4 @@
-//! The state exchange: snapshots, their cells, and what two replicas compare.
+//! Snapshot sync and replica comparison: snapshots, their cells, and summaries.
 //!
 //! ```text
 //! cell    = address (extra: the count of versions * 2 + (any gone)) | versions, ascending by dot

@@ -15,7 +15,7 @@ use super::{COUNTER_MAX, DeltaBase, Layout, zigzag};
 pub(crate) struct BodyWriter<'a> {
     pub(super) out: &'a mut Vec<u8>,
     pub(super) delta_base: DeltaBase,
-    /// Where the key of the last cell stands in `out`, if it was short enough to be repeated.
+    /// The range of the last cell's key in `out`, if it was short enough to be repeated.
     pub(super) key: Option<Range<usize>>,
     actors: &'a mut ActorsByName,
 }
@@ -31,11 +31,11 @@ pub(super) struct Stamp {
 pub(super) mod stamp_bits {
     /// The time has a logical part.
     pub(crate) const LOGICAL: u8 = 1 << 5;
-    /// The actor is that of the stamp before.
+    /// The actor is the same as in the previous stamp.
     pub(crate) const SAME_ACTOR: u8 = 1 << 6;
-    /// The counter is the next of its actor in this frame.
+    /// The counter is its actor's previous counter in this frame, plus one.
     pub(crate) const NEXT_COUNTER: u8 = 1 << 7;
-    /// All of them.
+    /// The mask of all stamp bits.
     pub(crate) const ALL: u8 = LOGICAL | SAME_ACTOR | NEXT_COUNTER;
 }
 
