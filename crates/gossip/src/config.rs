@@ -14,7 +14,7 @@ pub const MESSAGE_BYTES_HARD_MAX: usize = 1 << 20;
 /// How a node gossips. [`Config::new`] gives the defaults; all fields may be changed.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Which cluster; messages of another one are dropped.
+    /// The cluster's id; messages from other clusters are dropped.
     pub cluster: ClusterHash,
 
     /// Time between two rounds.
@@ -22,9 +22,9 @@ pub struct Config {
     /// How many random peers a round contacts.
     pub fanout: usize,
 
-    /// Time between two probes, each of one peer; also how long a probe may take in all.
+    /// Time between two probes, each of one peer; also the total time that a probe may take.
     pub probe_interval: Millis,
-    /// After how long without an answer other peers are asked to probe too.
+    /// How long to wait for a direct answer before asking other peers to probe too.
     pub probe_timeout: Millis,
 
     /// The shortest suspicion: base + per doubling * log2(nodes).
@@ -32,12 +32,12 @@ pub struct Config {
     /// See [`Config::suspicion_base`].
     pub suspicion_per_doubling: Millis,
 
-    /// The bound of every message sent.
+    /// The maximum size of a message that is sent.
     pub message_bytes_max: usize,
     /// The maximum number of rumours piggybacked on a message.
     pub rumor_count_max: usize,
 
-    /// How many peers are known at most.
+    /// The maximum number of known peers.
     pub node_count_max: usize,
     /// How many removed nodes are remembered; 4 bytes each, for ever, because ids are not reused.
     pub removed_count_max: usize,
@@ -76,7 +76,7 @@ impl Config {
     /// Checks that the settings fit each other.
     ///
     /// # Errors
-    /// Names the first setting that does not.
+    /// Names the first invalid setting.
     pub const fn check(&self) -> Result<(), ConfigError> {
         if self.round_interval.0 == 0 || self.probe_interval.0 == 0 {
             return Err(ConfigError::IntervalZero);
@@ -108,7 +108,7 @@ impl Config {
             + (self.rumor_count_max + 1) * message::RUMOR_BYTES_MAX
     }
 
-    /// Half of a body must hold the largest entry, or a large record would never travel.
+    /// Half of a body must fit the largest entry, or that entry could never be sent.
     const fn message_bytes_min(&self) -> usize {
         let entry = message::ENTRY_FIXED_BYTES + self.key_bytes_max + self.value_bytes_max;
         self.overhead_bytes_max() + 2 * (message::DELTA_FIXED_BYTES + entry)
@@ -134,7 +134,7 @@ pub enum ConfigError {
     /// The largest entry would never fit.
     #[error("the largest key and value need messages of {bytes_min} bytes")]
     MessageTooSmall {
-        /// The least that works with the other settings.
+        /// The minimum message size for the other settings.
         bytes_min: usize,
     },
 }

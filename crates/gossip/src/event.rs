@@ -13,7 +13,7 @@ pub enum Event {
     Woken,
     /// A message arrived; the driver has checked that its sender matches the link.
     Received(Message),
-    /// Membership, or the operator, names a peer.
+    /// Membership or the operator has added a peer.
     PeerAdded(NodeId),
     /// Membership has removed a peer: it is forgotten, and never added again.
     PeerRemoved(NodeId),
@@ -31,16 +31,16 @@ pub enum Output {
     },
     /// A node's liveness has changed.
     LivenessChanged {
-        /// Which node.
+        /// The node.
         identity: Identity,
         /// Its state now.
         liveness: Liveness,
     },
-    /// A key of another node has another value, or none.
+    /// A key in another node's map has changed.
     ValueChanged {
-        /// Whose map.
+        /// The node that owns the map.
         identity: Identity,
-        /// Which key.
+        /// The key.
         key: Key,
     },
     /// A peer reports a state that this node never had: another process runs under its id, or a

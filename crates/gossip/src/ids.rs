@@ -31,7 +31,7 @@ number! {
 }
 
 number! {
-    /// A moment or a span, in milliseconds; moments count from any fixed origin the driver likes.
+    /// A timestamp or a duration, in milliseconds. The driver chooses the origin of timestamps.
     Millis
 }
 
@@ -46,7 +46,7 @@ number! {
 }
 
 number! {
-    /// Matches an answer to a probe; random, so that no answer outlives a restart.
+    /// Matches an answer to a probe; random, so that answers from before a restart do not match.
     ProbeId
 }
 
@@ -64,7 +64,7 @@ impl Millis {
         Self(self.0.saturating_add(span.0))
     }
 
-    /// The span since an earlier moment; zero when that moment is later.
+    /// Returns the time elapsed since `earlier`, or zero if that is in the future.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
         Self(self.0.saturating_sub(earlier.0))
@@ -82,6 +82,6 @@ impl Millis {
 pub struct Identity {
     /// The node.
     pub node: NodeId,
-    /// Which start of the node.
+    /// The generation, which rises with every start of the node.
     pub generation: Generation,
 }

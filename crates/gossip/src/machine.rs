@@ -1,4 +1,4 @@
-//! The machine: state, deadlines and the one entry for events.
+//! The gossip state machine: its state, deadlines and event handler.
 //!
 //! Each concern has its file: `receive` dispatches messages, `reconcile` runs rounds and exchanges,
 //! `detect` detects failures. None of them touches anything but this state and the outputs.
@@ -80,7 +80,7 @@ impl Gossip {
 
     /// Handles an event, fires the due timers, and pushes the outputs to `out`.
     ///
-    /// Time that goes backwards is taken as standing still.
+    /// If `now` goes backwards, the previous time is used.
     pub fn handle(&mut self, now: Millis, event: Event, out: &mut Vec<Output>) {
         self.now = self.now.max(now);
         self.absorb_stall();
@@ -97,10 +97,10 @@ impl Gossip {
         }
     }
 
-    /// Writes a key of this node's own map; writing the value it has takes no version.
+    /// Writes a key of this node's own map. Rewriting the same value creates no new version.
     ///
     /// # Errors
-    /// A bound would be broken; nothing was written.
+    /// A size or key limit would be exceeded; nothing was written.
     pub fn set(&mut self, key: &str, value: &[u8]) -> Result<Version, WriteError> {
         self.store.set(key, value)
     }
@@ -132,12 +132,12 @@ impl Gossip {
         self.store.contents(node)?.get(key)
     }
 
-    /// All keys and values of a node's map, as far as known here; the last written last.
+    /// All keys and values of a node's map, as far as known here, in write order.
     pub fn values(&self, node: NodeId) -> impl Iterator<Item = (&Key, &Value)> {
         self.store.contents(node).into_iter().flat_map(Contents::iter)
     }
 
-    /// Equal on two nodes that hold the same.
+    /// Returns a hash that is equal on two nodes with the same records.
     #[must_use]
     pub fn state_hash(&self) -> StateHash {
         self.store.hash()

@@ -23,7 +23,7 @@ pub const ACCUSER_COUNT_MAX: usize = 8;
 
 const IDENTITY_BYTES: usize = 4 + 8;
 pub(crate) const HEADER_BYTES: usize = 8 + IDENTITY_BYTES + 8 + 8 + 2 + 1;
-/// Hash, counts and range of the largest body, its lists taken off.
+/// The size of the largest body without its lists: hash, counts and range.
 pub(crate) const BODY_FIXED_BYTES_MAX: usize = 32;
 pub(crate) const DIGEST_BYTES: usize = IDENTITY_BYTES + 8 + 8;
 pub(crate) const DELTA_FIXED_BYTES: usize = IDENTITY_BYTES + 1 + 4 * 8 + 2;
@@ -47,7 +47,7 @@ pub struct Message {
     pub sender: Identity,
     /// The sender's incarnation: every message refutes older claims about it.
     pub incarnation: Incarnation,
-    /// The sender's rounds so far: every message is evidence of life.
+    /// The number of rounds that the sender has run; shows that it is alive.
     pub heartbeat: Heartbeat,
     /// Piggybacked liveness updates.
     pub rumors: Vec<Rumor>,
@@ -60,21 +60,21 @@ pub struct Message {
 pub enum Body {
     /// Opens an exchange.
     Hash {
-        /// The hash of all the sender holds.
+        /// The hash of the sender's records.
         hash: StateHash,
     },
     /// Answers a hash that differed.
     Syn {
-        /// The hash of all the sender holds.
+        /// The hash of the sender's records.
         hash: StateHash,
-        /// What the sender holds.
+        /// Digests of the sender's records.
         page: Page,
     },
     /// Answers a page.
     SynAck {
-        /// What the receiver lacked.
+        /// The writes that the receiver lacks.
         deltas: Vec<Delta>,
-        /// Where the sender is behind the page, with its own positions.
+        /// The sender's own digests of the records in which it is behind the page.
         wanted: Vec<Digest>,
     },
     /// Answers the wanted digests.
@@ -89,7 +89,7 @@ pub enum Body {
     },
     /// The answer to a ping.
     Pong {
-        /// Of the ping.
+        /// The id from the ping.
         probe: ProbeId,
     },
     /// Asks to ping another node.
@@ -101,18 +101,18 @@ pub enum Body {
     },
     /// Answers a relay: the target responded.
     Relayed {
-        /// Of the relay.
+        /// The id from the relay request.
         probe: ProbeId,
         /// The node that answered.
         target: Identity,
         /// The target's incarnation.
         incarnation: Incarnation,
-        /// The target's rounds.
+        /// The target's heartbeat.
         heartbeat: Heartbeat,
     },
     /// Answers a relay: the target did not respond in time (Lifeguard's nack).
     Unreached {
-        /// Of the relay.
+        /// The id from the relay request.
         probe: ProbeId,
     },
     /// Carries only rumours, for example so that a suspect can refute.
@@ -122,16 +122,16 @@ pub enum Body {
 /// How much of one node's map a peer holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
-    /// Whose map, in which generation.
+    /// The node that owns the map, and its generation.
     pub identity: Identity,
-    /// Complete up to here.
+    /// The peer has all writes up to this version.
     pub version: Version,
 }
 
-/// Some of a node's digests: a full range of ids, and the freshest of the others.
+/// Some of a node's digests: all in one range of node ids, plus the most recently changed others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// At most one for a node.
+    /// At most one per node.
     pub digests: Vec<Digest>,
     /// The first id of the range in which *every* record of the sender is listed.
     pub first: NodeId,
@@ -140,7 +140,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Whether a record that is not listed is a record that the sender does not hold.
+    /// Whether `node` is in the range. If so and it is not listed, the sender has no record of it.
     #[must_use]
     pub fn covers(&self, node: NodeId) -> bool {
         if self.first <= self.last {
@@ -154,11 +154,11 @@ impl Page {
 /// A run of writes of one node's map, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delta {
-    /// Whose map, in which generation.
+    /// The node that owns the map, and its generation.
     pub identity: Identity,
     /// It continues right after this version, which the receiver must have reached.
     pub base: Version,
-    /// The receiver is complete up to here afterwards.
+    /// After applying the delta, the receiver has all writes up to this version.
     pub through: Version,
     /// The version of the sender; above `through` when the delta was cut to fit the message.
     pub latest: Version,
@@ -171,9 +171,9 @@ pub struct Delta {
 pub struct Entry {
     /// The name.
     pub key: Key,
-    /// When, in the owner's count of writes.
+    /// The version of the owner's map at which this value was written.
     pub version: Version,
-    /// The bytes.
+    /// The value.
     pub value: Value,
 }
 
@@ -182,7 +182,7 @@ pub struct Entry {
 pub struct Rumor {
     /// The node it is about.
     pub subject: Identity,
-    /// About which incarnation of it; a claim about a later one wins.
+    /// The subject's incarnation; a claim about a later one wins.
     pub incarnation: Incarnation,
     /// What is claimed.
     pub claim: Claim,
@@ -191,9 +191,9 @@ pub struct Rumor {
 /// What is claimed of a node; at equal incarnations the later variant wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// By the node itself: it runs.
+    /// The node's own announcement that it is running.
     Alive {
-        /// Its rounds so far.
+        /// Its heartbeat.
         heartbeat: Heartbeat,
     },
     /// It did not answer.
@@ -206,7 +206,7 @@ pub enum Claim {
 }
 
 impl Message {
-    /// Bytes this message takes at most, its transport's framing apart.
+    /// An upper bound of this message's size in bytes, excluding the transport's framing.
     #[must_use]
     pub fn size_estimate(&self) -> usize {
         HEADER_BYTES + sum(&self.rumors, Rumor::size_estimate) + self.body.size_estimate()

@@ -23,7 +23,7 @@ use record::{Bounds, Record};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// The key is above the bound.
+    /// The key is too long.
     #[error("the key has {bytes} bytes, {bytes_max} are allowed")]
     KeyTooLong {
         /// The key's size.
@@ -31,7 +31,7 @@ pub enum WriteError {
         /// The configured limit.
         bytes_max: usize,
     },
-    /// The value is above the bound.
+    /// The value is too large.
     #[error("the value has {bytes} bytes, {bytes_max} are allowed")]
     ValueTooLarge {
         /// The value's size.
@@ -93,7 +93,7 @@ impl Store {
         }
     }
 
-    /// Writes a key of the own map; writing what is there already takes no version.
+    /// Writes a key of this node's own map. Rewriting the same value creates no new version.
     pub(crate) fn set(&mut self, key: &str, value: &[u8]) -> Result<Version, WriteError> {
         let Bounds { key_count_max, key_bytes_max, value_bytes_max } = self.bounds;
         if key.len() > key_bytes_max {
@@ -135,7 +135,7 @@ impl Store {
         self.records.get(&node).map(|record| &record.published)
     }
 
-    /// Returns the position of a node's published map.
+    /// Returns the generation and version of a node's published map.
     pub(crate) fn published(&self, node: NodeId) -> Option<Digest> {
         let Record { generation, published, .. } = self.records.get(&node)?;
         let identity = Identity { node, generation: *generation };

@@ -31,7 +31,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Sets a deadline in place of the one before.
+    /// Sets a deadline, replacing the timer's previous one.
     pub(crate) fn set(&mut self, timer: Timer, at: Millis) {
         self.clear(timer);
         self.by_time.insert((at, timer));
@@ -44,7 +44,7 @@ impl Timers {
         }
     }
 
-    /// Takes the earliest deadline that has come.
+    /// Removes and returns the earliest timer that is due.
     pub(crate) fn pop_due(&mut self, now: Millis) -> Option<Timer> {
         let &(at, timer) = self.by_time.first()?;
         if at > now {

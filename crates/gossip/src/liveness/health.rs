@@ -1,11 +1,11 @@
 //! The local health multiplier, which slows probing when this node may be the faulty one.
 //!
-//! Lifeguard, section IV-A: a node that misses answers is more often slow itself than surrounded
-//! by failures. The score counts recent signs of that, and stretches probes accordingly.
+//! Lifeguard, section IV-A: if a node misses many answers, it is more likely slow itself than its
+//! peers are down. The score counts recent signs of that, and lengthens probe times.
 
 use crate::ids::Millis;
 
-/// Bad health stretches probes up to this many times more.
+/// The worst score. Probe intervals and timeouts are multiplied by the score plus one.
 const SCORE_MAX: u32 = 8;
 
 #[derive(Debug, Default)]

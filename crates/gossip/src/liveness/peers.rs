@@ -49,7 +49,7 @@ pub(crate) struct Peer {
     pub(crate) generation: Option<Generation>,
     pub(crate) status: Status,
     pub(crate) incarnation: Incarnation,
-    /// The highest seen, directly or by gossip.
+    /// The highest heartbeat seen, directly or by gossip.
     pub(crate) heartbeat: Option<Heartbeat>,
     /// The latest announcement that was passed on.
     pub(crate) announced: Option<(Incarnation, Heartbeat)>,

@@ -48,7 +48,7 @@ impl Relays {
         self.open.remove(&id)
     }
 
-    /// Closes a relay if it was this node that was probed.
+    /// Closes a relay if the answer came from its target.
     pub(crate) fn close_answered(&mut self, id: ProbeId, by: NodeId) -> Option<Relayed> {
         let is_target = self.open.get(&id).is_some_and(|relayed| relayed.target == by);
         if is_target { self.close(id) } else { None }

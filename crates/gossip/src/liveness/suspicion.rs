@@ -14,7 +14,7 @@ use crate::message::ACCUSER_COUNT_MAX;
 /// An unconfirmed suspicion lasts this many times the shortest.
 const STRETCH: u64 = 2;
 
-/// How many further accusers shorten a suspicion to its shortest.
+/// The number of further accusers that reduces a suspicion to its minimum duration.
 const CONFIRMATION_COUNT: usize = 3;
 const _: () = assert!(CONFIRMATION_COUNT < ACCUSER_COUNT_MAX, "a rumour names all accusers");
 
@@ -42,7 +42,7 @@ impl Suspicion {
         suspicion
     }
 
-    /// Adds accusers; whether one of them was new.
+    /// Adds accusers. Returns whether any was new.
     pub(crate) fn confirm(&mut self, accusers: &[NodeId]) -> bool {
         let before = self.accusers.len();
         for accuser in accusers {
@@ -61,7 +61,7 @@ impl Suspicion {
         self.started.plus(self.times.after(self.accusers.len().saturating_sub(1)))
     }
 
-    /// Moves the start later, as if the span had not passed.
+    /// Extends the suspicion by `span`.
     pub(crate) fn delay(&mut self, span: Millis) {
         self.started = self.started.plus(span);
     }

@@ -1,8 +1,8 @@
 //! Probing, suspecting, refuting: SWIM with Lifeguard's three amendments.
 //!
-//! Each period one peer is pinged; without an answer some others are asked to ping it too; without
-//! any sign of life it is suspected, told so, and has time to refute. Rumours and timers on all
-//! nodes then agree that it is down, and only a later incarnation of its own brings it back.
+//! Each period one peer is pinged. If it does not answer, other peers are asked to ping it. If that
+//! fails too, it is suspected and notified, and has time to refute. Otherwise rumours and timers
+//! mark it down on all nodes, until it announces a later incarnation.
 
 use std::collections::BTreeSet;
 
@@ -192,7 +192,7 @@ impl Gossip {
         self.broadcast_urgent(out);
     }
 
-    /// Shows by a later incarnation that a claim about this node is wrong.
+    /// Refutes a claim about this node by moving to a later incarnation.
     pub(super) fn refute(&mut self, claimed: Incarnation, out: &mut Vec<Output>) {
         if claimed < self.incarnation {
             return;
@@ -206,7 +206,7 @@ impl Gossip {
         self.broadcast_urgent(out);
     }
 
-    /// Changes a peer's status and reports it if that matters outside.
+    /// Changes a peer's status, and reports it if its liveness changed.
     pub(super) fn change_status(
         &mut self,
         identity: Identity,

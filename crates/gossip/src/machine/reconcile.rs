@@ -9,8 +9,8 @@ use crate::message::{Body, Claim, Delta, Digest, Page, Rumor};
 use crate::timers::Timer;
 
 /// The rounds after its start in which a node announces itself. Two rising heartbeats show peers
-/// that it is alive; the third covers a lost one. Apart, so that each spreads as a rumour of its
-/// own.
+/// that it is alive; the third covers a lost one. They are spaced out so that each spreads as a
+/// separate rumour.
 const ANNOUNCING_ROUNDS: [u64; 3] = [1, 4, 7];
 
 /// How many unknown peers a round also contacts, so that a joiner soon knows which are alive.
@@ -34,9 +34,9 @@ impl Gossip {
         }
     }
 
-    /// Random peers that seem alive; others where there are too few, because an isolated node must
-    /// reconnect. One that is down is always among them, so that a node cut off and declared down
-    /// is contacted when the cut heals.
+    /// Picks random reachable peers, and others if there are too few, so that an isolated node
+    /// reconnects. Always includes a down peer if there is one, so that a node that was declared
+    /// down during a partition is contacted when it heals.
     fn pick_partners(&mut self) -> Vec<NodeId> {
         let fanout = self.config.fanout;
         let mut partners = pick(&mut self.rng, self.peers.reachable(), fanout);
@@ -83,7 +83,7 @@ impl Gossip {
         for delta in deltas {
             let identity = delta.identity;
             if identity.node == self.me.node {
-                // Only this node writes its map; at most the delta shows that another one did.
+                // Only this node writes its map. A newer delta means an id conflict.
                 if self.is_ahead_of_me(&Digest { identity, version: delta.through }) {
                     self.report_id_conflict(identity, out);
                 }
@@ -97,7 +97,7 @@ impl Gossip {
         }
     }
 
-    /// Whether a peer knows more of this node than it ever wrote.
+    /// Whether a digest shows a later state of this node's map than this node has written.
     fn is_ahead_of_me(&self, digest: &Digest) -> bool {
         let written = self.store.contents(self.me.node).map(|contents| contents.version);
         digest.identity.node == self.me.node
@@ -105,7 +105,7 @@ impl Gossip {
     }
 }
 
-/// Picks so many different nodes at random, all of them when there are no more.
+/// Picks `count` distinct nodes at random, or all of them if there are fewer.
 pub(super) fn pick(rng: &mut fastrand::Rng, nodes: &[NodeId], count: usize) -> Vec<NodeId> {
     if nodes.len() <= count {
         return nodes.to_vec();

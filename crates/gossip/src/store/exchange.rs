@@ -1,4 +1,4 @@
-//! Listing what is held, comparing it with a peer's list, and packing what the peer lacks.
+//! Lists the local records, compares them with a peer's list, and packs the deltas that it lacks.
 //!
 //! Lists and deltas are bounded by bytes. Fairness under the bound: the freshest records first,
 //! because most differences are fresh, but a random part of every message goes to the others, so
@@ -13,7 +13,7 @@ use super::record::Record;
 use crate::ids::Version;
 use crate::message::{DELTA_FIXED_BYTES, DIGEST_BYTES, Delta, Digest, Page};
 
-/// A record that a peer lacks in part, with the place where it must continue.
+/// A record in which a peer is behind, and the version after which its delta starts.
 struct Candidate<'a> {
     node: NodeId,
     record: &'a Record,
@@ -21,7 +21,7 @@ struct Candidate<'a> {
 }
 
 impl Store {
-    /// Lists what is held, in full when it fits.
+    /// Lists the digests of the local records: all of them if they fit.
     pub(crate) fn page(&mut self, rng: &mut fastrand::Rng, bytes_max: usize) -> Page {
         let count_max = bytes_max / DIGEST_BYTES;
         let page = if self.records.len() <= count_max {
@@ -42,7 +42,7 @@ impl Store {
         Page { digests, first: NodeId(0), last: NodeId(u32::MAX) }
     }
 
-    /// One half a random range, the other the freshest outside of it.
+    /// Fills half a page with a random range of ids, and the rest with recently changed records.
     fn page_of_some(&self, rng: &mut fastrand::Rng, count_max: usize) -> Page {
         let range_count = count_max.div_ceil(2);
         let start = rng.usize(..self.records.len());
@@ -59,7 +59,7 @@ impl Store {
         page
     }
 
-    /// Compares a peer's list with what is held: what it lacks, and where it is ahead.
+    /// Compares a peer's page with the local records; returns deltas to send and wanted digests.
     pub(crate) fn answer(
         &self,
         page: &Page,
@@ -87,7 +87,7 @@ impl Store {
         pack(self.candidates(wanted), rng, bytes_max)
     }
 
-    /// Digests of which a record here is ahead; each record once, whatever the list repeats.
+    /// Returns the local records that are ahead of `digests`; each once, even if a digest repeats.
     fn candidates(&self, digests: &[Digest]) -> Vec<Candidate<'_>> {
         let mut seen = BTreeSet::new();
         let mut candidates = Vec::new();
@@ -97,7 +97,7 @@ impl Store {
             let (generation, version) = (theirs.identity.generation, theirs.version);
             let is_ahead = (record.generation, record.published.version) > (generation, version);
             if is_ahead && seen.insert(node) {
-                // Of a later generation the peer holds nothing, not even that it exists.
+                // A peer that knows only an older generation needs the whole map.
                 let base = if generation == record.generation { version } else { Version(0) };
                 candidates.push(Candidate { node, record, base });
             }
@@ -122,7 +122,7 @@ impl Store {
     }
 }
 
-/// One at random with up to half of the bytes, then the freshest first.
+/// Packs one random candidate into up to half of the bytes, then the most recently changed first.
 fn pack(
     mut candidates: Vec<Candidate<'_>>,
     rng: &mut fastrand::Rng,

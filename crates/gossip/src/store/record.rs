@@ -1,13 +1,12 @@
 //! The local copy of one node's map, and how deltas apply to it.
 //!
-//! What is published is the owner's exact map at one of its versions. A delta that was cut to fit
-//! its message leads to a state the owner never had: a key that the source knows rewritten beyond
-//! the cut still shows an older value. Such a state is staged, and published only when it reaches
-//! the version of every source it was built from. (Plain Scuttlebutt shows it at once, and two
-//! copies at one version may differ for ever when the owner is lost.)
+//! The published state is the owner's exact map at one of its versions. A delta that was truncated
+//! to fit its message gives a state that the owner never had: a key rewritten after the truncation
+//! point still shows an older value. Such a state is staged, and published only when it reaches the
+//! version of every source it was built from. (Plain Scuttlebutt publishes it at once, so two
+//! copies at one version may differ for ever if the owner is lost.)
 //!
-//! What was published stays readable meanwhile, and a staged state that no source continues is
-//! given up.
+//! Meanwhile the published state stays readable. A staged state that makes no progress is dropped.
 //!
 //! Invariants: entries are in order of version, one per key; the published version never falls
 //! within a generation; no key is ever deleted.
@@ -32,7 +31,7 @@ const STAGED_LISTED_MAX: u8 = 20;
 pub(super) struct Record {
     pub(super) generation: Generation,
     pub(super) published: Contents,
-    /// What is not complete yet; boxed because it is rare.
+    /// An incomplete state, built from truncated deltas; boxed because it is rare.
     staged: Option<Box<Staged>>,
     /// The number of the store's change that touched this record last.
     pub(super) changed_at: u64,
@@ -59,7 +58,7 @@ impl Record {
         Self { generation, published, staged: None, changed_at: 0 }
     }
 
-    /// Takes in a delta, and returns the keys that have changed; `None` if it breaks a bound.
+    /// Applies a delta and returns the changed keys; `None` if it is malformed or exceeds a limit.
     pub(super) fn apply(&mut self, delta: &Delta, bounds: &Bounds) -> Option<Vec<Key>> {
         if !is_well_formed(delta, bounds) {
             return None;
@@ -124,7 +123,7 @@ impl Record {
         Some(Delta { identity, base, through, latest: version, entries: taken })
     }
 
-    /// Stands for (node, generation, version) in the hash of all records.
+    /// The record's term in the state hash: a hash of (node, generation, version).
     pub(super) fn fingerprint(&self, node: NodeId) -> u64 {
         let seed = mix(u64::from(node.0) ^ 0x5354_4152_4c49_4e47);
         mix(mix(seed ^ self.generation.0) ^ self.published.version.0)
@@ -137,7 +136,7 @@ impl Contents {
         Some(&self.entries.iter().find(|entry| &*entry.key == key)?.value)
     }
 
-    /// Keys and values, the last written last.
+    /// Keys and values, in write order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Key, &Value)> {
         self.entries.iter().map(|entry| (&entry.key, &entry.value))
     }
