@@ -1,9 +1,9 @@
 //! Slots, shards and which nodes own them: a pure, versioned function of the members.
 //!
 //! A key hashes to a [`Slot`], slots run in [shards](ShardId), and a [`Placement`] names the
-//! owners of each shard in each datacenter. The members are a [`View`], which merges from any
-//! side in any order. While members come and go, a [`Transition`] holds the owners of before and
-//! of after, so that a request can satisfy its level in both; a [`Plan`] shows what would move.
+//! owners of each shard in each datacenter. The members are a [`View`]; views merge in any order.
+//! During joins and leaves, a [`Transition`] holds both the current and the future owners, so that
+//! a request can satisfy its level in both; a [`Plan`] shows what would move.
 //!
 //! Invariants: equal views give equal tables on every machine and in every build (integer
 //! arithmetic only, a version number in the view); owners in a datacenter are distinct nodes, in

@@ -7,16 +7,16 @@
 //! this picks is the only stable matching there is (Fleiner, 2003): it does not depend on the
 //! order in which members arrived, and a small change of members changes it little.
 //!
-//! Pairs are not sorted all together. Each shard ranks its own candidates, only the first of
-//! them at first, and a heap with the next pair of each unfinished shard yields the pairs in the
-//! same order as one sort would. Of 1,000 candidates a shard looks at a few.
+//! Pairs are not sorted globally. Each shard ranks its own candidates lazily, best first, and a
+//! heap with the next pair of each unfinished shard yields the same order as a global sort. With
+//! 1,000 candidates, a shard looks at only a few.
 //!
-//! A shard whose candidates with room are all in the wrong rack is left over: with racks of 2, 2,
-//! 1 and 1 members, three copies and even loads each shard needs both large racks, which the
-//! order of costs does not know. [`exchanging`] finds a place for it: in thousands of random
-//! clusters, always. Should it not, every capacity is raised, by one, three, seven and so on, and
-//! the same is done for what is left. The rack limit is never relaxed: it is the smallest that
-//! can be kept.
+//! A shard is left over if all candidates with room are in the wrong rack. For example, with racks
+//! of 2, 2, 1 and 1 members, three copies and even loads, each shard needs both large racks, which
+//! the order of costs ignores. [`exchanging`] then makes room; it always succeeded in thousands of
+//! random clusters. If it fails, every capacity is raised by one, three, seven and so on, and both
+//! passes repeat for the remaining shards. The rack limit is never relaxed: it is the smallest that
+//! can be met.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, binary_heap::PeekMut};
@@ -34,7 +34,7 @@ mod tests;
 /// A member that may own shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Candidate {
-    /// Which member.
+    /// The member's id.
     pub(crate) id: NodeId,
     /// Its weight, not zero.
     pub(crate) weight: Weight,
@@ -48,7 +48,7 @@ impl Candidate {
     }
 }
 
-/// One candidate as a shard ranks it: by cost, and by index (that is, by id) between equals.
+/// A candidate's rank for a shard: its cost, then its index (that is, its id) to break ties.
 pub(crate) type Ranked = (Cost, usize);
 
 /// Returns the owners of all shards: [`Limits::copies`] for each, in the shard's own ranking.
@@ -97,8 +97,8 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// Takes pairs of the `open` shards, each of which needs a copy, with every capacity raised;
-    /// returns the shards that found too few.
+    /// Greedily assigns owners to the `open` shards, with every capacity increased by `raise`.
+    /// Returns the shards that still need a copy.
     fn fill(&mut self, open: Vec<ShardId>, raise: u32) -> Vec<ShardId> {
         let mut left = Vec::new();
         let mut next = BinaryHeap::with_capacity(open.len());

@@ -30,11 +30,11 @@ pub enum MemberState {
     Joining,
     /// It owns shards.
     Active,
-    /// It owns shards still, and will own none.
+    /// It still owns shards, and is handing them off.
     Leaving,
-    /// It is out for good; its id is never used again.
+    /// It is permanently removed; its id is never used again.
     Removed,
-    /// It is out, and data that only it held is lost: no node waits for it.
+    /// It is removed, and data that only it stored is lost: no node waits for it.
     GivenUp,
 }
 
@@ -53,7 +53,7 @@ impl fmt::Display for MemberState {
 }
 
 impl MemberState {
-    /// Whether such a member owns shards today.
+    /// Whether such a member owns shards in the current placement.
     #[must_use]
     pub const fn owns_now(self) -> bool {
         matches!(self, Self::Active | Self::Leaving)
@@ -78,12 +78,12 @@ impl MemberState {
     }
 }
 
-/// What the cluster knows of one member. Where it listens is not known here.
+/// What the cluster knows of one member, except for its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Which node.
+    /// The node's id.
     pub id: NodeId,
-    /// Which of its incarnations.
+    /// The incarnation that this report is about.
     pub incarnation: Incarnation,
     /// Its lifecycle state.
     pub state: MemberState,

@@ -2,9 +2,9 @@
 //!
 //! A placement is a table, computed once per view and never changed. It depends on the view
 //! (which names the version of the function) and the numbers of copies and shards, on nothing else.
-//! Invariants: in each datacenter a shard has as many distinct owners as were asked for, or all
-//! members if there are fewer; no rack holds more of them than some rack must, so that they stand
-//! in distinct racks when there are as many racks as copies.
+//! Invariants: in each datacenter a shard has the requested number of distinct owners, or all
+//! members if there are fewer; owners are spread over racks as far as possible, so they are in
+//! distinct racks when there are as many racks as copies.
 //!
 //! Left to others: which owners are alive, and which may serve what during a transition.
 
@@ -30,7 +30,7 @@ pub enum PlacementError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placement {
     shards: ShardCount,
-    /// Those that keep copies, ascending by name.
+    /// The datacenters that keep copies, ascending by name.
     datacenters: Vec<Datacenter>,
 }
 
@@ -42,7 +42,7 @@ struct Datacenter {
     copies: usize,
     /// Members that could own shards, ascending by id.
     candidates: Vec<Candidate>,
-    /// The owners of the first shard by preference, those of the second, and so on.
+    /// `copies` owners per shard, in shard order; those of one shard in the order of preference.
     owners: Vec<NodeId>,
 }
 

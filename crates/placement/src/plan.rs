@@ -20,13 +20,13 @@ pub struct Move {
 /// What changes for one member, counted in shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// What it owns before.
+    /// Shards owned in the old placement.
     pub before: u32,
-    /// What it owns after.
+    /// Shards owned in the new placement.
     pub after: u32,
-    /// What it has to fetch.
+    /// Shards that it has to fetch.
     pub gains: u32,
-    /// What it may give up.
+    /// Shards that it may drop.
     pub losses: u32,
 }
 

@@ -1,16 +1,15 @@
 //! The weighted rendezvous score of a node for a shard, in integer arithmetic.
 //!
-//! Thaler and Ravishankar (1998) let each node draw a number per shard by hashing, and the
-//! highest own it. With weights (Schindelhauer and Schomaker, 2005) the number `u` in (0, 1)
-//! becomes the cost `-log2(u) / weight`, and the lowest cost owns: a shard goes to a node with
-//! the probability of its share of the weight, and a change of one weight moves only what that
-//! node gains or loses.
+//! In rendezvous hashing (Thaler and Ravishankar, 1998), each node hashes to a number per shard,
+//! and the highest numbers own the shard. With weights (Schindelhauer and Schomaker, 2005) the
+//! number `u` in (0, 1) becomes the cost `-log2(u) / weight`, and the lowest cost wins. A node then
+//! gets a shard with a probability equal to its share of the weight, and changing one weight moves
+//! only the shards that this node gains or loses.
 //!
-//! Floating point would let two platforms disagree in the last bit, and so on an owner. The
-//! logarithm is a table of 257 values with straight lines between them, computed by repeated
-//! squaring when this is compiled. Straight lines are within 0.1 % of the curve where it matters,
-//! at `u` near 1, and within 0.00001 everywhere; hashes that order two nodes of one weight order
-//! their costs the same.
+//! With floating point, two platforms could disagree in the last bit, and so on an owner. The
+//! logarithm is interpolated linearly in a table of 257 values, computed at compile time by
+//! repeated squaring. The error is within 0.1 % where it matters, at `u` near 1, and within 0.00001
+//! everywhere. It is monotonic: among nodes of equal weight, a higher hash never costs more.
 
 use causality::NodeId;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -39,7 +38,7 @@ impl Default for PlacementVersion {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cost(u64);
 
-/// Keeps placement apart from every other use of the same hash.
+/// Makes placement hashes independent of other uses of the same hash function.
 const SEED: u64 = 0x706c_6163_656d_0001;
 
 impl Cost {
@@ -53,11 +52,11 @@ impl Cost {
     }
 }
 
-/// Bits after the point of a logarithm: 64 has seven bits before it.
+/// The fraction bits of a fixed-point logarithm; its maximum, 64, takes the other seven bits.
 const FRACTION_BITS: u32 = 57;
 /// Bits of the mantissa that choose a table entry.
 const INDEX_BITS: u32 = 8;
-/// Bits of the mantissa that place a value between two entries.
+/// Bits of the mantissa that interpolate between two table entries.
 const BETWEEN_BITS: u32 = 63 - INDEX_BITS;
 
 /// Returns `-log2(hash / 2^64)` with [`FRACTION_BITS`] after the point; zero counts as one.

@@ -1,7 +1,7 @@
 //! Shards: runs of slots of equal length, the unit of placement, replication and repair.
 //!
-//! Shard `i` of `P` holds the slots from `i * 16384 / P` on. How many shards there are is chosen
-//! when a cluster is made and never changes.
+//! Shard `i` of `P` starts at slot `i * 16384 / P`. The number of shards is chosen when a cluster
+//! is created and never changes.
 
 use std::{fmt, ops::RangeInclusive};
 
@@ -35,7 +35,7 @@ pub enum ShardCountError {
 }
 
 impl ShardCount {
-    /// Makes a count.
+    /// Validates a number of shards.
     ///
     /// # Errors
     ///

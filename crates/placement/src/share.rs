@@ -1,10 +1,9 @@
 //! How many shards each member may own: its fair share, and a tenth above it.
 //!
-//! A fair share is proportional to weight as far as the copies of a shard can be apart: a member
-//! holds at most one copy of each shard, and a rack at most [`Limits::per_rack`]. What a heavy
-//! member or a small rack cannot hold is shared among the others (water-filling). Without that,
-//! three racks of 1, 1 and 8 members would leave the eight idle at the limit and the two far above
-//! it.
+//! A fair share is proportional to weight, within two limits: a member holds at most one copy of
+//! each shard, and a rack at most [`Limits::per_rack`]. What a heavy member or a rack cannot hold
+//! is shared among the others (water-filling). Without that, three racks of 1, 1 and 8 members
+//! would leave the eight underused and the two far above their capacity.
 
 use crate::matching::Candidate;
 use crate::{ShardCount, Weight};
@@ -14,7 +13,7 @@ use crate::{ShardCount, Weight};
 pub(crate) struct Limits {
     /// How many members own each shard.
     pub(crate) copies: usize,
-    /// How many of them at most stand in one rack.
+    /// The maximum number of a shard's owners in one rack.
     pub(crate) per_rack: usize,
     /// How many shards each candidate may own.
     pub(crate) capacities: Vec<u32>,
@@ -25,11 +24,11 @@ pub(crate) type Share = u64;
 
 /// Bits after the point of a [`Share`].
 pub(crate) const FRACTION_BITS: u32 = 32;
-/// Bits after the point of a level: of the shards due to each unit of weight.
+/// The fraction bits of a water-filling level, which is in shards per unit of weight.
 const LEVEL_BITS: u32 = 64;
 
 impl Limits {
-    /// Computes the limits for as many copies as there can be of the `wanted`.
+    /// Computes the limits for `wanted` copies, or one per candidate if there are fewer.
     pub(crate) fn new(candidates: &[Candidate], wanted: u8, shards: ShardCount) -> Self {
         let copies = candidates.len().min(usize::from(wanted));
         let racks = racks(candidates);
@@ -55,8 +54,8 @@ fn racks(candidates: &[Candidate]) -> Vec<Rack> {
     racks
 }
 
-/// The smallest number of copies per rack with which all copies find a place: one, when there
-/// are as many racks as copies.
+/// The smallest per-rack limit with which all copies can be placed: one, when there are as many
+/// racks as copies.
 fn per_rack(racks: &[Rack], copies: usize) -> usize {
     let places = |limit| racks.iter().map(|rack| rack.len().min(limit)).sum::<usize>();
     (1..copies).find(|&limit| places(limit) >= copies).unwrap_or(copies)
@@ -86,13 +85,13 @@ pub(crate) fn fair_shares(
     shares
 }
 
-/// What a member of this weight is due at a level; never more than every shard.
+/// The share of a member with this weight at a level, capped at all shards.
 fn share_at(level: u128, weight: Weight, whole: Share) -> Share {
     let due = (level * u128::from(weight.0)) >> (LEVEL_BITS - FRACTION_BITS);
     Share::try_from(due).map_or(whole, |due| due.min(whole))
 }
 
-/// The highest level up to `most` at which a growing `volume` is not above `target`.
+/// The highest level up to `most` at which the increasing `volume` does not exceed `target`.
 fn highest(most: u128, target: Share, volume: impl Fn(u128) -> Share) -> u128 {
     let (mut low, mut high) = (0, most);
     while low < high {
@@ -106,9 +105,9 @@ fn highest(most: u128, target: Share, volume: impl Fn(u128) -> Share) -> u128 {
     low
 }
 
-/// A tenth above the fair share, rounded up: a twentieth would move much more with each change
-/// of members. Yet never above 1.12 shares, so that the fullest member is known to keep to that;
-/// but at least one more than the whole shards of the share, or there would be no slack at all.
+/// A member's capacity: 10 % above its fair share, rounded up (with 5 %, each membership change
+/// would move much more). It is capped at 1.12 shares, which bounds the fullest member, but is at
+/// least the share rounded down plus one, so that there is always some slack.
 fn capacity(share: Share, shards: ShardCount) -> u32 {
     let scale = 100_u128 << FRACTION_BITS;
     let tenth_above = (u128::from(share) * 110).div_ceil(scale);

@@ -37,9 +37,8 @@ impl fmt::Display for Slot {
     }
 }
 
-/// The part of a key that is hashed: what stands between the first `{` and the first `}` after
-/// it, so that related keys can share a slot; the whole key when there is no such part or it is
-/// empty.
+/// The part of a key that is hashed: the bytes between the first `{` and the next `}`, so that
+/// related keys can share a slot; the whole key if there is no such part or it is empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
     let Some(open) = memchr(b'{', key) else { return key };
     let rest = &key[open + 1..];
@@ -49,8 +48,8 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// CRC16 as XMODEM has it: polynomial 0x1021, start 0, nothing reflected, nothing inverted. Four
-/// bytes at a time: each is looked up by how many follow it.
+/// CRC16/XMODEM: polynomial 0x1021, initial value 0, no reflection, no final inversion. It
+/// processes four bytes at a time (slicing-by-4).
 fn crc16(bytes: &[u8]) -> u16 {
     let (fours, rest) = bytes.as_chunks::<4>();
     let at = |behind: usize, byte: u8| CRC16_TABLES[behind][usize::from(byte)];
@@ -64,7 +63,7 @@ fn crc16(bytes: &[u8]) -> u16 {
     })
 }
 
-/// What a byte adds to the sum when so many bytes follow it.
+/// Entry `[n][byte]` is the CRC of `byte` followed by `n` zero bytes.
 static CRC16_TABLES: [[u16; 256]; 4] = crc16_tables();
 
 const fn crc16_tables() -> [[u16; 256]; 4] {

@@ -1,13 +1,13 @@
 //! A transition: the old and new owners while members join and leave.
 //!
-//! A write satisfies its level among the old owners and again among the new, and not "one more":
-//! otherwise a write that only a leaving owner holds is lost with it. With no join or leave in
-//! progress, both tables are the same.
+//! A write must meet its level among the old owners and again among the new. Just requiring one
+//! more acknowledgement would not do: a write that only a leaving owner stores would be lost with
+//! it. With no join or leave in progress, both tables are the same.
 //!
-//! Concurrent joins and leaves should complete together. If of two that join one becomes active
-//! alone, it owns for that while what the other would have taken over: more than it fetched. That
-//! is safe, because a new owner serves a shard only once it holds it; but it moves more than it had
-//! to.
+//! Concurrent joins and leaves should complete together. If one of two joining members becomes
+//! active alone, it temporarily also owns shards meant for the other, which it has not fetched.
+//! That is safe, because a new owner serves a shard only once it has the data, but it moves more
+//! data than necessary.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub struct Transition {
 }
 
 impl Transition {
-    /// Computes what a view leads from and to.
+    /// Computes the placements before and after the view's joins and leaves.
     ///
     /// # Errors
     ///

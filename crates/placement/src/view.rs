@@ -1,4 +1,4 @@
-//! The view: the membership, as a replicated set that merges from any side.
+//! The view: the membership, as a replicated set that can be merged in any order.
 //!
 //! Per member the report that takes precedence is kept, for ever: a removed member stays as the
 //! proof that its id was used. Merging is commutative, associative and idempotent; two nodes with
@@ -69,7 +69,7 @@ pub enum ViewError {
         id: NodeId,
         /// Its state.
         now: MemberState,
-        /// What was asked for.
+        /// The requested state.
         wanted: MemberState,
     },
 }
@@ -83,7 +83,7 @@ pub struct View {
 }
 
 impl View {
-    /// Restores a view from its parts; of two reports of one member the right one is kept.
+    /// Restores a view from its parts; duplicate reports of a member are merged.
     #[must_use]
     pub fn restore(
         members: impl IntoIterator<Item = Member>,
@@ -139,7 +139,7 @@ impl View {
     ///
     /// # Errors
     ///
-    /// There is no such member, or it is further on.
+    /// There is no such member, or it is already in a later state.
     pub fn advance(&mut self, id: NodeId, state: MemberState) -> Result<Change, ViewError> {
         let member = self.members.get(&id).ok_or(ViewError::NotAMember(id))?;
         if state < member.state {
@@ -154,7 +154,7 @@ impl View {
         self.members.get(&id)
     }
 
-    /// Returns all members that ever were, ascending by id.
+    /// Returns all members, including removed ones, ascending by id.
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Member> {
         self.members.values()
     }
@@ -195,7 +195,7 @@ impl View {
             hasher.update(&member.state.to_bytes());
             hasher.update(&member.weight.0.to_le_bytes());
             for label in [&member.datacenter, &member.rack] {
-                // With the length in front no two lists of members are the same bytes.
+                // The length prefix makes the encoding unambiguous.
                 hasher.update(&(label.len() as u64).to_le_bytes());
                 hasher.update(label.as_bytes());
             }

@@ -10,7 +10,7 @@ use super::{Matching, Ranked, ranked};
 use crate::ShardId;
 use crate::score::Cost;
 
-/// What each candidate holds, by cost.
+/// The shards that each candidate owns, ordered by cost.
 type Holdings = Vec<BTreeSet<(Cost, ShardId)>>;
 
 /// One copy that is moved to make room.
@@ -21,7 +21,7 @@ struct Relocation {
 }
 
 impl Matching<'_> {
-    /// Finds places for the `open` shards; returns those that still found too few.
+    /// Assigns owners to the `open` shards. Returns the shards that still need a copy.
     pub(super) fn exchange(&mut self, mut open: Vec<ShardId>, raise: u32) -> Vec<ShardId> {
         if open.is_empty() {
             return open;
