@@ -1,8 +1,8 @@
 //! Small files that must survive one damaged byte: the content twice, each with its checksum.
 //!
-//! Format of each copy: magic (8 bytes), payload length (u64), checksum of what comes before and
-//! after it (u32), payload. Both copies have the same length, so that the second one is found when
-//! the length in the first is damaged. Files are replaced whole, never changed in place.
+//! Format of each copy: magic (8 bytes), payload length (u64), checksum of the other three fields
+//! (u32), payload. Both copies have the same length, so the second is found even if the first one's
+//! length field is damaged. Files are replaced whole, never changed in place.
 
 use std::io;
 

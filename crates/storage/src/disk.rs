@@ -1,7 +1,7 @@
 //! The disk interface: named, mostly append-only files in one directory.
 //!
-//! Two implementations: [`RealDisk`] over a directory, and [`SimDisk`] in memory, which keeps what
-//! was written apart from what is durable and fails in every way that disks fail.
+//! Two implementations: [`RealDisk`] over a directory, and [`SimDisk`] in memory, which tracks
+//! written and durable bytes separately and simulates disk failures.
 //!
 //! Contract: bytes are durable after `sync` of their file, and a file's name (its creation,
 //! renaming or removal) after `sync_names`. Until then a crash may keep any part of what was
@@ -52,10 +52,10 @@ pub trait Disk: std::fmt::Debug {
     /// Allocates space for a file that is not being written, creating it if needed.
     ///
     /// # Errors
-    /// As `append`; the file then has no space.
+    /// As `append`; no space stays allocated to the file.
     fn allocate(&mut self, name: &str, len: u64) -> io::Result<()>;
 
-    /// Fills `into` from an offset on and returns how many bytes there were: fewer only at the end.
+    /// Fills `into` from an offset and returns the bytes read: fewer only at the end of the file.
     ///
     /// # Errors
     /// `NotFound` when there is no such file, or any other IO error.

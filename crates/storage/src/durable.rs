@@ -1,9 +1,9 @@
 //! The durable implementation: the operation log, the memtable and sorted tables, as one store.
 //!
-//! A write goes to the log's buffer and the memtable. A turn ends with `commit_turn`, which writes
-//! the log once. A checkpoint writes the changed rows of memory to a new table, in slices; the
-//! manifest then names the table, the states of the shards and the log position in one step, so
-//! rows and states can never disagree. Reads look in memory, then in the tables, newest first.
+//! A write goes to the log's buffer and the memtable. A turn ends with `commit_turn` or
+//! `write_turn`, which write the log once. A checkpoint writes the memtable's changed rows to a new
+//! table, in slices; the manifest then commits the table, the shards' states and the log position
+//! atomically, so rows and states always agree. Reads try memory, then tables, newest first.
 //!
 //! Not known here: what rows and states mean, when a checkpoint is convenient, and time.
 
@@ -37,7 +37,7 @@ use last_lookup::{Found, LastLookup};
 
 pub use checkpoint::Work;
 
-/// A log position that stands for everything appended before it.
+/// A log position that covers everything appended before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
@@ -52,17 +52,17 @@ impl Ticket {
 /// The store's memory and disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Rows in memory.
+    /// Bytes of the memtable.
     pub rows_bytes: usize,
-    /// Blocks of tables in memory.
+    /// Bytes of the block cache.
     pub cache_bytes: usize,
-    /// Indexes and filters of tables, the log's index and buffer, unfinished tables.
+    /// Bytes of table indexes and filters, the log's index and buffer, and unfinished tables.
     pub other_bytes: usize,
-    /// Rows changed since the last checkpoint began.
+    /// Bytes of the rows changed since the last checkpoint began.
     pub changed_bytes: usize,
-    /// The log's segments.
+    /// Bytes of the log's segments.
     pub log_bytes: u64,
-    /// The tables' files.
+    /// Bytes of the table files.
     pub table_bytes: u64,
     /// How many tables there are.
     pub table_count: usize,
@@ -103,7 +103,7 @@ pub struct DurableStore {
     /// A range tombstone was added since the last checkpoint. Compaction can use it only after the
     /// next one.
     has_new_range_tombstone: bool,
-    /// The newest table when a compaction ran out of space.
+    /// The number of the newest table when a compaction last ran out of space.
     failed_compaction_at: Option<u64>,
     compaction: Option<Compaction>,
     /// The memtable's budget.
@@ -173,8 +173,8 @@ impl DurableStore {
         Ticket(self.log.end().0)
     }
 
-    /// Returns the ticket up to which the flush policy's promise is kept: durable under `Always`,
-    /// handed to the operating system under the others. Replies up to it may go.
+    /// Returns the ticket up to which the flush policy is met: durable under `Always`, handed to
+    /// the operating system under the others. Replies up to this ticket may be sent.
     #[must_use]
     pub fn flushed(&self) -> Ticket {
         match self.options.flush {
@@ -207,7 +207,7 @@ impl DurableStore {
         self.write_identity()?;
         let segment = self.log.segment();
         write(&mut self.log, &mut *self.disk)?;
-        // Nothing else records a segment that has no successor yet.
+        // Record a new segment in the identity: nothing else does until it has a successor.
         self.is_identity_changed |= self.log.segment() != segment;
         self.enforce_budgets()
     }

@@ -4,9 +4,9 @@
 //! one is long enough; all segments but the last are durable as a whole. A segment is removed when
 //! a checkpoint covers it and none of its entries is still needed.
 //!
-//! After a failed write or flush nothing is known about the file: the log refuses everything from
-//! then on and the store must be opened again. Only "no space left" is survived, when the half
-//! written bytes can be cut off; the turn then stays in the buffer.
+//! After a failed write or flush the file's state is unknown: the log refuses all further calls,
+//! and the store must be reopened. The exception is a full disk, if the partly written bytes can be
+//! truncated; the turn then stays in the buffer.
 
 mod flushing;
 mod group_commit;
@@ -37,7 +37,7 @@ pub(crate) use record::Position;
 pub(crate) use recover::{Checkpoint, Forgotten, ShardMarks};
 pub(crate) use replay::Replay;
 
-/// A turn longer than this is written in parts.
+/// Once the buffer has this many bytes, it is written without waiting for the end of the turn.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
 
 /// The most bytes synced inline when a segment is rolled.
@@ -77,7 +77,7 @@ struct Segment {
     name: String,
     /// The length of the valid data; for the active segment, of the written data.
     end: u32,
-    /// Entries that a peer may still ask for.
+    /// The number of entries that a peer may still request.
     entries: u64,
 }
 
@@ -238,17 +238,17 @@ impl Log {
         Position::new(self.active, self.written.offset() + len)
     }
 
-    /// Returns before which position everything has been handed to the operating system.
+    /// Returns the position up to which the log has been handed to the operating system.
     pub(crate) fn written(&self) -> Position {
         self.written
     }
 
-    /// Returns before which position everything is durable.
+    /// Returns the position up to which the log is durable.
     pub(crate) fn synced(&self) -> Position {
         self.synced
     }
 
-    /// Returns the number of the segment that is written to.
+    /// Returns the number of the active segment.
     pub(crate) fn segment(&self) -> u32 {
         self.active
     }
@@ -387,7 +387,7 @@ impl Log {
         self.start_segment(disk, self.active + 1, self.written)
     }
 
-    /// Creates a segment durably and makes it the one that is written to.
+    /// Creates a segment durably and makes it the active one.
     fn start_segment(
         &mut self,
         disk: &mut dyn Disk,
@@ -411,7 +411,7 @@ impl Log {
         if let Err(source) = written {
             let is_full = source.kind() == io::ErrorKind::StorageFull;
             if is_full && self.segments.contains_key(&self.active) && disk.remove(&name).is_ok() {
-                // The present segment grows longer until there is room for another.
+                // The active segment keeps growing until there is room for another.
                 return Ok(());
             }
             self.is_failed = true;

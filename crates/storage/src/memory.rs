@@ -1,4 +1,4 @@
-//! The in-memory implementation: the simulator's store and the reference for the conformance suite.
+//! The in-memory implementation, used in tests and as the reference for the conformance suite.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

@@ -1,9 +1,9 @@
 //! The memtable: rows changed since the last checkpoint, and cached clean rows.
 //!
-//! A checkpoint begins by incrementing the epoch. Rows of the epoch before are frozen: they go to
-//! the next sorted table as they were at that moment, in slices, while the owner goes on changing
-//! rows; a frozen row that is changed before it is written leaves its old value in the pre-images.
-//! Rows older than any running checkpoint are clean: the tables have them, so they may be evicted.
+//! A checkpoint begins by incrementing the epoch, which freezes the rows changed before it. They
+//! are written to a new table in slices, while the owner goes on changing rows. If a frozen row
+//! changes before it is written, its old value is saved as a pre-image. Rows covered by a finished
+//! checkpoint are clean: the tables have them, so they may be evicted.
 
 mod bytes;
 mod column_key;
@@ -46,7 +46,7 @@ pub(crate) enum InTables {
     Possible,
 }
 
-/// Keys the hashes of groups, so that an attacker cannot make them collide.
+/// The secret seed of group hashes, so that an attacker cannot make them collide.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HashSeed(pub(crate) u64);
 
@@ -73,7 +73,7 @@ pub(crate) struct Hashed<'a> {
     pub(crate) hash: u64,
 }
 
-/// What is in memory, by shard.
+/// The rows in memory, by shard.
 #[derive(Debug)]
 struct Shards {
     rows: ByShard<ShardRows>,
@@ -334,7 +334,7 @@ impl Memtable {
         }
     }
 
-    /// Removes a row without a tombstone, and its group with the last one.
+    /// Removes a row without a tombstone, and its group if that was the last row.
     fn take(&mut self, at: Hashed<'_>, slot: u32) {
         let group = self.shards.shard_mut(at.row.shard).group_mut(slot);
         let before = group.bytes();

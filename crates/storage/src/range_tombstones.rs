@@ -54,7 +54,7 @@ impl RangeTombstones {
 }
 
 impl Ranges {
-    /// Adds a range with the greatest minimum age so far; those that it overlaps are cut.
+    /// Adds a range, whose `age` must be the highest so far, and trims the ranges that it overlaps.
     pub(crate) fn insert(&mut self, shard: u16, from: &[u8], to: &[u8], age: u64) {
         if from >= to {
             return;

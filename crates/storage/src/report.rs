@@ -1,9 +1,9 @@
 //! What opening a store found, for the owner to act on.
 //!
-//! Rules for the owner: a store may be an old copy, or have lost its end, without a trace, so the
-//! owner never mints with the actors of an earlier opening; shards affected by damage
-//! that no checkpoint covers must be quarantined and fetched from peers; for damage that a
-//! checkpoint covers only log entries are lost, so the shard cannot serve them to peers any more.
+//! Rules for the owner: a store may be an old copy or have lost its tail undetectably, so never
+//! mint with the actors of an earlier run. If no checkpoint covers some damage, the affected shards
+//! must be quarantined and fetched from peers. If one does, only log entries are lost, which can no
+//! longer be served to peers.
 
 /// What recovery found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Report {
     pub is_identity_lost: bool,
     /// Durable bytes that are now corrupt or missing.
     pub damage: Vec<Damage>,
-    /// One of two copies of a small file was damaged; nothing is lost.
+    /// Files in which one of the two checksummed copies was damaged; nothing is lost.
     pub healed: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ pub struct Cut {
     pub file: String,
     /// The offset of the cut.
     pub at: u64,
-    /// How much was cut off.
+    /// The number of bytes cut off.
     pub bytes: u64,
     /// How many valid records, never acknowledged as durable, followed the tear.
     pub records: u64,

@@ -25,7 +25,7 @@ pub struct Prefetched {
     pub(crate) column_hash: u64,
 }
 
-/// Column and value of a group's first two rows, as far as they exist.
+/// The column and value of a group's first two rows, if they exist.
 pub type FirstRows<'a> = [Option<(&'a [u8], &'a [u8])>; 2];
 
 /// The id of one entry of the operation log within its shard.
@@ -33,7 +33,7 @@ pub type FirstRows<'a> = [Option<(&'a [u8], &'a [u8])>; 2];
 pub struct EntryId {
     /// The actor that minted the operation.
     pub actor: u64,
-    /// Its place in that actor's order; entries of one actor need not arrive in order.
+    /// The operation's counter; entries of one actor need not arrive in order.
     pub counter: u64,
 }
 
@@ -83,19 +83,19 @@ pub enum StoreError {
     /// The directory belongs to another node or cluster. Nothing was changed.
     #[error("the directory is not ours: {what}")]
     Foreign {
-        /// What does not fit.
+        /// The mismatch.
         what: &'static str,
     },
     /// A configured budget is used up. Nothing was written.
     #[error("{what} budget is used up")]
     Full {
-        /// Which budget: memory, disk or log.
+        /// The budget's name, such as `disk`.
         what: &'static str,
     },
 }
 
 impl StoreError {
-    /// The error of a write that changed nothing if the disk was full.
+    /// Converts the error of a write that changes nothing when the disk is full.
     pub(crate) fn of_write(doing: &'static str, source: std::io::Error) -> Self {
         match source.kind() {
             std::io::ErrorKind::StorageFull => Self::Full { what: "disk" },
@@ -139,7 +139,7 @@ pub trait Store: fmt::Debug {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanControl,
     ) -> Result<(), StoreError>;
 
-    /// Visits the rows of one group from a column downwards (inclusive), in falling column order.
+    /// Visits the rows of one group from a column downwards (inclusive), in descending order.
     fn scan_group_back(
         &mut self,
         from: Row<'_>,
@@ -154,11 +154,11 @@ pub trait Store: fmt::Debug {
         visit: &mut dyn FnMut(Row<'_>, &[u8]) -> ScanControl,
     ) -> Result<(), StoreError>;
 
-    /// Checks whether an ordinary write may begin. Repair and removals need not ask: a reserve is
-    /// kept for them and for what is under way.
+    /// Checks whether an ordinary write may begin. Repairs and removals skip this check: space is
+    /// reserved for them and for writes in progress.
     ///
     /// # Errors
-    /// `Full` when the disk is short.
+    /// `Full` when disk space is low.
     fn admit(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
@@ -174,10 +174,10 @@ pub trait Store: fmt::Debug {
         LogPosition::default()
     }
 
-    /// Appends one entry to the log. Appending an entry twice is a mistake of the caller.
+    /// Appends one entry to the log. The caller must not append the same id twice.
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError>;
 
-    /// Reads one entry into `record` (cleared first); false when it was never there or forgotten.
+    /// Reads one entry into `record` (cleared first); false if it is unknown or forgotten.
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError>;
 
     /// Returns the entries that the last checkpoint does not cover, in order and in batches,

@@ -30,14 +30,14 @@ pub(crate) use writer::TableWriter;
 
 const META_MAGIC: [u8; 8] = *b"starTAB\x01";
 
-/// What the manifest keeps of a table.
+/// A table's entry in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableInfo {
     /// Names the file.
     pub(crate) number: u64,
     /// Orders tables: rows of a greater age are newer.
     pub(crate) age: u64,
-    /// How often its rows were merged.
+    /// The compaction level; 0 for a table written by a checkpoint.
     pub(crate) level: u64,
     pub(crate) rows: u64,
     pub(crate) meta_offset: u64,
@@ -53,7 +53,7 @@ pub(crate) struct Table {
     filter: Filter,
 }
 
-/// Reads blocks, through the cache or past it.
+/// Reads blocks, with or without the cache.
 pub(crate) struct Blocks<'a> {
     pub(crate) disk: &'a mut dyn Disk,
     pub(crate) cache: Option<&'a mut Cache>,

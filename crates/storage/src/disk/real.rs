@@ -1,8 +1,8 @@
 //! The real disk: one directory of the operating system's file system.
 //!
 //! Files stay open once used; the store has few of them. Writeback and freeing a file's space are
-//! slow: the store may do that on another thread. The lock is a file lock on `lock`, released by
-//! the kernel when the process ends in whatever way.
+//! slow, so they can run on a background thread. The lock is a file lock on `lock`, which the
+//! kernel releases however the process ends.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};

@@ -63,7 +63,7 @@ impl<D: Disk> Disk for WithReserve<D> {
     fn append(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let end = self.disk.len(name).unwrap_or(0);
         self.retry_if_full(name, |disk| {
-            // A part of the bytes may be there already.
+            // The failed attempt may have written a prefix.
             if disk.len(name).is_ok_and(|len| len > end) {
                 disk.cut(name, end)?;
             }

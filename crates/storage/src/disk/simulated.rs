@@ -1,9 +1,9 @@
-//! The simulated disk: files in memory, with what was written apart from what is durable.
+//! The simulated disk: files in memory, with written and durable bytes tracked separately.
 //!
-//! Every handle made by [`SimDisk::process`] sees the same files. A crash ends all handles made
-//! before it (they fail from then on, the next process needs a new one); it keeps what was synced
-//! and, of the rest, whatever the generator picks: whole writes, none, or single sectors of them,
-//! in any order. Given the same calls and the same seed it does the same things.
+//! Every handle made by [`SimDisk::process`] sees the same files. After a crash all earlier handles
+//! fail, and the next process needs a new one. Synced data survives. Each unsynced write is kept,
+//! lost or torn into sectors at random, independently of the others. The same calls and the same
+//! seed give the same result.
 
 mod sync_task;
 
@@ -85,7 +85,7 @@ enum NameChange {
 }
 
 impl SimDisk {
-    /// Creates an empty directory whose crashes follow a seed.
+    /// Creates an empty directory; `seed` determines what its crashes lose.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let state = State {
@@ -153,13 +153,13 @@ impl SimDisk {
         state.processes_dead = state.process_count;
     }
 
-    /// Counts the reads asked for so far.
+    /// Returns the number of reads so far.
     #[must_use]
     pub fn read_count(&self) -> u64 {
         self.state().read_count
     }
 
-    /// Counts the changes asked for so far: appends, cuts, syncs, renamings and removals.
+    /// Returns the number of changes so far: writes, truncations, syncs, renames and removals.
     #[must_use]
     pub fn change_count(&self) -> u64 {
         self.state().change_count
@@ -186,7 +186,7 @@ impl SimDisk {
         self.state().sync_fault = fault;
     }
 
-    /// Makes every read of one file fail, or none.
+    /// Makes every read of the named file fail; `None` ends that.
     pub fn fail_reads(&self, name: Option<&str>) {
         self.state().failing_reads = name.map(str::to_owned);
     }
@@ -483,7 +483,7 @@ impl State {
         Ok(())
     }
 
-    /// The live file of a name that is known to be there.
+    /// Returns the file with this name, which must exist.
     fn file_mut(&mut self, name: &str) -> &mut File {
         let file = self.names[name];
         &mut self.files[file]

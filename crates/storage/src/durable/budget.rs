@@ -2,7 +2,7 @@
 //!
 //! Lack of memory never refuses a write: changes go to tables in the background, and while that
 //! lags, the owner accepts no input ([`DurableStore::is_write_stalled`]). A store with nothing to
-//! write out never stalls. When the disk is low, ordinary writes are refused, before they begin
+//! write out never stalls. When disk space is low, ordinary writes are refused before they begin
 //! ([`crate::Store::admit`]), so that no operation stops half way.
 
 use super::checkpoint::Checkpointing;
@@ -75,7 +75,7 @@ impl DurableStore {
         let rest = self.options.memory_bytes.saturating_sub(self.other_bytes() + reserve);
         let cache_bytes = if self.tables.is_empty() { 0 } else { rest / 4 };
         self.cache.resize(cache_bytes);
-        // Indexes of very many tables must not leave nothing for rows.
+        // Even with very many table indexes, the memtable keeps a minimum.
         self.rows_bytes_max = (rest - cache_bytes).max(self.options.memory_bytes / ROWS_PART_MIN);
     }
 

@@ -24,8 +24,8 @@ const SLICE_BYTES: usize = 32 << 10;
 /// The smallest slice while writes are stalled or refused, and so cannot pace the work.
 const URGENT_BYTES: usize = 256 << 10;
 
-/// On a low disk, this much log or this many changed rows trigger a checkpoint, which frees the log
-/// and lets compaction drop deleted rows.
+/// When disk space is low, this much log or this many changed rows trigger a checkpoint, which
+/// frees the log and lets compaction drop deleted rows.
 const LOG_BYTES_ON_LOW_DISK: u64 = 4 << 20;
 const ROWS_ON_LOW_DISK: usize = 4096;
 
@@ -76,8 +76,8 @@ impl DurableStore {
                 || log_bytes >= self.options.replay_bytes_max)
     }
 
-    /// Begins a checkpoint of this moment, with the states as they were last set. Does nothing
-    /// while one is running.
+    /// Begins a checkpoint of the current rows and the states last set. Does nothing while one is
+    /// running.
     pub fn begin_checkpoint(&mut self) {
         if self.checkpointing.is_some() {
             return;
@@ -122,8 +122,8 @@ impl DurableStore {
         self.rows_bytes_max / 3
     }
 
-    /// Does about `bytes` of background work: the running checkpoint first, then compaction. In
-    /// each turn [`DurableStore::due_work`] of it is enough.
+    /// Does about `bytes` of background work: the running checkpoint first, then compaction.
+    /// Passing [`DurableStore::due_work`] in each turn is enough to keep up.
     ///
     /// # Errors
     /// `Full`, `Disk` or `Damaged`: the checkpoint or compaction is aborted, nothing is lost.

@@ -1,8 +1,8 @@
 //! Size-tiered compaction: tables adjacent in age are merged into one, in slices.
 //!
-//! Tables of one level are about equally large; four of them make one of the next level. When all
-//! tables together are much larger than the oldest one, or half of them was dropped, everything is
-//! merged, so that dead rows take a bounded part of the disk.
+//! Tables of one level have about the same size; four of them merge into one of the next level.
+//! When all tables together are much larger than the oldest, or half of their bytes are under range
+//! tombstones, all are merged. This bounds the disk space of dead rows.
 
 use std::sync::Arc;
 
@@ -207,7 +207,7 @@ impl DurableStore {
     }
 }
 
-/// Whether the newer tables have so many rows that they may hide or remove most of the oldest one.
+/// Whether the newer tables have enough rows to overwrite or delete most of the oldest one.
 fn may_hide_much(tables: &[Arc<Table>]) -> bool {
     let Some((oldest, newer)) = tables.split_last() else { return false };
     let rows: u64 = newer.iter().map(|table| table.info.rows).sum();

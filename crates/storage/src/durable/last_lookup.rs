@@ -22,7 +22,7 @@ pub(super) enum Found {
     /// A value, which was copied to the store's scratch buffer.
     Value,
     Nothing,
-    /// A value, in the group of this slot.
+    /// A value in the memtable, in the group at this slot.
     Live(u32),
 }
 

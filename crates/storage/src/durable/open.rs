@@ -17,13 +17,13 @@ use crate::table::{self, Cache, Table};
 
 impl DurableStore {
     /// Opens a directory, initializing it if it is empty. The identity file is best kept on another
-    /// disk, but may share the directory. The entries after the checkpoint follow through
+    /// disk, but may share the directory. Get the entries after the checkpoint from
     /// [`Store::replay`](crate::Store::replay).
     ///
     /// # Errors
-    /// `Locked` when another process has it, `Foreign` when it is another cluster's or its parts do
-    /// not belong together, `Disk` when it cannot be read or written. Damage is not an error: it is
-    /// listed in the report.
+    /// `Locked` if another process has the directory; `Foreign` if it is another cluster's, or
+    /// identity and data are of different stores; `Disk` on an IO error. Damage is not an error: it
+    /// is listed in the report.
     pub fn open(
         disk: impl Disk + 'static,
         identity_disk: impl Disk + 'static,

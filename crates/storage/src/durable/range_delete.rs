@@ -6,8 +6,8 @@
 use super::DurableStore;
 use crate::store::{Row, ScanControl, Store, StoreError};
 
-/// Beyond this, ranges are dropped row by row: each read searches them, and the manifest holds them
-/// all.
+/// Once range tombstones take this many bytes, ranges are deleted row by row instead: each read
+/// searches the range tombstones, and the manifest stores them all.
 const RANGES_BYTES_MAX: usize = 64 << 10;
 /// Rows deleted per scan.
 const ROWS_PER_SCAN: usize = 1024;

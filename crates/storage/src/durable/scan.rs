@@ -23,7 +23,7 @@ impl DurableStore {
         visit: VisitColumn<'_>,
     ) -> Result<(), StoreError> {
         let at = self.hashed(from);
-        // The first and the last column of the present run, once it is long.
+        // The first and last column of the current run of tombstones, once it is long.
         let mut run: Option<(Vec<u8>, Vec<u8>)> = None;
         let mut skipped_to: Option<Vec<u8>> = None;
         loop {
@@ -134,7 +134,7 @@ impl DurableStore {
     }
 }
 
-/// Walks one group, taking from memory and tables whichever column comes next; tombstones too.
+/// Visits one group's rows from the memtable and the tables in column order, including tombstones.
 fn walk_group<'a>(
     from: Row<'_>,
     in_memory: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
@@ -178,7 +178,7 @@ fn walk_group<'a>(
     }
 }
 
-/// Visits the rows of tables before a row in memory, and skips the one it hides.
+/// Visits the table rows that sort before a memtable row, and skips the one that it shadows.
 fn walk_before(
     in_memory: Row<'_>,
     merge: &mut Merge,

@@ -13,7 +13,7 @@ const SEEKS_COUNT_MAX: usize = 8;
 /// A seek keeps its blocks in memory, outside of the cache's budget.
 const SEEK_BYTES_MAX: usize = 256 * 1024;
 
-/// The latest first.
+/// Recent seeks, newest first.
 #[derive(Debug, Default)]
 pub(super) struct SeekCache(VecDeque<Seek>);
 

@@ -27,7 +27,7 @@ struct OfGroup {
 }
 
 impl TombstoneRuns {
-    /// Records that no row is live between the column of a row and another one, both included.
+    /// Records that no row is live between `row.column` and `other`, both inclusive.
     pub(super) fn insert(&mut self, hash: u64, row: Row<'_>, other: &[u8]) {
         if self.0.len() == GROUPS_COUNT_MAX && !self.0.contains_key(&hash) {
             let next = self.0.range(hash..).chain(&self.0).next().map(|(next, _)| *next);
@@ -86,7 +86,7 @@ impl OfGroup {
     }
 }
 
-/// The lowest column above another.
+/// The smallest column that sorts after `column`.
 fn successor(column: &[u8]) -> Vec<u8> {
     [column, &[0]].concat()
 }

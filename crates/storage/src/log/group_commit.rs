@@ -1,9 +1,9 @@
 //! Group commit: how long a flush waits for more writers.
 //!
 //! Clients answered at the end of a flush will soon write again. A flush that begins at once misses
-//! them, and each client waits for two flushes instead of one: writers fall apart into groups that
-//! wait for each other. So the next flush waits until as many writers are waiting as last time, but
-//! only for a fraction of a flush's duration, so that a useless wait costs little.
+//! them, so writers split into alternating groups and each waits for two flushes. The next flush
+//! therefore waits until as many writers are waiting as last time, but only for a fraction of a
+//! flush's duration, so that a useless wait costs little.
 
 use std::time::Duration;
 

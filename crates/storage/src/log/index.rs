@@ -27,7 +27,7 @@ struct ActorIndex {
 }
 
 impl ShardIndex {
-    /// Adds an entry. False, and nothing changed, when it is there already.
+    /// Adds an entry. Returns false, and changes nothing, if it already exists.
     pub(crate) fn insert(&mut self, id: EntryId, position: Position) -> bool {
         let place = match self.actors.binary_search_by_key(&id.actor, |(actor, _)| *actor) {
             Ok(place) => place,
@@ -64,7 +64,7 @@ impl ShardIndex {
         }
     }
 
-    /// Visits every entry, in (actor, counter) order within window and stragglers.
+    /// Visits every entry, by actor: first its window, then its stragglers, each by counter.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(EntryId, Position)) {
         for (actor, held) in &self.actors {
             let window = held.window.iter().enumerate();
@@ -87,7 +87,7 @@ impl ShardIndex {
 
 impl ActorIndex {
     fn insert(&mut self, counter: u64, position: Position) -> bool {
-        // Most often it is the next one.
+        // Fast path: the counter directly follows the window.
         let is_next = counter.checked_sub(self.base) == Some(self.window.len() as u64);
         if is_next && !self.window.is_empty() && self.stragglers.is_empty() {
             self.window.push_back(position);

@@ -1,9 +1,9 @@
 //! Preallocation: zeros after the log's end, so that a flush need not update file metadata.
 //!
-//! When a file grows, a flush has its new length to write as well, in another place of the disk.
-//! Where every turn is flushed, a write that needs room therefore appends zeros, which the next
-//! turns overwrite. Zeros are not a valid record and mark where the log ends. They never reach
-//! beyond the length at which a segment ends, so that a segment with a successor has none.
+//! When a file grows, a flush must also write its new length, elsewhere on the disk. So if every
+//! turn is flushed, a write that extends the file also appends zeros, which later turns overwrite.
+//! Zeros are not a valid record and mark the end of the log. They never extend beyond the segment
+//! size, so a segment with a successor has none.
 
 use std::io;
 

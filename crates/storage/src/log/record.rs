@@ -4,9 +4,9 @@
 //! 0   checksum  u32   of bytes 4.. xor the position, so a misplaced record is invalid
 //! 4   marker    u8    0xD7
 //! 5   kind      u8
-//! 6   shard     u16   0 when the record is of no shard
+//! 6   shard     u16   0 when the record belongs to no shard
 //! 8   body len  u32
-//! 12  sequence  u32   counts the records of the shard, so that a loss shows whose it was
+//! 12  sequence  u32   numbers the shard's records, so a gap shows which shard lost some
 //! 16  body
 //! ```
 //!
@@ -17,7 +17,7 @@ use crate::store::EntryId;
 pub(crate) const HEADER_BYTES: usize = 16;
 const ENTRY_BYTES: usize = 16;
 const MARKER: u8 = 0xD7;
-/// No record is longer; a longer length field is damage.
+/// The maximum body size; a larger length field means corruption.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 30;
 
 /// A log position: segment number in the high half, byte offset in the low half.
@@ -47,8 +47,8 @@ impl Position {
 /// The content of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body<'a> {
-    /// First of each segment: the run that writes it, where the segment before it ends, and the
-    /// next sequence number of each shard (encoded by the owner).
+    /// The first record of each segment: the run that writes it, the end of the previous segment,
+    /// and the next sequence number of each shard (encoded by `Log`).
     Start { run: u64, previous_end: Position, sequences: &'a [u8] },
     /// One operation.
     Entry { id: EntryId, record: &'a [u8] },

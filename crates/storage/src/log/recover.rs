@@ -59,7 +59,7 @@ impl ShardMarks {
         }
     }
 
-    /// Leaves out what no segment from `oldest` on can need.
+    /// Returns only the marks that can affect segments from `oldest` on.
     pub(super) fn since(&self, oldest: u32) -> Self {
         let start = Position::new(oldest, 0);
         let forgotten = self.forgotten.iter().filter(|mark| mark.before > start);
@@ -79,7 +79,7 @@ impl ShardMarks {
 pub(crate) struct Opened {
     pub(crate) log: Log,
     pub(crate) replay: Replay,
-    /// Where the log ended when it was found.
+    /// The end of the log before this run added to it.
     pub(crate) end: Position,
     /// The number of the new run.
     pub(crate) run: u64,
@@ -109,7 +109,7 @@ struct Scan<'a> {
     /// A segment start was read: the next sequence number of every shard is known.
     is_counting: bool,
     dropped_segments: BTreeSet<u32>,
-    /// Shards of which records are missing since the last segment start.
+    /// Shards with missing records since the last segment start.
     gaps: BTreeSet<u16>,
     /// Indexes of the reported damage that is not yet attributed to specific shards.
     holes: Vec<usize>,
@@ -125,8 +125,8 @@ struct Scan<'a> {
 }
 
 impl Log {
-    /// Reads the log and starts a new segment, as the run given or, when the log records that one
-    /// already, a later one. `durable` is a position that is known from elsewhere to have been
+    /// Recovers the log and starts a new segment. The new run is `run`, or a later one if the log
+    /// already has that number. `durable` is a position known from outside the log to have been
     /// flushed.
     pub(crate) fn open(
         disk: &mut dyn Disk,

@@ -1,7 +1,7 @@
 //! Reading one segment back: its valid records, and the holes between them.
 //!
 //! A record is valid only at the position it was written for, so after damage the next valid record
-//! is found by trying every byte. What a hole means (a torn tail or real damage) is for the caller.
+//! is found by trying every byte. The caller decides whether a hole is a torn tail or damage.
 
 use std::ops::Range;
 
@@ -23,7 +23,7 @@ pub(crate) fn file_name(segment: u32) -> String {
     format!("log-{segment:08x}")
 }
 
-/// Returns the segment that a file name stands for.
+/// Parses the segment number from a file name.
 pub(crate) fn file_segment(name: &str) -> Option<u32> {
     let digits = name.strip_prefix("log-").filter(|digits| digits.len() == 8)?;
     u32::from_str_radix(digits, 16).ok()

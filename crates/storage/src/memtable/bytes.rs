@@ -1,7 +1,7 @@
 //! Bytes stored inline when short, and on the heap when long.
 //!
-//! Columns and values of large groups are held so: most are short, and reading them saves a cache
-//! miss.
+//! Large groups store their columns and values this way: most are short, and reading them inline
+//! saves a cache miss.
 
 use std::ops::Deref;
 

@@ -25,7 +25,7 @@ pub(crate) struct Few {
     data: Box<[u8]>,
 }
 
-/// Rows in order, from either end. The end is found from the start each time: they are few.
+/// Iterates over rows in either direction. `next_back` scans from the start, as the rows are few.
 #[derive(Clone, Debug)]
 pub(crate) struct FewRows<'a> {
     data: &'a [u8],

@@ -27,8 +27,8 @@ pub(crate) struct Freeze {
     pub(super) pre_images_bytes: usize,
 }
 
-/// How far a shard is written: groups before this one, and of it the columns up to and including
-/// one, or all of them.
+/// The progress within a shard: all groups before `group` are written, and `group` itself up to and
+/// including `column`, or completely if that is `None`.
 #[derive(Clone, Debug)]
 struct Reached {
     group: Vec<u8>,
@@ -82,7 +82,7 @@ impl Freeze {
             self.pre_images.remove(shard).map_or(0, |pre_images| pre_images.bytes());
     }
 
-    /// Returns what a row was when the checkpoint began, if it was changed since the last one.
+    /// Returns a row's value when the checkpoint began; `None` if it is not part of the checkpoint.
     fn value<'a>(
         &'a self,
         (shard, slot): (u16, u32),
@@ -113,14 +113,14 @@ impl Memtable {
         self.changed_count = 0;
     }
 
-    /// The frozen rows are in a durable table: they are clean.
+    /// Marks the frozen rows clean, once they are in a durable table.
     pub(crate) fn freeze_done(&mut self) {
         let freeze = self.freeze.take().expect("a freeze is ended once");
         self.flushed = freeze.epoch;
         self.eviction.fruitless_rounds = 0;
     }
 
-    /// The frozen rows are in no durable table: they count as changed again.
+    /// Counts the frozen rows as changed again, after a failed checkpoint.
     pub(crate) fn freeze_failed(&mut self) {
         if let Some(freeze) = self.freeze.take() {
             // Restart the sort: the next checkpoint must include the groups added meanwhile.
@@ -170,7 +170,7 @@ impl Memtable {
         if u32::from(shard) != freeze.shard {
             (freeze.shard, freeze.within) = (u32::from(shard), None);
         }
-        // Groups that come later are not frozen: their order does not matter here.
+        // Groups added after the sort began are not frozen, so they need not be sorted.
         if freeze.within.is_none() && !self.sort_some(shard, left) {
             return Ok(Slice::More);
         }

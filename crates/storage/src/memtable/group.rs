@@ -1,4 +1,4 @@
-//! The rows of one group in memory: one, a few in one allocation, or many by hash.
+//! The rows of one group in memory: a single row, a few in one allocation, or many in leaves.
 //!
 //! Most groups are plain keys with one row, so that row shares one allocation with its group.
 //! Each row remembers the epoch of its last change; see the parent module.
@@ -95,7 +95,7 @@ impl Group {
         matches!(self.body, Body::Gone(_))
     }
 
-    /// Memory held beside the slot itself.
+    /// The memory used, excluding the slot itself.
     pub(crate) fn bytes(&self) -> usize {
         match &self.body {
             Body::One(one) => allocated(one.capacity()),
@@ -128,7 +128,7 @@ impl Group {
         self.row(column)?.1
     }
 
-    /// The epoch of a row's last change, and its value, when the row is known here.
+    /// Returns the epoch of a row's last change and its value, if the row is in memory.
     pub(crate) fn row(&self, column: &[u8]) -> Option<(Epoch, Option<&[u8]>)> {
         match &self.body {
             Body::One(one) => {
@@ -266,8 +266,7 @@ impl Group {
     }
 }
 
-/// Memory that an allocator takes for `bytes`, estimated: its sizes come in steps of a quarter of a
-/// power of two.
+/// Estimates the memory that an allocator uses for `bytes`: it has four size classes per doubling.
 pub(super) fn allocated(bytes: usize) -> usize {
     let step = (bytes.next_power_of_two() / 8).max(8);
     bytes.next_multiple_of(step)
@@ -305,7 +304,7 @@ impl DoubleEndedIterator for Columns<'_> {
     }
 }
 
-/// Returns whether a range ends before it begins, or holds nothing.
+/// Returns whether a range's bounds are reversed, or equal and both exclusive.
 fn is_empty(range: &(Bound<&[u8]>, Bound<&[u8]>)) -> bool {
     match range {
         (Bound::Excluded(start), Bound::Excluded(end)) => start >= end,

@@ -9,7 +9,7 @@ const EMPTY: u64 = 0;
 /// The maximum load, in eighths. Beyond it the array grows by half.
 const EIGHTHS_MAX: usize = 6;
 
-/// All slots of one shard, by hash.
+/// Maps hashes to slot numbers.
 #[derive(Debug, Default)]
 pub(crate) struct HashIndex {
     entries: Vec<u64>,
@@ -26,7 +26,7 @@ impl HashIndex {
         self.count += 1;
     }
 
-    /// Finds the slot for which `is_it` holds among those of a hash.
+    /// Returns the first slot stored under `hash` for which `is_it` is true.
     pub(crate) fn find(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
         if self.entries.is_empty() {
             return None;

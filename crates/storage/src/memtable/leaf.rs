@@ -1,7 +1,7 @@
 //! Adjacent rows of a large group, in one allocation.
 //!
-//! Beside each row is a byte of its column's hash, so that a lookup compares hardly more than one
-//! column.
+//! A one-byte tag from each column's hash is stored too, so that a lookup rarely compares more than
+//! one column.
 
 use std::hint::black_box;
 
@@ -36,7 +36,7 @@ pub(super) struct LeafRow {
 pub(super) type Value = Bytes<22>;
 
 const _: () = assert!(size_of::<LeafRow>() == 64);
-/// Memory of a row beside its value and a long column, with its part of leaf and hash table.
+/// The memory of a row with its share of leaf and hash table, excluding heap columns and values.
 const ROW_BYTES: usize = 108;
 
 impl Leaf {

@@ -25,7 +25,7 @@ pub(crate) struct Many {
     /// The leaf of each row.
     lookup: PartitionedIndex,
     leaves: Vec<Leaf>,
-    /// Leaves by their lower bound; that of the first is empty.
+    /// Leaves by their lower bound; the first leaf's bound is the empty column.
     order: BTreeMap<ColumnKey, u32>,
     free: Vec<u32>,
     removed_count: usize,
@@ -184,7 +184,7 @@ impl Many {
             self.leaves[leaf as usize].insert(at, hash, stored);
             return;
         }
-        // Sequential inserts leave full leaves.
+        // When appending, start a new leaf, so that sequential inserts fill their leaves.
         let is_last = at == SIZE_MAX && self.end().1 == leaf;
         let kept = if is_last { SIZE_MAX } else { SIZE_MAX / 2 };
         let rest = self.leaves[leaf as usize].split_off(kept);
@@ -210,7 +210,7 @@ impl Many {
         self.removed_count -= usize::from(stored.value.is_none());
         if self.leaf(leaf).rows().is_empty() {
             let (from, _, _) = self.place(&stored.column, false);
-            // The first leaf stays: there is one for every column.
+            // The first leaf stays, so that every column maps to a leaf.
             if !from.as_bytes().is_empty() {
                 let from = from.clone();
                 self.order.remove(&from);

@@ -4,8 +4,8 @@
 //! group length varint | column length * 2 + (removed) varint | group | column | value
 //! ```
 //!
-//! So a group takes half a cache line besides this, and a lookup finds the bytes and their length
-//! in the same line.
+//! Besides this allocation, a group takes half a cache line. A lookup finds the bytes and their
+//! lengths in the same cache line.
 
 use codec::{put_varint, varint_len};
 

@@ -1,5 +1,5 @@
-//! The values that a shard's rows had when a checkpoint began, if they changed before it reached
-//! them.
+//! Pre-images: the values that a shard's rows had when a checkpoint began, saved if a row changes
+//! before the checkpoint has written it.
 //!
 //! They are stored contiguously, in arrival order, and are found by hash: saving one costs little
 //! more than the copy. All are freed at once, with their shard.
@@ -16,7 +16,7 @@ const STEP: usize = 16;
 const STEPS_PER_CHUNK: usize = 1 << 12;
 /// A longer row has a chunk of its own.
 const CHUNK_SIZE: usize = STEP * STEPS_PER_CHUNK;
-/// The first chunk: most shards keep little.
+/// The size of the first chunk; most shards have few pre-images.
 const CHUNK_SIZE_MIN: usize = 1 << 10;
 /// The value length that marks a tombstone.
 const REMOVED: u32 = u32::MAX;
@@ -33,7 +33,7 @@ pub(super) struct PreImages {
     chunk_bytes: usize,
 }
 
-/// The slot of a group, which stays where it is while the group has changed rows, and a column.
+/// A group's slot and a column. The slot is stable while the group has changed rows.
 type Place<'a> = (u32, &'a [u8]);
 
 impl PreImages {
@@ -46,7 +46,7 @@ impl PreImages {
         self.chunk_bytes + self.lookup.len() * ENTRY_SIZE
     }
 
-    /// Keeps a row that is not here yet.
+    /// Saves the pre-image of a row that has none yet.
     pub(super) fn add(&mut self, seed: HashSeed, place: Place<'_>, value: Option<&[u8]>) {
         let (slot, column) = place;
         let size = HEAD_SIZE + column.len() + value.map_or(0, <[u8]>::len);

@@ -9,7 +9,7 @@ use super::hash_index::HashIndex;
 use super::prefetch::touch_groups;
 use super::sorting::Sorting;
 
-/// Removed groups are swept once they take this fraction of the slots.
+/// Removed groups are swept once they take about this fraction of the slots.
 const GONE_PART_MAX: usize = 4;
 /// How many groups a scan prefetches at a time.
 const TOUCHED_AT_ONCE: usize = 16;
@@ -67,7 +67,7 @@ impl ShardRows {
             None => {
                 let slot = u32::try_from(self.slots.len()).expect("memory holds fewer groups");
                 if self.slots.len() == self.slots.capacity() {
-                    // A quarter at a time: doubling would keep half of the memory empty.
+                    // Grow by a quarter: doubling would leave up to half of the memory unused.
                     self.slots.reserve_exact(self.slots.len() / 4 + 16);
                 }
                 self.slots.push(group);

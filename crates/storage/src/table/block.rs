@@ -1,7 +1,7 @@
 //! A table block: consecutive rows of one shard.
 //!
 //! ```text
-//! frame   checksum u32 (of all that follows, xor the place) | form u8 | shard u16 | raw length u32
+//! frame   checksum u32 (of all that follows, xor a salt) | form u8 | shard u16 | raw length u32
 //! raw     rows | row offsets, u32 each | row count u32
 //! row     back varint | [group length varint | group] | column length varint
 //!         | value length + 1 varint, 0 for a removed row | column | value
@@ -19,7 +19,7 @@ const FRAME_BYTES: usize = 11;
 /// No compression.
 const FORM_PLAIN: u8 = 0;
 
-/// A row of a table: its value, or the fact that it was removed.
+/// A row of a table with its value; `None` is a tombstone.
 pub(crate) type Stored<'a> = (Row<'a>, Option<&'a [u8]>);
 
 /// Offset and length of each part of a row within its block.
@@ -107,7 +107,7 @@ pub(crate) struct Block {
 }
 
 impl Block {
-    /// Checks and unpacks the stored form.
+    /// Verifies the checksum and parses a stored block.
     pub(crate) fn parse(stored: &[u8], salt: u32) -> Option<Self> {
         let (frame, body) = stored.split_at_checked(FRAME_BYTES)?;
         let sum = u32::from_le_bytes(*frame.first_chunk()?);

@@ -120,7 +120,7 @@ impl Merge {
             if cursor.table.info.age >= age {
                 return Ok(());
             }
-            // Rows of other tables that this one hid are older still.
+            // Any rows that this one shadowed in older tables are dropped too.
             let behind = Row { shard: row.shard, group: end, column: &[] };
             *cursor = Cursor::seek(
                 blocks,

@@ -26,7 +26,7 @@ pub(super) struct Footer {
     next_piece: NextPiece,
 }
 
-/// Where the next piece begins: with which block of the index or the filter.
+/// The block of the index or the filter at which the next piece begins.
 #[derive(Clone, Copy, Debug)]
 enum NextPiece {
     Index(usize),

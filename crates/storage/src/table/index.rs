@@ -55,8 +55,8 @@ impl Index {
         self.blocks.iter().map(|block| (*block, self.key(block).0))
     }
 
-    /// Returns the number of the only block that may hold a row; the first one when the row comes
-    /// before all.
+    /// Returns the number of the only block that may contain a row; 0 if the row sorts before all
+    /// blocks.
     pub(crate) fn place(&self, row: Row<'_>) -> usize {
         let count = self.blocks.partition_point(|block| self.compare(block, row).is_le());
         count.saturating_sub(1)

@@ -38,7 +38,7 @@ pub(crate) struct TableWriter {
 }
 
 impl TableWriter {
-    /// Starts a table of a number, age and level for about this many rows.
+    /// Starts a table, with a filter sized for about `row_count` rows.
     pub(crate) fn new(seed: HashSeed, number: u64, age: u64, level: u64, row_count: usize) -> Self {
         Self {
             seed,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Fate, File, SimDisk, State, SyncFault};
 use crate::disk::SyncTask;
 
-/// Returns the task for a file as it is now.
+/// Returns a task that syncs the file that now has this name.
 pub(super) fn make(disk: &SimDisk, name: &str) -> io::Result<SyncTask> {
     let state = disk.state();
     state.alive(disk.process)?;
