@@ -17,13 +17,13 @@ pub(crate) use script::{outcome_of, scripted};
 /// The target of an action: a key, or a part of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
-    /// A string that is counted up and down.
+    /// A string used as a counter.
     Counter(u8),
-    /// A field of a map that is counted up and down.
+    /// A map field used as a counter.
     FieldCounter(u8),
-    /// A string that is written again and again.
+    /// A string that is repeatedly overwritten.
     Register(u8),
-    /// A field of a map that is written again and again.
+    /// A map field that is repeatedly overwritten.
     FieldRegister(u8),
     /// The members of a set.
     Set(u8),
@@ -33,9 +33,9 @@ pub(crate) enum Place {
     Key(Kind, u64),
     /// The members of a sorted set.
     Zset(u8),
-    /// A member of a sorted set whose score is counted up and down.
+    /// A member of a sorted set whose score is used as a counter.
     ScoreCounter(u8),
-    /// A member of a sorted set whose score is written again and again.
+    /// A member of a sorted set whose score is repeatedly overwritten.
     Score(u8),
     /// The elements of a list.
     List(u8),
@@ -57,7 +57,7 @@ pub(crate) enum Kind {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Adds to a sum.
+    /// Adds to a counter.
     Add { place: Place, by: i64 },
     /// Inserts a unique item.
     Put { place: Place, item: u64, until: Option<Millis> },
@@ -65,11 +65,11 @@ pub(crate) enum Action {
     Extend { place: Place, item: u64, until: Millis },
     /// Removes an item that a client has inserted, or tried to.
     Remove { place: Place, item: u64 },
-    /// Empties a place.
+    /// Deletes a whole collection.
     Clear { place: Place },
     /// Writes a number higher than any before.
     Write { place: Place, number: u64 },
-    /// Reads what is shown.
+    /// Reads the current value.
     Read { place: Place },
     /// Reads every concurrent version.
     ReadSiblings { place: Place },
@@ -80,7 +80,7 @@ pub(crate) enum Action {
 pub(crate) enum Seen {
     Sum(i64),
     Items(BTreeSet<u64>),
-    /// Numbers; none when there is nothing.
+    /// A register's values; empty if it has none.
     Numbers(BTreeSet<u64>),
 }
 
@@ -96,7 +96,7 @@ pub struct Mix {
     places: u8,
 }
 
-/// The kinds of places; each makes the place with a number. That of a key is drawn later.
+/// A constructor for each kind of place, given its number. A `Key`'s type and item are drawn later.
 const KINDS: [fn(u8) -> Place; 12] = [
     Place::Counter,
     Place::FieldCounter,

@@ -1,6 +1,6 @@
-//! Applications written for one Redis: clients that send its commands through the production
-//! surface. They use ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a
-//! stream, each job at a node drawn at random. What they rely on is in [`promises`].
+//! Applications written for a single Redis server, run through the production Redis layer. They use
+//! ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a stream, each job at
+//! a random node. The invariants that they rely on are in [`promises`].
 
 mod jobs;
 mod promises;
@@ -18,7 +18,7 @@ use crate::world::World;
 use jobs::Job;
 use promises::Promises;
 
-/// The requests and sessions of applications have this bit.
+/// Set in the request and client ids of applications.
 pub(crate) const APPLICATION_BIT: u64 = 1 << 60;
 
 const CHECKER: &str = "application invariants";
@@ -45,7 +45,7 @@ struct Connection {
     commands: Vec<String>,
     replies: Vec<Reply>,
     output: Vec<u8>,
-    /// The present command waits for calls, or is blocked.
+    /// The current command, while it waits for the outcomes of its calls.
     pending: Option<Pending>,
     outcomes: BTreeMap<RequestId, Option<Outcome>>,
     blocked: Option<Blocked>,
@@ -81,7 +81,7 @@ impl World<'_> {
         }
     }
 
-    /// Takes the outcome of a call of an application.
+    /// Handles the outcome of an application's call.
     pub(crate) fn answer_application(&mut self, request: RequestId, outcome: Outcome) {
         let mut connections = self.applications.connections.iter_mut();
         let found = connections.find(|(_, connection)| connection.outcomes.contains_key(&request));
@@ -96,7 +96,7 @@ impl World<'_> {
         }
     }
 
-    /// Lets readers read what is left, and checks that nothing is missing then.
+    /// Lets readers catch up at the end of a run, and checks that they missed nothing.
     pub(crate) fn end_applications(&mut self) {
         self.applications.connections.clear();
         self.applications.promises.is_over = true;
@@ -139,7 +139,7 @@ impl World<'_> {
         self.resume(client, None);
     }
 
-    /// Follows a step of a client's command, or begins its next one, until it has to wait.
+    /// Runs a client's job, from `step` if given, until it has to wait or has finished.
     fn resume(&mut self, client: u32, mut step: Option<Step>) {
         while let Some(one) = self.applications.connections.get_mut(&client) {
             let (at, mut writer) = (one.at, Writer::new(&mut one.output, Protocol::Resp2));

@@ -54,7 +54,7 @@ pub(crate) enum Observed<'a> {
     Arrived { from: usize, at: usize, message: &'a Message },
     /// A client got its answer.
     Answered { record: RecordId },
-    /// All owners have what is promised on their disks.
+    /// All owners have every acknowledged write on disk.
     Settled,
     /// A node's disk may have lost acknowledged writes.
     DataLost { at: usize },
@@ -70,7 +70,7 @@ struct FinalRead {
     answered: Millis,
 }
 
-/// The state of the checkers that have any.
+/// The state of the stateful checkers.
 #[derive(Default)]
 pub(crate) struct Checkers {
     turn_count: usize,
@@ -102,7 +102,7 @@ impl Checkers {
         Ok(())
     }
 
-    /// Checks that look at all nodes run only every so many turns, more rarely in a large cluster.
+    /// Checks across all nodes run only periodically, and less often in a large cluster.
     fn turned(&mut self, world: &World<'_>, at: usize) -> CheckResult {
         self.turn_count += 1;
         let is_due = |every: usize| self.turn_count.is_multiple_of(every);

@@ -10,7 +10,7 @@ use crate::check::{self, Observed};
 use crate::history::RecordId;
 use crate::world::World;
 
-/// Requests of the checkers have the bit 62 set; those of clients do not.
+/// Set in the request ids of checkers, and never in those of clients.
 const CHECK_BIT: u64 = 1 << 62;
 
 /// A command that is not answered yet.
@@ -23,7 +23,7 @@ pub(crate) struct Open {
 }
 
 impl World<'_> {
-    /// A client asks a random node that serves, unless it still waits for an answer.
+    /// Sends a client's next command to a random serving node, unless its last is still pending.
     pub(crate) fn ask(&mut self, client: u32, rng: &mut Rng) {
         let count = self.machines.len();
         let first = rng.usize(0..count);
@@ -47,9 +47,9 @@ impl World<'_> {
         let ahead_ms = self.machines[at].time_ahead_ms(self.now);
         let call = actions::command(&action.later(ahead_ms), levels, staleness);
         let direct = Call { session, ..call };
-        // A script that may touch everything needs one primary for all.
+        // A script spans all shards only without faults and with a single primary.
         let is_alone = self.setup.fault_every_ms.is_some() || !self.setup.has_one_primary();
-        // And it reads what its datacenter has.
+        // Scripts read within their datacenter, so they are used only at local levels.
         let is_near = levels == (Level::LocalOne, Level::LocalQuorum);
         let script = (self.setup.scripts && is_near && number.is_multiple_of(3))
             .then(|| actions::scripted(&direct, is_alone, self.setup.shards))

@@ -42,7 +42,7 @@ impl Clock {
             }
             moment = moment.plus(missing);
         }
-        // A fast clock was there sooner.
+        // A fast clock reaches `shown` earlier, so step back.
         while moment > now && self.monotonic(moment.minus(1)) >= shown {
             moment = moment.minus(1);
         }

@@ -14,7 +14,7 @@ use crate::world::World;
 const PLACE: Place = Place::Register(0);
 const WRITE: Action = Action::Write { place: PLACE, number: 7 };
 
-/// The first datacenter has a node more than there are copies; it owns nothing and is asked.
+/// The first datacenter has one more node than copies; it owns nothing and gets the calls.
 fn setup() -> Setup {
     Setup {
         datacenters: vec![4, 3],

@@ -30,7 +30,7 @@ pub(crate) fn event(event: &Event) -> Option<String> {
     }
 }
 
-/// What a turn sends and answers.
+/// Describes the messages and replies of a turn.
 pub(crate) fn outbox(out: &Outbox) -> String {
     let mut text = String::new();
     for (to, message) in &out.sends {
@@ -89,7 +89,7 @@ fn groups(response: &OpsResponse) -> String {
     }
 }
 
-/// A clock, as people write it: `n1.1:1-8 n2.1:3,5-7`.
+/// Formats a clock, such as `n1.1:1-8 n2.1:3,5-7`.
 pub(crate) fn clock(clock: &Clock) -> String {
     let actor = |(actor, counters): (Actor, &Counters)| {
         let run = |first: u64, last: u64| match first == last {

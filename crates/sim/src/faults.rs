@@ -18,10 +18,10 @@ pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "full", "flush",
 ];
 
-/// How far a clock jumps at most.
+/// The maximum size of a clock jump.
 pub(crate) const JUMP_MS_MAX: u64 = 5_000;
 
-/// How far a wrong date is off at most.
+/// The maximum error of a wrong date.
 const DATE_OFF_MS_MAX: i64 = 24 * 3_600_000;
 
 /// A temporary fault. Its debug text is its line in the trace.
@@ -31,13 +31,13 @@ pub(crate) enum Fault {
     Cut { ways: Vec<(usize, usize)>, span_ms: u64 },
     /// Everything sent over some directed links takes longer.
     Slow { ways: Vec<(usize, usize)>, by_ms: i64, span_ms: u64 },
-    /// What one node sends to another is held, and arrives all at once in the end.
+    /// Messages from one node to another are held back, and arrive together when the fault ends.
     Clog { from: usize, to: usize, span_ms: u64 },
     /// Processes are killed, or their machines lose power.
     Crash { nodes: Vec<usize>, kind: Crash, span_ms: u64 },
-    /// A torn write: a process dies in the middle of a coming change of its disk.
+    /// A torn write: a process dies in the middle of a disk operation, `changes` from now.
     Tear { node: usize, changes: u64 },
-    /// A process does nothing for a while, and what arrives waits for it.
+    /// A process is paused; its events are queued meanwhile.
     Pause { node: usize, span_ms: u64 },
     /// A second process is started on a directory that is in use.
     Double { node: usize },
@@ -47,9 +47,9 @@ pub(crate) enum Fault {
     Date { nodes: Vec<usize>, by_ms: i64, span_ms: u64 },
     /// A machine comes back with an empty disk.
     Wipe { node: usize, span_ms: u64, is_under_way: Cell<bool> },
-    /// A backup is taken, and restored in the end.
+    /// A backup is taken when the fault starts, and restored when it ends.
     Restore { node: usize, span_ms: u64, backup: RefCell<Option<Backup>> },
-    /// A byte of a stopped machine's disk changes.
+    /// Bit rot: one bit flips on a stopped machine's disk.
     Rot { node: usize, seed: u64, span_ms: u64 },
     /// A disk is full after `room` more bytes.
     Full { node: usize, room: u64, span_ms: u64 },

@@ -20,7 +20,7 @@ pub(crate) struct RecordId(pub(crate) usize);
 /// One command and its result.
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
-    /// The node that was asked.
+    /// The node that received the call.
     pub(crate) node: usize,
     pub(crate) session: Option<SessionId>,
     pub(crate) action: Action,
@@ -30,15 +30,15 @@ pub(crate) struct Record {
     pub(crate) asked: Millis,
     /// Fallback nodes took part: a write is durable, but reads need not see it.
     pub(crate) is_sloppy: bool,
-    /// When and what was answered.
+    /// The time and outcome of the reply.
     pub(crate) answer: Option<(Millis, Outcome)>,
     /// What a read has returned; `None` if it failed, or if its reply is malformed.
     pub(crate) seen: Option<Seen>,
     /// The minimum number of owners that have it; 0 unless it was acknowledged.
     copies: u32,
-    /// Nodes that have lost theirs since.
+    /// Nodes that may have lost their copy since.
     lost_by: Vec<usize>,
-    /// Each time that every owner was known to have it, and on how many it surely was before.
+    /// Each time at which all owners were known to have it, with its guaranteed copies until then.
     settled: Vec<(Millis, u32)>,
 }
 
@@ -48,45 +48,45 @@ pub(crate) struct History {
     records: Vec<Record>,
     by_place: BTreeMap<Place, Vec<RecordId>>,
     keys: Vec<Place>,
-    /// Items that a client tried to take out of a place.
+    /// Items that a client tried to remove.
     removed: BTreeSet<(Place, u64)>,
     clears: BTreeMap<Place, Vec<RecordId>>,
     /// Items whose expiry a client tried to change, with those attempts.
     extensions: BTreeMap<u64, Vec<RecordId>>,
     now: Millis,
-    /// Records before this one are on every owner, as far as they are on any.
+    /// Records before this index are on every owner, unless they are on none.
     settled: usize,
 }
 
 impl Record {
-    /// On how many owners it surely is.
+    /// The number of owners that certainly have this write.
     pub(crate) fn copies(&self) -> u32 {
         self.copies.saturating_sub(u32::try_from(self.lost_by.len()).unwrap_or(u32::MAX))
     }
 
-    /// How many owners certainly had it at the time of a request.
+    /// The number of owners that certainly had this write at time `asked`.
     pub(crate) fn copies_at(&self, asked: Millis) -> u32 {
         let next = self.settled.iter().find(|(since, _)| asked < *since);
         next.map_or(u32::MAX, |(_, before)| *before).min(self.copies())
     }
 
-    /// How many of some nodes have lost theirs, if they had one.
+    /// How many of `nodes` may have lost their copy.
     pub(crate) fn lost_in(&self, nodes: Range<usize>) -> u32 {
         let lost = self.lost_by.iter().filter(|node| nodes.contains(node));
         u32::try_from(lost.count()).unwrap_or(u32::MAX)
     }
 
-    /// Returns whether it must not be lost.
+    /// Returns whether this write was acknowledged and must survive.
     pub(crate) fn is_promised(&self) -> bool {
         self.copies() > 0
     }
 
-    /// Returns whether it was surely over before another was begun.
+    /// Returns whether this call succeeded before `other` was sent.
     pub(crate) fn is_before(&self, other: &Self) -> bool {
         self.succeeded_at().is_some_and(|at| at < other.asked)
     }
 
-    /// Returns whether owners, not fallback nodes, held it at the time of a request.
+    /// Returns whether owners, not fallback nodes, had this write at time `asked`.
     pub(crate) fn is_at_owners(&self, asked: Millis) -> bool {
         let is_by_now = self.settled.first().is_some_and(|(since, _)| *since <= asked);
         is_by_now || !self.is_sloppy && self.levels.1 != Level::Any
@@ -100,7 +100,7 @@ impl Record {
         self.is_sloppy && self.settled.is_empty() && is_over
     }
 
-    /// When it was answered, if with success.
+    /// The time of the reply, if the call succeeded.
     pub(crate) fn succeeded_at(&self) -> Option<Millis> {
         match &self.answer {
             Some((at, outcome)) if !matches!(outcome, Outcome::Failed(_)) => Some(*at),
@@ -199,7 +199,7 @@ impl History {
         self.settled = 0;
     }
 
-    /// All owners are equal and have the first records on their disks.
+    /// Records that all owners are equal and have the first `count` records on disk.
     pub(crate) fn settle(&mut self, count: usize, setup: &Setup) {
         let first = self.settled.min(count);
         for record in &mut self.records[first..count] {
@@ -228,7 +228,7 @@ impl History {
         self.by_place.keys().copied()
     }
 
-    /// What was done with a place, in the order of asking.
+    /// The calls on a place, in the order they were sent.
     pub(crate) fn of(&self, place: Place) -> impl Iterator<Item = &Record> + '_ {
         self.by_place.get(&place).into_iter().flatten().map(|id| self.record(*id))
     }
@@ -269,12 +269,12 @@ impl History {
         (least, most)
     }
 
-    /// Every attempt to empty a place.
+    /// The `Clear` calls on a place, whether or not they succeeded.
     pub(crate) fn clears_of(&self, place: Place) -> impl Iterator<Item = &Record> + '_ {
         self.clears.get(&place).into_iter().flatten().map(|id| self.record(*id))
     }
 
-    /// Every attempt to change an item's expiry.
+    /// The `Extend` calls on an item, whether or not they succeeded.
     pub(crate) fn extensions(&self, item: u64) -> impl Iterator<Item = &Record> + '_ {
         self.extensions.get(&item).into_iter().flatten().map(|id| self.record(*id))
     }
@@ -302,7 +302,7 @@ impl History {
         (earliest, latest.filter(|_| is_sure))
     }
 
-    /// Some item that was put into a place.
+    /// A random item that a client tried to insert into a place.
     pub(crate) fn item_in(&self, place: Place, rng: &mut Rng) -> Option<u64> {
         rng.choice(self.puts(place).map(|(_, item)| item).collect::<Vec<_>>())
     }

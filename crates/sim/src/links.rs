@@ -24,7 +24,7 @@ impl World<'_> {
         self.after(CONNECT_MS, Due::Connect(from, to));
     }
 
-    /// Lets the ends of a link find out that it is broken.
+    /// Schedules `notice` for a link, after the configured delay.
     pub(crate) fn notice_later(&mut self, left: usize, right: usize) {
         match self.setup.notice_ms {
             0 => self.notice(left, right),
@@ -32,7 +32,7 @@ impl World<'_> {
         }
     }
 
-    /// The ends of a link find out that it is broken, if it still is.
+    /// Notifies both ends that a link is down, or reconnects it if the fault is over.
     pub(crate) fn notice(&mut self, left: usize, right: usize) {
         if self.can_connect(left, right) {
             self.connect(left, right);

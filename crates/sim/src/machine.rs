@@ -1,5 +1,5 @@
-//! The machines of a run: each a disk and a clock that outlive their processes, and, while it is
-//! up, a production node over the durable store on that disk.
+//! Simulated machines. Each has a disk and a clock that outlive its processes and, while it is up,
+//! a production node over the durable store on that disk.
 
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use node::{
@@ -23,9 +23,9 @@ const WORK_SIZE: usize = 4 << 10;
 /// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
 struct DiskFaults {
-    /// How many faults keep it from writing.
+    /// The number of active faults that make writes fail.
     refuses: u32,
-    /// Some of its bytes were changed.
+    /// The disk has bit rot.
     is_rotten: bool,
     /// A process has failed on the corruption, and the next one would too.
     is_ruined: bool,
@@ -36,8 +36,7 @@ struct DiskFaults {
 pub(crate) enum StartError {
     /// The disk rejects writes.
     Refused,
-    /// Its data is damaged beyond what a checkpoint covers, as it may be on such a disk: the
-    /// operator has to give it an empty one.
+    /// Bit rot has damaged data that no checkpoint covers; the operator must replace the disk.
     Damaged,
     /// No injected fault explains the failure.
     Broken(String),
@@ -50,21 +49,21 @@ pub(crate) struct Machine {
     pub(crate) clock: Clock,
     /// The cluster time saved by the last process; invalid after a reboot.
     saved_time: Option<SavedTime>,
-    /// It is lost for good.
+    /// The machine is permanently lost.
     pub(crate) is_lost: bool,
-    /// How many faults keep it down.
+    /// The number of active faults that keep the machine down.
     pub(crate) held: u32,
-    /// How many faults pause it; events queue up meanwhile.
+    /// The number of active faults that pause the process; events queue up meanwhile.
     pub(crate) paused: u32,
     pub(crate) waiting: Vec<Event>,
-    /// Its entry among the wake-ups of the world.
+    /// The time of this machine's entry in `World::wakes`.
     pub(crate) scheduled_wake: Option<Millis>,
     disk_faults: DiskFaults,
     surface: Surface,
     disk: SimDisk,
     /// Holds the store's identity file.
     identity: SimDisk,
-    /// The incarnation that the directory names; 0 when it is empty.
+    /// The incarnation stored in the data directory; 0 when the directory is empty.
     incarnation: u32,
     /// The roster that this node received when it was admitted; `None` for a founder.
     roster: Option<Roster>,
@@ -77,7 +76,7 @@ pub(crate) struct Backup {
     data: SimDisk,
     identity: SimDisk,
     incarnation: u32,
-    /// With the boot time that it is relative to.
+    /// The saved cluster time, with the boot time that it is relative to.
     saved_time: Option<(Millis, SavedTime)>,
     is_rotten: bool,
 }
@@ -202,12 +201,12 @@ impl Machine {
         self.saved_time = None;
     }
 
-    /// Lets the process die in the middle of a coming write.
+    /// Makes the process die in the middle of a disk operation, `changes` from now.
     pub(crate) fn die_soon(&self, changes: u64) {
         self.disk.die_at(self.disk.change_count() + changes);
     }
 
-    /// The directory is lost.
+    /// Replaces the disks with empty ones.
     pub(crate) fn wipe(&mut self) {
         self.incarnation = 0;
         self.seed = self.seed.wrapping_add(1);
@@ -255,7 +254,7 @@ impl Machine {
         DurableStore::open(self.disk.process(), self.identity.process(), options).is_ok()
     }
 
-    /// Changes a byte of the data, as a decaying medium does.
+    /// Flips one random bit of a data file (bit rot).
     pub(crate) fn rot(&mut self, rng: &mut fastrand::Rng) {
         let mut disk = self.disk.process();
         let names = disk.list().unwrap_or_default();
@@ -273,7 +272,7 @@ impl Machine {
         self.disk.set_capacity(self.disk.used() + room);
     }
 
-    /// The disk stops flushing, with an error.
+    /// Makes every flush of the disk fail.
     pub(crate) fn stop_flushing(&mut self) {
         self.disk_faults.refuses += 1;
         self.disk.set_sync_fault(SyncFault::Failing);

@@ -18,11 +18,11 @@ pub enum Path {
     Write,
     /// Passed on by an owner of the same datacenter, to which the coordinator had sent it.
     Relay,
-    /// Kept for the owner while it was away, and handed to it then.
+    /// Stored as a hint while the owner was unreachable, and delivered later.
     Hint,
-    /// Asked for by a read that compared clocks.
+    /// Fetched for a read that compared clocks.
     Read,
-    /// Asked for by the regular exchange of clocks.
+    /// Fetched by the periodic anti-entropy exchange.
     Exchange,
     /// Part of a snapshot sync.
     SnapshotSync,
@@ -47,25 +47,25 @@ impl Path {
     }
 }
 
-/// What was sent of one kind of message.
+/// The traffic of one kind of message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// How many messages.
+    /// The number of messages.
     pub messages: u64,
-    /// How many bytes they have on the wire.
+    /// Their size on the wire.
     pub bytes: u64,
 }
 
 /// One sample of the run's time series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// Since the start.
+    /// The time since the start of the run.
     pub at_ms: u64,
     /// How many writes some owner still lacks.
     pub open_writes: usize,
-    /// How many commands were answered since the moment before.
+    /// How many commands succeeded since the previous sample.
     pub answered: u64,
-    /// How many were refused or not answered in time since then.
+    /// How many commands failed or timed out since the previous sample.
     pub failed: u64,
 }
 
@@ -74,27 +74,27 @@ pub struct Moment {
 pub struct Measures {
     /// For every write that reached every owner: how long that took, in milliseconds.
     pub converged_ms: Vec<u64>,
-    /// For each of them: how many rounds of comparing clocks that took, 0 when it reached all
-    /// owners as it was written.
+    /// For each such write: how many exchange rounds that took; 0 if the initial replication
+    /// reached all owners.
     pub rounds: Vec<u64>,
-    /// How long reads took that were answered.
+    /// The latencies of successful reads.
     pub read_ms: Vec<u64>,
-    /// How long writes took that were answered.
+    /// The latencies of successful writes.
     pub write_ms: Vec<u64>,
-    /// For every read that was answered: the age of the oldest write that it lacked, of those that
-    /// were answered before it was asked; 0 when it lacked none.
+    /// For every successful read: the age of the oldest write that it missed, among those
+    /// acknowledged before it was sent; 0 if it missed none.
     pub behind_ms: Vec<u64>,
-    /// Copies of operations at owners, by how they came.
+    /// The number of operations delivered to owners, by path.
     pub paths: BTreeMap<Path, u64>,
     /// Messages by kind.
     pub sent: BTreeMap<Kind, Sent>,
     /// Messages that were lost.
     pub lost_messages: u64,
-    /// Commands that failed, by what was answered.
+    /// The number of failed commands, by error text.
     pub failures: BTreeMap<String, u64>,
-    /// How many of them were reads.
+    /// How many of the failed commands were reads.
     pub failed_reads: u64,
-    /// The run over time.
+    /// The time series of samples.
     pub moments: Vec<Moment>,
     /// The start, end and description of each fault.
     pub faults: Vec<(u64, u64, String)>,
@@ -102,7 +102,7 @@ pub struct Measures {
     pub nodes: Vec<Introspection>,
 }
 
-/// One operation of one shard.
+/// The id of an operation: its shard and its dot.
 type Name = (u16, Dot);
 
 /// A write that some owner lacks.
@@ -114,11 +114,11 @@ struct Open {
     is_late: bool,
 }
 
-/// Measures while a run goes on.
+/// Collects the measurements during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
     pub(crate) measures: Measures,
-    /// How often clocks are compared.
+    /// The exchange interval.
     round_ms: u64,
     open: BTreeMap<Name, Open>,
     known: BTreeSet<Name>,
@@ -130,12 +130,12 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// Takes the owners of each shard, and how often clocks are compared.
+    /// Creates a meter from the owners of each shard and the exchange interval.
     pub(crate) fn new(owners: BTreeMap<u16, BTreeSet<usize>>, round_ms: u64) -> Self {
         Self { owners, round_ms: round_ms.max(1), ..Self::default() }
     }
 
-    /// A node sends a message.
+    /// Records that a node sends a message.
     pub(crate) fn sent(&mut self, now: Millis, link: Link, message: &Message) {
         message.ops().for_each(|(shard, op)| self.minted(now, link.0, (shard.0, op.dot)));
         let encoder = self
@@ -159,7 +159,7 @@ impl Meter {
         self.open.insert(name, Open { minted: now, lacking, is_late: false });
     }
 
-    /// The operations that an event may bring, and how.
+    /// Returns the operations that an event may deliver, each with its path.
     pub(crate) fn brought(&self, at: usize, event: &Event) -> Vec<(Name, Path)> {
         let Event::Received { message, .. } = event else { return Vec::new() };
         let by = |path| message.ops().map(|(shard, op)| ((shard.0, op.dot), path)).collect();
@@ -188,7 +188,7 @@ impl Meter {
         }
     }
 
-    /// An owner has applied an operation.
+    /// Records that an owner has applied an operation.
     pub(crate) fn applied(&mut self, now: Millis, at: usize, name: Name, path: Path) {
         let Some(open) = self.open.get_mut(&name) else { return };
         if !open.lacking.remove(&at) {
@@ -205,7 +205,7 @@ impl Meter {
         }
     }
 
-    /// A client got its answer; a read's may lack writes up to an age.
+    /// Records a reply; for a read, `behind_ms` is the age of the oldest write that it missed.
     pub(crate) fn answered(&mut self, record: &Record, behind_ms: u64) {
         let Some((at, outcome)) = &record.answer else { return };
         let took = at.0 - record.asked.0;

@@ -9,14 +9,14 @@ use crate::setup::Setup;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by test suites only"))]
 pub enum Mutation {
-    /// A rule of the node.
+    /// A bug in the node.
     #[cfg(feature = "mutation")]
     Node(node::Mutation),
-    /// Messages and answers leave before the disk has what the turn wrote.
+    /// Messages and replies are sent before the turn's writes are flushed.
     FlushLate,
-    /// A store that may have lost what was minted is served in the old incarnation.
+    /// A restart reuses the old incarnation, although the store may have lost minted dots.
     IncarnationKept,
-    /// A checkpoint is made of the rows, with the clocks of an earlier one.
+    /// A checkpoint stores the current rows with the clocks of an earlier checkpoint.
     CheckpointWithoutClocks,
     /// The log is not replayed.
     ReplaySkipped,
@@ -28,7 +28,7 @@ impl Mutation {
     pub const OF_DRIVERS: [Self; 3] =
         [Self::FlushLate, Self::CheckpointWithoutClocks, Self::ReplaySkipped];
 
-    /// The rule of the node that is wrong, if it is one of the node.
+    /// The mutation to enable in the node, if any.
     pub(crate) const fn of_node(self) -> Option<node::Mutation> {
         match self {
             Self::Node(mutation) => Some(mutation),

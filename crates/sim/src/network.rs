@@ -1,6 +1,6 @@
 //! The simulated network: it delays, drops, duplicates and reorders messages.
 //!
-//! A cut is of one direction. Cuts, clogs and slowness are counted, so that faults may overlap.
+//! A cut affects one direction. Cuts, clogs and added latency accumulate, so faults may overlap.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +64,7 @@ impl Network {
             self.held.push(arrival);
             return;
         }
-        // A forwarded request is executed once: links count their frames.
+        // A forwarded request must run only once; real links count their frames.
         let may_double = !matches!(arrival.message, Message::Forward { .. });
         if may_double && self.is_drawn(self.noise.doubled_permille) {
             self.put_in_flight(now, delay, arrival.clone());
@@ -109,7 +109,7 @@ impl Network {
         self.lose(|other| other == link);
     }
 
-    /// Takes one cut away.
+    /// Removes one cut.
     pub(crate) fn heal(&mut self, link: Link) {
         count_down(&mut self.cuts, link);
     }
@@ -119,12 +119,12 @@ impl Network {
         self.cuts.contains_key(&(left, right)) || self.cuts.contains_key(&(right, left))
     }
 
-    /// Holds everything that is sent from now on.
+    /// Holds back every message on a link from now on.
     pub(crate) fn clog(&mut self, link: Link) {
         *self.clogs.entry(link).or_default() += 1;
     }
 
-    /// Lets everything held arrive at once.
+    /// Ends one clog; after the last, the held messages arrive together.
     pub(crate) fn unclog(&mut self, now: Millis, link: Link) {
         count_down(&mut self.clogs, link);
         if self.clogs.contains_key(&link) {
@@ -153,7 +153,7 @@ impl Network {
         }
     }
 
-    /// A node is gone: what it sent and what was sent to it is lost.
+    /// Drops all messages in flight from or to a node.
     pub(crate) fn forget(&mut self, node: usize) {
         self.lose(|(from, to)| from == node || to == node);
     }

@@ -1,7 +1,7 @@
-//! The operator: members join, leave, are replaced and removed, by way of a random member.
+//! The simulated operator: it sends joins, leaves, replacements and removals to a random member.
 //!
-//! Rules: a datacenter keeps as many members as it has copies, so that levels mean the same all
-//! the time; at most one machine is dead and not yet removed; what is refused is tried again.
+//! Rules: a datacenter keeps at least as many members as copies, so that levels keep their meaning;
+//! at most one machine is lost and not yet removed; a refused removal or replacement is retried.
 
 use std::collections::BTreeSet;
 
@@ -32,18 +32,17 @@ pub(crate) enum Change {
     Remove,
 }
 
-/// Dismissed members, and pending orders.
+/// The operator's state: the members that it has taken out, and the change still pending.
 #[derive(Debug, Default)]
 pub(crate) struct Orders {
     /// Members that left, or were removed or replaced.
     pub(crate) dismissed: BTreeSet<NodeId>,
-    /// The machine that is lost and whose member is not dismissed yet, and whether another one is
-    /// to take its place.
+    /// The lost machine whose member is not removed yet, and whether it is to be replaced.
     lost: Option<(usize, bool)>,
 }
 
 impl World<'_> {
-    /// Begins a change, if the world allows it now.
+    /// Begins a membership change, if the rules above allow it now.
     pub(crate) fn begin_change(&mut self, change: Change, rng: &mut Rng) {
         let mut present = self.present();
         present.retain(|at| !self.orders.dismissed.contains(&self.machines[*at].id));
@@ -97,8 +96,8 @@ impl World<'_> {
         self.after(AGAIN_MS, Due::RemoveLostMember);
     }
 
-    /// Whether all nodes are up and none knows a member: those that admitted it lost their disks
-    /// before the others had heard of it.
+    /// Whether all nodes are up and none knows the member. This happens if the nodes that admitted
+    /// it lost their disks before the others heard of it.
     fn is_forgotten(&self, id: NodeId) -> bool {
         let mut machines = self.machines.iter().filter(|machine| !machine.is_lost);
         machines.all(|machine| {
@@ -107,8 +106,8 @@ impl World<'_> {
         })
     }
 
-    /// Where rows are damaged, and no intact replica has everything that is known there, the
-    /// operator must accept the losses: nodes never decide that by themselves.
+    /// Accepts the loss of rows in each damaged shard for which no healthy replica has all applied
+    /// operations. Only the operator may decide that, never a node.
     pub(crate) fn accept_damaged_shards(&mut self) {
         for shard in 0..self.setup.shards {
             let holding = |machine: &Machine| {
@@ -157,7 +156,7 @@ impl World<'_> {
         }
     }
 
-    /// A member that a node still counts on, though its machine is lost.
+    /// A member that is not removed in a node's view, although its machine is lost.
     fn lost_member(&self, process: &node::Node<SimStore>) -> Option<NodeId> {
         // An admitted node may not have started yet.
         let is_lost = |id| self.machines.get(self.index(id)).is_some_and(|machine| machine.is_lost);
@@ -195,7 +194,7 @@ impl World<'_> {
         None
     }
 
-    /// The running nodes that take part, as far as they know.
+    /// The running nodes that are not removed in their own view.
     pub(crate) fn members(&self) -> Vec<usize> {
         let members = self.processes().filter(|process| !process.own_state().is_out());
         members.map(|process| self.index(process.id())).collect()
@@ -220,7 +219,7 @@ impl World<'_> {
         (0..self.machines.len()).filter(is_present).collect()
     }
 
-    /// How many members stay in a node's datacenter when it goes.
+    /// How many members remain in a node's datacenter without it.
     fn count_beside(&self, at: usize) -> usize {
         let is_beside = |other: &usize| {
             let machine = &self.machines[*other];
@@ -248,7 +247,7 @@ impl World<'_> {
         self.record_data_loss(at);
     }
 
-    /// Lets a node in, perhaps in the place of another, and starts its machine.
+    /// Admits a new node, possibly replacing another, and starts its machine.
     fn admit(&mut self, by: usize, datacenter: usize, replaces: Option<NodeId>, seed: u64) {
         let number = u32::try_from(self.machines.len() + 1).unwrap_or(u32::MAX);
         let (id, place) = (NodeId(number), format!("dc{datacenter}"));
@@ -286,7 +285,7 @@ impl World<'_> {
     }
 }
 
-/// The order to let a node in, perhaps in the place of another.
+/// The change that admits a node, possibly replacing another.
 fn admission(id: NodeId, datacenter: &str, replaces: Option<NodeId>) -> MemberChange {
     MemberChange::Admit(Admission {
         id,

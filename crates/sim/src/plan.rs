@@ -1,4 +1,4 @@
-//! A plan: what clients and faults do, and when. It is data, so that parts of it can be left out.
+//! A plan: the schedule of client commands and faults. It is data, so that it can be shrunk.
 //!
 //! Every step carries its own randomness: leaving one out does not change the others.
 
@@ -12,7 +12,7 @@ use crate::setup::Setup;
 /// A scheduled action.
 #[derive(Clone, Debug)]
 pub(crate) struct Step {
-    /// When, since the start.
+    /// The time since the start of the run.
     pub(crate) at_ms: u64,
     pub(crate) act: Act,
 }
@@ -28,9 +28,9 @@ pub(crate) enum Act {
 /// Nodes that are cut off or down for a while.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outage {
-    /// Since the start.
+    /// When the outage begins, since the start of the run.
     pub from_ms: u64,
-    /// Since the start.
+    /// When the outage ends, since the start of the run.
     pub to_ms: u64,
     /// The numbers of the nodes, from 1.
     pub nodes: Vec<u32>,
@@ -54,7 +54,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// By then the founders of a cluster have met, if all are there.
+    /// The time by which the founders of a cluster have met, if all are up.
     pub const READY_MS: u64 = 1_000;
 
     /// Generates the steps for a setup.
@@ -66,8 +66,8 @@ impl Plan {
         Self { seed, setup, steps }
     }
 
-    /// One node is away for thirty days. Every other one restarts meanwhile, more than once, and
-    /// clients go on writing and deleting.
+    /// A plan in which one node is down for thirty days. Meanwhile the others restart repeatedly,
+    /// and clients go on writing and deleting.
     #[must_use]
     pub fn away(seed: u64) -> Self {
         const HOUR_MS: u64 = 3_600_000;
@@ -97,13 +97,13 @@ impl Plan {
         self.inject(outage.from_ms, fault);
     }
 
-    /// Lets clients ask only once nodes are ready: the founders have met by then.
+    /// Removes the commands scheduled before `READY_MS`.
     pub fn ask_when_ready(&mut self) {
         let is_ready = |step: &Step| step.at_ms >= Self::READY_MS;
         self.steps.retain(|step| is_ready(step) || matches!(step.act, Act::Inject(_)));
     }
 
-    /// Lets nodes be down for a while.
+    /// Crashes nodes, and keeps them down for the outage.
     pub fn crash(&mut self, outage: &Outage) {
         let (nodes, span_ms) = (outage.indices(), outage.to_ms - outage.from_ms);
         self.inject(outage.from_ms, Fault::Crash { nodes, kind: Crash::Process, span_ms });

@@ -1,5 +1,4 @@
-//! Plots as SVG: lines over two axes, spans shaded behind them. Text and colours follow the page
-//! they stand on, light or dark.
+//! Line plots as SVG, with shaded spans. Colours follow the light or dark colour scheme.
 
 use std::fmt;
 
@@ -9,7 +8,7 @@ const LEFT: f64 = 64.0;
 const RIGHT: f64 = 16.0;
 const TOP: f64 = 72.0;
 const BOTTOM: f64 = 44.0;
-/// About how many marks an axis has.
+/// The approximate number of ticks on an axis.
 const MARKS: f64 = 6.0;
 /// An upper estimate of a character's width.
 const LETTER: f64 = 6.4;
@@ -34,7 +33,7 @@ svg .c3 { stroke: var(--c3); } svg .c4 { stroke: var(--c4); } svg .c5 { stroke: 
 /// One line.
 #[derive(Clone, Debug, Default)]
 pub struct Line {
-    /// What it shows.
+    /// Its name in the legend.
     pub name: String,
     /// Its points, from left to right.
     pub points: Vec<(f64, f64)>,
@@ -50,7 +49,7 @@ impl Line {
     }
 }
 
-/// How an axis is divided.
+/// The scale of an axis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scale {
     /// Starts at zero.
@@ -60,18 +59,18 @@ pub enum Scale {
     Logarithmic,
 }
 
-/// A plot. It displays as SVG, for a page that has the style.
+/// A plot. `Display` writes SVG for a page that includes the plot CSS.
 #[derive(Clone, Debug, Default)]
 pub struct Plot {
-    /// What it shows.
+    /// The title.
     pub title: String,
     /// The horizontal axis, with its unit.
     pub x: String,
     /// The vertical axis, with its unit.
     pub y: String,
-    /// How the horizontal axis is divided.
+    /// The scale of the horizontal axis.
     pub scale_x: Scale,
-    /// How the vertical axis is divided.
+    /// The scale of the vertical axis.
     pub scale_y: Scale,
     /// The lines; at most six can be told apart.
     pub lines: Vec<Line>,
@@ -79,7 +78,7 @@ pub struct Plot {
     pub spans: Vec<(f64, f64)>,
 }
 
-/// An axis between two round numbers, and the distance of its marks: a term, or a factor.
+/// An axis between two round numbers. Ticks are `step` apart, a factor if it is logarithmic.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Axis {
     scale: Scale,
@@ -124,7 +123,7 @@ impl Axis {
         (0..=20).map(mark).filter(move |at| *at <= self.end * (1.0 + 1e-9))
     }
 
-    /// Where a value stands between the start, zero, and the end, one.
+    /// Maps a value to its position on the axis, from 0 to 1.
     fn place(self, value: f64) -> f64 {
         let part = match self.scale {
             Scale::Linear => value / self.end,
@@ -188,7 +187,7 @@ impl fmt::Display for Plot {
             let points = line.points.iter().map(point).collect::<Vec<_>>().join(" ");
             writeln!(f, r#"<polyline class="{}" points="{points}"/>"#, class(index, line))?;
         }
-        // The legend stands below the title.
+        // The legend goes below the title.
         let mut left = LEFT;
         for (index, line) in self.lines.iter().enumerate() {
             let (class, right, x) = (class(index, line), left + 20.0, left + 25.0);
@@ -216,7 +215,7 @@ fn number(value: f64) -> String {
     format!("{}{unit}", text.trim_end_matches('0').trim_end_matches('.'))
 }
 
-/// Text inside markup.
+/// Escapes text for HTML and SVG.
 #[must_use]
 pub(crate) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")

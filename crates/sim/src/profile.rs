@@ -48,13 +48,13 @@ impl Profile {
     }
 }
 
-/// Anything that may happen.
+/// A `narrow` setup with the additions of `widened`.
 fn mixed(rng: &mut Rng) -> Setup {
     let setup = narrow(rng);
     widened(setup, rng)
 }
 
-/// Do not change the order of draws here: regression seeds depend on it.
+/// A random cluster, network and faults. Keep the order of draws: regression seeds depend on it.
 fn narrow(rng: &mut Rng) -> Setup {
     let datacenters = match rng.u8(0..8) {
         0..=2 => vec![3],
@@ -98,7 +98,7 @@ fn narrow(rng: &mut Rng) -> Setup {
     }
 }
 
-/// More commands, bounds on staleness, fallback nodes, and narrow limits.
+/// Adds more kinds of commands, staleness bounds, sloppy quorums and tight limits.
 fn widened(setup: Setup, rng: &mut Rng) -> Setup {
     let mut levels = setup.levels;
     if rng.u8(0..4) == 0 {
@@ -141,7 +141,7 @@ fn small(rng: &mut Rng) -> Setup {
     }
 }
 
-/// As small, with clocks that are right: the order of writes is the order of their times.
+/// Like `small`, with exact clocks: timestamps order writes as they really happened.
 fn true_clocks(rng: &mut Rng) -> Setup {
     let faults = DEFAULT_FAULTS.into_iter().filter(|name| *name != "jump").collect();
     Setup { faults, skew_ms: 0, drift_ppm: 0, ..small(rng) }

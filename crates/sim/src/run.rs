@@ -13,7 +13,7 @@ use crate::world::{START, World};
 pub struct Violation {
     /// The checker that found it.
     pub checker: &'static str,
-    /// When it was noticed, since the start.
+    /// When it was noticed, since the start of the run.
     pub at_ms: u64,
     /// What was seen.
     pub text: String,

@@ -1,6 +1,6 @@
-//! Clients' sessions: a client that has one takes its token from every node that answers it, and
-//! hands it to the next node it asks. A disk that loses what it had may leave a session that no
-//! node can serve any more; its client then begins a new one.
+//! Client sessions: a client saves its token after every reply, and passes it to the next node that
+//! it uses. After data loss on a disk, a session may be impossible to serve, so all clients start
+//! new ones.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use api::{SessionId, Token};
 
 use crate::world::World;
 
-/// Where sessions are, by client.
+/// The open sessions, by client.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     open: BTreeMap<u32, Session>,

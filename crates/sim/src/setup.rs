@@ -17,13 +17,13 @@ const AGREED_WITHIN_MS: u64 = 600;
 /// A latency distribution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delay {
-    /// The least.
+    /// The minimum latency.
     pub least_ms: u64,
-    /// Most messages take no longer.
+    /// The maximum latency of messages that are not late.
     pub usual_ms: u64,
-    /// None takes longer.
+    /// The maximum latency of late messages.
     pub most_ms: u64,
-    /// How many of a thousand take longer than usual.
+    /// How many messages in a thousand are late.
     pub late_permille: u32,
 }
 
@@ -47,7 +47,7 @@ pub struct Setup {
     pub replication: u8,
     /// How many shards there are; a power of two.
     pub shards: u16,
-    /// How many clients ask; each waits for its answer before it asks again.
+    /// The number of clients; each has at most one command in flight.
     pub clients: u32,
     /// How many of them have sessions.
     pub sessions: u32,
@@ -61,19 +61,19 @@ pub struct Setup {
     pub near: Delay,
     /// The latency between datacenters.
     pub far: Delay,
-    /// What happens to messages.
+    /// Random loss, duplication and reordering of messages.
     pub noise: Noise,
     /// How long nodes take to notice a broken link.
     pub notice_ms: u64,
-    /// How far clocks differ from the start.
+    /// The maximum difference between wall clocks at the start.
     pub skew_ms: u64,
-    /// By how many millionths clocks are fast or slow.
+    /// The maximum clock drift, in parts per million.
     pub drift_ppm: u32,
     /// When disks flush.
     pub flush: FlushPolicy,
-    /// After how long a request that lacks answers fails.
+    /// How long a request waits for enough answers before it fails.
     pub request_timeout_ms: u64,
-    /// How often clocks are compared with each peer.
+    /// The interval of the anti-entropy exchange with each peer.
     pub exchange_interval_ms: u64,
     /// The names of the enabled faults.
     pub faults: Vec<&'static str>,
@@ -93,7 +93,7 @@ pub struct Setup {
     pub timeout_ms: u64,
     /// How often nodes gossip.
     pub gossip_interval_ms: u64,
-    /// Which rule is wrong.
+    /// The deliberate bug that is enabled, if any.
     #[cfg(feature = "mutation")]
     pub mutation: Option<crate::mutation::Mutation>,
 }
@@ -149,7 +149,7 @@ impl Setup {
         self.faults.contains(&"members")
     }
 
-    /// How many owners have a write, at least, that was answered at a level.
+    /// The minimum number of owners that have a write acknowledged at a level.
     pub(crate) fn copies(&self, level: Level) -> u32 {
         let majority = |owners: u32| owners / 2 + 1;
         let majorities = self.owner_counts().map(majority);

@@ -25,7 +25,7 @@ struct Shrinking {
 }
 
 impl Shrinking {
-    /// Takes a smaller plan if it fails the same checker.
+    /// Adopts a smaller plan if it fails the same checker; returns whether it did.
     fn offer(&mut self, plan: Plan) -> bool {
         if self.runs_left == 0 || plan.steps.len() == self.plan.steps.len() {
             return false;

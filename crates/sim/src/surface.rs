@@ -10,7 +10,7 @@ use redis::{ClientHub, ClusterView, Execution, Guard, Now, World};
 use crate::machine::SimStore;
 use crate::setup::Setup;
 
-/// What commands share while a process lives.
+/// The state that Redis commands share within one process.
 #[derive(Default)]
 pub(crate) struct Surface {
     hub: Rc<ClientHub>,

@@ -42,7 +42,7 @@ impl World<'_> {
         }
     }
 
-    /// Notes when all owners are equal, sound, and have flushed.
+    /// Records when all owners are equal, undamaged and flushed.
     pub(crate) fn survey(&mut self) {
         if !check::is_settled(self) {
             return;

@@ -6,7 +6,7 @@ use causality::Millis;
 
 use crate::world::START;
 
-/// Takes the lines.
+/// A callback that receives the trace lines.
 pub(crate) type Lines<'a> = Box<dyn FnMut(&str) + 'a>;
 
 pub(crate) struct Trace<'a> {

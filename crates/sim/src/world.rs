@@ -26,10 +26,10 @@ use crate::sessions::Sessions;
 use crate::setup::Setup;
 use crate::trace::Trace;
 
-/// When runs begin.
+/// The true time at which every run begins.
 pub(crate) const START: Millis = Millis(1_700_000_000_000);
 
-/// How long a process that died is down.
+/// The delay before a process that died is restarted.
 pub(crate) const RESTART_MS: u64 = 300;
 
 /// The name of the violation when a process starts that must not, or fails to start.
@@ -49,7 +49,7 @@ pub(crate) enum Due {
     Connect(usize, usize),
     /// A process is started again.
     Restart(usize),
-    /// The member of a lost machine is to be dismissed.
+    /// The operator retries removing the member of a lost machine.
     RemoveLostMember,
     /// Check whether all owners are equal.
     Survey,
@@ -69,14 +69,14 @@ pub(crate) struct World<'a> {
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
     pub(crate) event_count: u64,
-    /// What is measured, if anything is.
+    /// `None` unless the run is measured.
     pub(crate) meter: Option<Meter>,
     /// The first violation.
     pub(crate) violation: Option<Violation>,
     /// The nodes that have lost data.
     pub(crate) with_data_loss: BTreeSet<NodeId>,
     pub(crate) data_loss_count: usize,
-    /// `None` while they are at work, and during the final reads.
+    /// `None` while a checker runs, and during the final reads.
     checkers: Option<Checkers>,
     pub(crate) orders: Orders,
     pub(crate) open: BTreeMap<RequestId, Open>,
@@ -84,7 +84,7 @@ pub(crate) struct World<'a> {
     agenda: BTreeMap<(Millis, u64), Due>,
     agenda_count: u64,
     pub(crate) checked: Option<Outcome>,
-    /// When all owners were equal first, and how many records there were then.
+    /// Since when all owners have been equal, and how many records there were then.
     pub(crate) equal_since: Option<(Millis, usize)>,
 }
 
@@ -379,7 +379,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Checks what must hold in the end; false if a lost disk has interrupted that.
+    /// Runs the final checks; false if data loss on a disk has interrupted them.
     pub(crate) fn check_end(&mut self) -> Result<bool, Violation> {
         let checkers = self.checkers.take();
         let outcome = check::final_reads(self);

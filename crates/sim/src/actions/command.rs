@@ -13,7 +13,7 @@ use super::{Action, Kind, Place, Seen};
 const KEYSPACE: Keyspace = Keyspace(1);
 const FIELD: &[u8] = b"field";
 
-/// The call that does an action.
+/// Returns the call that performs an action.
 pub(crate) fn command(
     action: &Action,
     (read, write): (Level, Level),
@@ -29,7 +29,7 @@ pub(crate) fn command(
         }
         _ => (key, operation(action)),
     };
-    // One of the maps is kept where the cluster keeps its users and settings, which are hashes.
+    // One map is in the system keyspace, where users and settings are also stored as hashes.
     let keyspace = if action.place() == Place::Map(2) { Keyspace::OWN } else { KEYSPACE };
     let order = CallOrder::Primary;
     Call { keyspace, key, read, write, session, staleness, order, operation }
@@ -53,7 +53,7 @@ fn operation(action: &Action) -> Operation {
     }
 }
 
-/// A string carries its own expiry; a key that holds anything else is given one in the same batch.
+/// A string is set with its expiry; other types get a separate `ExpireAt` in the same batch.
 fn in_key(kind: Kind, action: &Action, key: &[u8]) -> Operation {
     let put = match (action, kind) {
         (Action::Extend { .. } | Action::Remove { .. }, _) | (_, Kind::String) => {
@@ -163,7 +163,7 @@ fn in_list(action: &Action) -> Operation {
     })
 }
 
-/// The same in both sets of a pair, in one batch.
+/// Applies an action to both sets of a pair, in one batch.
 fn both(action: &Action, key: &[u8]) -> Batch {
     let part =
         |which| Part { keyspace: KEYSPACE, key: half(key, which), operation: operation(action) };
@@ -252,7 +252,7 @@ fn numbers(outcome: &Outcome) -> Option<Vec<i64>> {
     }
 }
 
-/// A score that is a whole number.
+/// Converts a score to an integer; `None` if it is not one.
 fn whole(score: Score) -> Option<i64> {
     let text = format!("{}", score.get());
     text.parse().ok()

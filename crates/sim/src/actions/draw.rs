@@ -12,7 +12,7 @@ const PLACES: u8 = 3;
 const TTL_MS: std::ops::Range<u64> = 1_000..20_000;
 
 impl Mix {
-    /// Some of the first kinds of places, at least one.
+    /// A random, non-empty subset of the first `FIRST_KINDS` kinds (swarm testing).
     pub(crate) fn swarm(rng: &mut Rng) -> Self {
         let mut weights = [0; KINDS.len()];
         let (first, _) = weights.split_at_mut(FIRST_KINDS);
@@ -21,7 +21,7 @@ impl Mix {
         Self { weights, extends: false, varies: false, places: PLACES }
     }
 
-    /// The same, and some of the other kinds.
+    /// Adds a random subset of the remaining kinds, and may enable expiry changes.
     pub(crate) fn widened(mut self, rng: &mut Rng) -> Self {
         let (_, others) = self.weights.split_at_mut(FIRST_KINDS);
         others.iter_mut().for_each(|weight| *weight = rng.u32(0..4) * rng.u32(0..2));

@@ -3,7 +3,7 @@
 use api::{Call, CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use resp::Reply;
 
-/// Calls one command, or the same with each of two keys.
+/// Calls a command once per key; returns its reply, or a list of replies for several keys.
 const SCRIPT: &str = "
 local replies = {}
 for number, key in ipairs(KEYS) do
@@ -32,7 +32,7 @@ pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Optio
     Some(Call { operation, ..call.clone() })
 }
 
-/// A command that does what an operation does to its key.
+/// The Redis command for an operation, without its key; `None` if there is no equivalent here.
 fn arguments(operation: &Operation) -> Option<Vec<Vec<u8>>> {
     let with = |name: &str, rest: Vec<Vec<u8>>| {
         Some([name.as_bytes().to_vec()].into_iter().chain(rest).collect())

@@ -7,34 +7,34 @@ use crate::setup::Setup;
 
 const TRANSFER: &str = "redis.call('DECR',KEYS[1]);return{redis.call('INCR',KEYS[2])}";
 
-/// One thing that a client does, on a connection of its own.
+/// A short sequence of commands, sent on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     /// Takes the next id.
     Id,
-    /// Tries a lock that others try at about the same time.
+    /// Tries to take a lock that other clients try at about the same time.
     Lock(usize),
     /// Puts an element into the queue.
     Push(usize),
-    /// Takes one, or waits for one.
+    /// Pops an element from the queue, blocking if it is empty.
     Pop,
-    /// The same, into another list.
+    /// Like `Pop`, but moves the element to another list.
     Move,
-    /// Reads a counter and raises it unless it has changed.
+    /// Increments a counter under `WATCH`.
     Watch,
     /// Moves money between two accounts in a transaction.
     Transfer(u8, u8),
-    /// The same in a script.
+    /// Like `Transfer`, but in a script.
     ScriptedTransfer(u8, u8),
     /// Reads all accounts.
     Audit,
     /// Appends to the stream.
     Append(usize),
-    /// Reads the stream on from the last id that this client was given.
+    /// Reads the stream after the last id that this client has read.
     Read(u32),
     /// Reads as a consumer of the group, and acknowledges what it had read before.
     Consume(u32),
-    /// Claims all that is pending, and reads what is left.
+    /// Reads the group's undelivered entries, then claims all pending ones.
     Recover,
 }
 
@@ -58,7 +58,7 @@ impl Job {
     }
 
     pub(super) fn commands(self, client: u32, promises: &Promises) -> Vec<String> {
-        // The group may be there already, which is no error of the job.
+        // `pcall` ignores the error if the group already exists.
         let create = "EVAL redis.pcall('XGROUP','CREATE',KEYS[1],'g','0','MKSTREAM') 1 log";
         let consume = |count| format!("XREADGROUP GROUP g c{client} COUNT {count} STREAMS log >");
         let lines = match self {

@@ -1,7 +1,7 @@
-//! What applications rely on, checked against the replies that they get. Errors promise nothing.
+//! The invariants that applications rely on, checked against their successful replies.
 //!
-//! - Within one datacenter, through any fault: no id, lock, element or entry of a group twice.
-//! - There, while no fault occurs: `WATCH` notices every write, and no audit sees half a transfer.
+//! - One datacenter, any faults: no id, lock, element or group entry is handed out twice.
+//! - One datacenter, no faults: `WATCH` notices every write, and no audit sees half a transfer.
 //! - Always: a reader of the stream sees every acknowledged entry exactly once, wherever it reads;
 //!   the group delivers each at least once; in the end no money has appeared or gone.
 
@@ -17,7 +17,7 @@ use crate::setup::Setup;
 pub(super) struct Promises {
     pub(super) begun_count: usize,
     pub(super) done_count: usize,
-    /// All nodes are equal, and no fault follows.
+    /// The cluster has converged, and no more faults follow.
     pub(super) is_over: bool,
     is_audited: bool,
     /// Descriptions of the results that only one client may get.
@@ -43,7 +43,7 @@ pub(super) fn words(reply: &Reply) -> Vec<String> {
     }
 }
 
-/// The ids and values of the entries in a reply, which has one string before them.
+/// The ids and values of the stream entries in a reply, after its first string.
 fn entries(words: &[String]) -> impl Iterator<Item = (&String, &String)> {
     words.get(1..).unwrap_or_default().as_chunks().0.iter().map(|[id, _, value]| (id, value))
 }

@@ -1,4 +1,4 @@
-//! Convergence: all owners of a shard hold the same, by clock and by digest.
+//! Convergence: all owners of a shard have equal clocks and digests.
 
 use std::collections::BTreeMap;
 

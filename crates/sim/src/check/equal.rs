@@ -1,6 +1,5 @@
-//! Equal clocks mean equal state: two owners that have applied the same operations, and dropped
-//! what expired up to the same moment, hold the same versions, except where an owner itself knows
-//! that it has lost some. Checked periodically.
+//! Equal clocks mean equal state: two owners with the same applied operations and the same expiry
+//! horizon have the same versions, unless one knows that it has lost some. Checked periodically.
 
 use std::collections::BTreeMap;
 

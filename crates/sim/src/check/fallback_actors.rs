@@ -1,7 +1,6 @@
-//! Fallback replicas leave no trace: when everything that was kept for absent owners has been
-//! handed over, no clock counts an actor of a fallback replica any more. A node that lost its data
-//! cannot end its fallback replica; and where old copies were restored at all owners of a shard, no
-//! node knows any more that it has ended.
+//! Fallback replicas leave no trace: once all their writes are handed off, no clock contains a
+//! fallback actor. Two exceptions: a node that lost its data cannot retire its fallback actor, and
+//! if all owners of a shard were restored from backups, none remembers that it was retired.
 
 use causality::Actor;
 
@@ -33,7 +32,7 @@ fn traces_at(world: &World<'_>, machine: &Machine) -> Option<String> {
     })
 }
 
-/// Whether some node holds the shard and has never lost anything.
+/// Whether some node that has never lost data has a replica of the shard.
 fn is_remembered(world: &World<'_>, shard: u16) -> bool {
     let mut sound = world.processes().filter(|node| !world.with_data_loss.contains(&node.id()));
     sound.any(|node| node.open_clocks().into_iter().any(|(held, _)| held == shard))

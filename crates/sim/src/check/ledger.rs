@@ -7,7 +7,7 @@ use causality::{Clock, NodeId};
 use crate::machine::SimStore;
 use crate::world::World;
 
-/// A node, and its clocks by rising shard.
+/// A node, and its clocks in shard order.
 type NodeClocks<'a> = (&'a node::Node<SimStore>, Vec<(u16, Clock)>);
 
 pub(super) fn check(world: &World<'_>) -> Result<(), String> {
@@ -29,7 +29,7 @@ pub(super) fn check(world: &World<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// How many of a node's own operations a peer lacks of the shards that both own.
+/// Counts the node's own operations that a peer lacks, in the shards that both own.
 fn lacking((process, mine): &NodeClocks<'_>, (peer, theirs): &NodeClocks<'_>) -> u64 {
     let me: NodeId = process.id();
     let mut count = 0;

@@ -1,5 +1,5 @@
-//! Levels: when the owners of a write and those of a later read must overlap, the read shows the
-//! write or what replaced it.
+//! Consistency levels: if the owners of a write and of a later read must overlap, the read returns
+//! that write or a later one.
 
 use api::Level;
 
@@ -28,8 +28,8 @@ pub(super) fn overlaps(world: &World<'_>, asker: &Record, write: &Record) -> boo
     if !is_apart && copies + setup.copies(level) > setup.owner_count() {
         return true;
     }
-    // Where every node owns everything, the one that is asked coordinates: it is known which
-    // datacenter is the local one.
+    // If every node owns every shard, the node that is asked coordinates, so the local datacenter
+    // is known.
     let lost = setup.copies(write.levels.1).saturating_sub(copies);
     setup.owns_all()
         && (0..setup.datacenters.len()).any(|datacenter| {

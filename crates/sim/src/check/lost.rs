@@ -1,5 +1,5 @@
-//! Nothing acknowledged is lost: in the end every owner shows every promised item that no client
-//! tried to remove, sums count every promised addition, and no addition counts twice.
+//! No lost writes: in the end every owner has every acknowledged item that no client tried to
+//! remove, and counters include every acknowledged increment exactly once.
 
 use super::{FinalRead, shows};
 use crate::actions::Seen;

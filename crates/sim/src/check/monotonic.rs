@@ -1,6 +1,6 @@
-//! Monotonic reads: what a node that owns everything showed once, or what a session was shown
-//! anywhere, is shown again until a client tries to remove it, or a disk loses what it had. While a
-//! node lacks much of a shard it forwards reads, and shows nothing of its own.
+//! Monotonic reads: an item once returned by a node that owns every shard, or to a session by any
+//! node, is returned again until a client tries to remove it or a disk loses data. A node that is
+//! far behind on a shard forwards reads, so its replies do not count as its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::actions::{Action, Place, Seen};
 use crate::history::Record;
 use crate::world::World;
 
-/// What was shown last, and when.
+/// The items that were last read, and when.
 type Last = (BTreeSet<u64>, Millis);
 
 /// A reader that must not see less than before.
@@ -26,8 +26,8 @@ enum Viewer {
 #[derive(Default)]
 pub(super) struct Monotonic {
     shown: BTreeMap<(Viewer, Place), Last>,
-    /// When nodes were last seen fetching, or forwarding a call: what was asked before may be
-    /// another node's answer.
+    /// When each node was last seen fetching or forwarding a call. A read sent before then may have
+    /// been answered by another node.
     fetched: BTreeMap<usize, Millis>,
 }
 

@@ -13,7 +13,7 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
     if waiting > most {
         return Err(format!("{waiting} pending calls at n{node}, limit {most}"));
     }
-    // What no owner holds is never dropped: it is bounded by what fallback replicas may keep.
+    // Writes that no owner has are never dropped; the fallback limit bounds them instead.
     let owners = u64::from(world.setup.owner_count());
     let kept_max = limits.hint_bytes_max + SLACK_BYTES;
     let (fallback_bytes, hint_bytes) = (status.handoff.fallback_bytes, status.handoff.hint_bytes);

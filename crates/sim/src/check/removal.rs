@@ -1,6 +1,6 @@
-//! Removals in real time: one that is begun when a write has been answered, at levels whose owners
-//! overlap, sees the write, from any client and through any node, and removes it for good. A
-//! removal looks at as many owners as it writes to.
+//! Deletes cover earlier writes: a removal that starts after a write was acknowledged, at
+//! overlapping levels, sees that write and removes it permanently, whichever client and node it
+//! uses. A removal reads as many owners as it writes to.
 
 use std::collections::BTreeSet;
 
@@ -60,7 +60,7 @@ pub(super) fn is_final(world: &World<'_>, removal: &Record) -> bool {
     world.history.extensions(item).all(|extension| sees(world, removal, extension))
 }
 
-/// What was there when a place was emptied is not there afterwards.
+/// Checks that no item that a clear must have seen is read after that clear.
 fn check_cleared(
     world: &World<'_>,
     place: Place,

@@ -1,5 +1,5 @@
-//! Nothing comes back: an item whose removal was promised, or that has expired, is not shown. Each
-//! item is put in once, so a removal that found it has seen all there is of it.
+//! No resurrection: an item is not read after its removal was acknowledged or it has expired. Each
+//! item is inserted once, so a removal that found it has seen its only version.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::world::World;
 pub(super) fn check_read(world: &World<'_>, read: &Record) -> Result<(), String> {
     let Some(Seen::Items(items)) = &read.seen else { return Ok(()) };
     let place = read.action.place();
-    // Strings carry their expiry; that of another key may not have arrived yet.
+    // Only strings carry their expiry; for other types it is a separate write, and may be late.
     let is_string = matches!(place, Place::Key(Kind::String, _));
     for (put, item) in world.history.puts(place) {
         let mut expiries = world.history.extensions(item).chain([put]);

@@ -15,7 +15,7 @@ use crate::world::World;
 pub(super) struct Sessions {
     /// The numbers that a session has read or written at a place.
     known: BTreeMap<(SessionId, Place), BTreeSet<u64>>,
-    /// By place and number: what its writer had known when it wrote it.
+    /// By place and number: the numbers that its writer had seen, which it must supersede.
     replaced: BTreeMap<(Place, u64), BTreeSet<u64>>,
 }
 
@@ -42,8 +42,8 @@ impl Sessions {
         if read.session.is_some() {
             shows::check(world, read, |write| write.session == read.session)?;
         }
-        // No replica shows a number beside one that was written by a client that knew it. A
-        // fallback node may: it keeps what it was sent, and perhaps not the write between the two.
+        // No replica returns a number as a sibling of one that supersedes it. A fallback node may:
+        // it has only what it was sent, and may lack the write between the two.
         let (Some(Seen::Numbers(seen)), false) = (&read.seen, read.is_sloppy) else {
             return Ok(());
         };

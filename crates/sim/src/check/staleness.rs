@@ -1,5 +1,5 @@
-//! Bounded staleness: a read that names a bound lacks no write that is older, at whatever levels,
-//! as far as the clocks of the nodes agree.
+//! Bounded staleness: a read with a bound sees every write older than that bound, at any level,
+//! allowing for clock error.
 
 use api::Staleness;
 

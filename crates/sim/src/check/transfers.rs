@@ -1,6 +1,6 @@
-//! Moving shards is safe: a node gives its copy up only when every owner has all of it; only
-//! dismissed members are removed; and when members are at rest, every node holds exactly the shards
-//! that all agree it owns.
+//! Safe shard transfers: a node drops its replica only when every owner has all its data; members
+//! are removed only at the operator's request; and with no membership change in progress, all nodes
+//! agree on the placement and each has exactly the shards that it owns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::world::World;
 
 #[derive(Default)]
 pub(super) struct Transfers {
-    /// What each node held last, by shard.
+    /// The clocks of each node's replicas after its last turn, by shard.
     held: BTreeMap<usize, BTreeMap<u16, Clock>>,
     /// The clocks of the shards that each node has dropped or lost and not held since.
     former_clocks: BTreeMap<(usize, u16), Clock>,
@@ -25,7 +25,7 @@ impl Transfers {
     pub(super) fn data_lost(&mut self, world: &World<'_>, at: usize) {
         // A permanently lost machine keeps its entry: peers may act on its earlier reports.
         if !world.machines[at].is_lost {
-            // Until it is back, no peer can know that it has less now.
+            // Peers cannot know of the loss until the node is back.
             let lost = self.held.remove(&at).unwrap_or_default().into_iter();
             self.former_clocks.extend(lost.map(|(shard, clock)| ((at, shard), clock)));
         }
@@ -127,8 +127,8 @@ fn check_removals(world: &World<'_>, process: &node::Node<SimStore>) -> Result<(
     }
 }
 
-/// How many owners a shard has when members are at rest. A datacenter has fewer members than copies
-/// when a machine was lost before it had taken the place of another.
+/// How many owners a shard has when no membership change is in progress. A datacenter can have
+/// fewer members than copies if a replacement was itself lost while joining.
 fn owner_count(world: &World<'_>, process: &node::Node<SimStore>) -> usize {
     let mut members: BTreeMap<String, usize> = BTreeMap::new();
     for member in process.members().into_iter().filter(|one| one.state == MemberState::Active) {
