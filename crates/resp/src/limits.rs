@@ -7,18 +7,18 @@
 /// Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Arguments of one command.
+    /// The maximum number of arguments of one command.
     pub args_count_max: usize,
-    /// One argument (`proto-max-bulk-len`).
+    /// The maximum size of one argument (`proto-max-bulk-len`).
     pub bulk_size_max: usize,
-    /// One inline command, or one header line that has not ended yet; at least 32, so that every
-    /// valid header fits.
+    /// The maximum size of an inline command or an unfinished header line; at least 32, so that
+    /// every valid header fits.
     pub line_size_max: usize,
-    /// One whole command with its headers (`client-query-buffer-limit`); at most 2^48.
+    /// The maximum size of a command with its headers (`client-query-buffer-limit`); at most 2^48.
     pub command_size_max: usize,
-    /// Arguments of one command before the client is authenticated.
+    /// The maximum number of arguments before the client is authenticated.
     pub untrusted_args_count_max: usize,
-    /// One argument before the client is authenticated.
+    /// The maximum size of one argument before the client is authenticated.
     pub untrusted_bulk_size_max: usize,
 }
 
@@ -58,15 +58,15 @@ pub enum Trust {
 /// Sizes are in bytes. A tree costs up to `elements_count_max` small allocations beside its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyLimits {
-    /// Aggregates inside aggregates.
+    /// The maximum nesting depth of aggregates.
     pub depth_max: usize,
-    /// Elements of all aggregates of one reply together.
+    /// The maximum total number of elements in one reply.
     pub elements_count_max: usize,
-    /// One bulk string.
+    /// The maximum size of a bulk string.
     pub bulk_size_max: usize,
-    /// One line: a simple string, an error, a number or a header.
+    /// The maximum size of a line: a simple string, an error, a number or a header.
     pub line_size_max: usize,
-    /// The whole reply as sent.
+    /// The maximum size of an encoded reply.
     pub reply_size_max: usize,
 }
 

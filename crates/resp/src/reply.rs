@@ -19,7 +19,7 @@ pub enum Reply {
     Error(Vec<u8>),
     /// A 64-bit integer.
     Integer(i64),
-    /// Bytes.
+    /// A binary-safe string.
     Bulk(Vec<u8>),
     /// No value.
     Null,

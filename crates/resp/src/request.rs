@@ -24,7 +24,7 @@ const ARGS_KEPT_COUNT_MAX: usize = 1024;
 /// The inline buffer capacity retained between commands; a larger buffer is freed.
 const INLINE_KEPT_SIZE_MAX: usize = 1024;
 
-/// What the front of a buffer holds.
+/// The result of parsing the start of a buffer.
 #[derive(Clone, Copy, Debug)]
 pub enum Parsed<'a> {
     /// A complete command.
@@ -44,8 +44,7 @@ pub enum Parsed<'a> {
 /// One command: at least one argument, the first being its name.
 #[derive(Clone, Copy, Debug)]
 pub struct Command<'a> {
-    /// A part of the connection's buffer, or of the parser for an inline command, whose quotes had
-    /// to be undone.
+    /// A slice of the connection's buffer; for an inline command, the parser's unquoted copy.
     bytes: &'a [u8],
     args: &'a [Range<usize>],
 }
@@ -59,7 +58,7 @@ impl<'a> Command<'a> {
     }
 }
 
-/// The state of one connection between two reads.
+/// An incremental parser for the requests of one connection.
 ///
 /// ```
 /// use resp::{Limits, Parsed, Parser};
@@ -101,7 +100,7 @@ enum Step {
     Incomplete,
 }
 
-/// Where the arguments of a complete command lie.
+/// The buffer that contains the arguments of a complete command.
 enum Source {
     Buffer,
     Inline,
@@ -111,7 +110,7 @@ impl Parser {
     /// Starts at the first byte of a connection.
     ///
     /// # Panics
-    /// When the limits contradict themselves, see [`Limits`].
+    /// When the limits are out of range; see [`Limits`].
     #[must_use]
     pub const fn new(limits: Limits) -> Self {
         limits.check();
@@ -273,7 +272,7 @@ impl Parser {
         Ok(())
     }
 
-    /// Finds the carriage return of the header at `position`, when the byte after it is here too.
+    /// Finds the carriage return of the header at `position`, once the byte after it has arrived.
     fn find_header_end(
         &mut self,
         bytes: &[u8],

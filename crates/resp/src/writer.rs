@@ -46,7 +46,7 @@ pub enum Aggregate {
     Map,
 }
 
-/// The place of a header that is written after its elements, by [`Writer::finish`].
+/// The position of a header that is written after its elements, by [`Writer::finish`].
 #[derive(Debug)]
 #[must_use = "the header is missing until it is finished"]
 pub struct Deferred {
@@ -89,7 +89,7 @@ impl<'a> Writer<'a> {
         self.protocol
     }
 
-    /// Returns the size of the buffer, with all that is written.
+    /// Returns the size of the output buffer.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.out.len()
@@ -287,14 +287,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Marks the place of a header whose count is known only after its elements.
+    /// Marks the position of a header whose count is known only after its elements.
     ///
     /// Deferred headers may nest, the inner one finished first.
     pub fn defer(&mut self, aggregate: Aggregate) -> Deferred {
         Deferred { start: self.out.len(), aggregate }
     }
 
-    /// Writes a header at its place; costs one move of the elements written since.
+    /// Inserts a deferred header, which moves the elements written since.
     ///
     /// # Panics
     /// The output was truncated since [`Self::defer`].

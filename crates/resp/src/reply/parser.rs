@@ -13,7 +13,7 @@ use crate::number::parse_integer;
 const ELEMENTS_RESERVED_COUNT_MAX: usize = 64;
 const LINE_END: &[u8] = b"\r\n";
 
-/// What the front of a buffer holds.
+/// The result of parsing the start of a buffer.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ParsedReply {
     /// A complete reply.
@@ -30,7 +30,7 @@ pub enum ParsedReply {
     },
 }
 
-/// The state of one connection to a server between two reads.
+/// An incremental parser for the replies of one connection.
 ///
 /// ```
 /// use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
@@ -81,7 +81,7 @@ enum Token {
     Incomplete,
 }
 
-/// A line without its marker and its end, and its size with both.
+/// A line's text without marker and line end, and its size including both.
 struct Line<'a> {
     text: &'a [u8],
     size: usize,
@@ -156,7 +156,7 @@ impl ReplyParser {
         Ok(self.close(opened).and_then(|reply| self.add(reply)))
     }
 
-    /// Puts an element where it belongs, closing what it completes; returns the finished reply.
+    /// Adds an element and closes the aggregates that it completes; returns the reply if finished.
     fn add(&mut self, mut reply: Reply) -> Option<Reply> {
         loop {
             let Some(parent) = self.open.last_mut() else { return Some(reply) };

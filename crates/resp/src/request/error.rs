@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-/// A client broke the protocol. Its earlier commands stand; the connection has to be closed.
+/// A client broke the protocol. Its earlier commands are valid; the connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ProtocolError {
@@ -12,7 +12,7 @@ pub enum ProtocolError {
     /// The number of arguments is above the limit for unauthenticated clients.
     #[error("Protocol error: unauthenticated multibulk length")]
     UnauthenticatedMultibulkLength,
-    /// The line with the number of arguments does not end.
+    /// The line with the number of arguments is too long.
     #[error("Protocol error: too big mbulk count string")]
     MultibulkLineSize,
     /// The size of an argument is not a number, negative or above its limit.
@@ -21,14 +21,14 @@ pub enum ProtocolError {
     /// The size of an argument is above the limit for unauthenticated clients.
     #[error("Protocol error: unauthenticated bulk length")]
     UnauthenticatedBulkLength,
-    /// The line with the size of an argument does not end.
+    /// The line with the size of an argument is too long.
     #[error("Protocol error: too big bulk count string")]
     BulkLineSize,
     /// An argument does not start with `$`. `Display` escapes the byte; the client gets it
     /// unescaped.
     #[error("Protocol error: expected '$', got '{}'", .0.escape_ascii())]
     ExpectedBulk(u8),
-    /// An inline command does not end.
+    /// An inline command is too long.
     #[error("Protocol error: too big inline request")]
     InlineSize,
     /// The quotes of an inline command do not close, or text follows a closing quote.

@@ -3,7 +3,7 @@
 use super::ProtocolError;
 use crate::number::parse_integer;
 
-/// Digits of a length that are read without looking for the end of the line first.
+/// The maximum number of digits that the fast path reads.
 const SHORT_DIGITS_COUNT_MAX: usize = 7;
 /// The two bytes that end a line or an argument.
 pub(super) const LINE_END_SIZE: usize = 2;
@@ -29,7 +29,7 @@ pub(super) fn short_header(bytes: &[u8], start: usize, marker: u8) -> Option<(us
     None
 }
 
-/// Reads the number of arguments; `None` for a negative one, which stands for no command.
+/// Reads the number of arguments; `None` if it is negative, which means an empty command.
 pub(super) fn multibulk_count(digits: &[u8]) -> Result<Option<usize>, ProtocolError> {
     let count = parse_integer(digits).ok_or(ProtocolError::MultibulkLength)?;
     Ok(usize::try_from(count).ok())

@@ -12,7 +12,7 @@ use std::ops::Range;
 
 use super::ProtocolError;
 
-/// Splits a line, without its end, into arguments laid one after the other in `text`.
+/// Splits a line into arguments: appends their bytes to `text` and their ranges to `args`.
 pub(super) fn split(
     mut line: &[u8],
     text: &mut Vec<u8>,
