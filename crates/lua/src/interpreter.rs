@@ -13,10 +13,10 @@ use crate::{ErrorText, Flags, Function, Library, Run, Sha, runtime};
 /// Enough for Lua's deepest recursion. Only the touched pages use memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
 
-/// How often a library may pause while it is loaded: a million instructions at least.
+/// The maximum number of pauses while a library loads: at least a million instructions.
 const LOADING_PAUSES_MAX: u32 = 20_000;
 
-/// How many slices of time it may take. Other commands may have used up the first.
+/// The maximum number of time slices for loading. Other commands may have used up the first.
 const LOADING_SLICES_MAX: u32 = 6;
 
 /// The capacity of the compiled script cache.

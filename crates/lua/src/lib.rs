@@ -94,7 +94,7 @@ impl Flags {
         true
     }
 
-    /// The names of those that are set.
+    /// The names of the flags that are set.
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         let all = [
             (self.no_writes, "no-writes"),
@@ -123,7 +123,7 @@ pub struct Function {
 pub struct Library {
     /// The text that it was loaded from.
     pub code: Vec<u8>,
-    /// In the order of their names.
+    /// Its functions, sorted by name.
     pub functions: Vec<Function>,
 }
 
@@ -141,9 +141,9 @@ pub enum Callee {
 pub struct Run {
     /// What runs.
     pub callee: Callee,
-    /// `KEYS`.
+    /// The script's `KEYS` table.
     pub keys: Vec<Vec<u8>>,
-    /// `ARGV`.
+    /// The script's `ARGV` table.
     pub arguments: Vec<Vec<u8>>,
     /// The protocol that the reply is written in.
     pub protocol: Protocol,

@@ -88,7 +88,7 @@ pub(crate) fn host_function<A: FromLuaMulti, R: IntoLuaMulti>(
     })
 }
 
-/// Refuses more results than Lua's stack takes.
+/// Fails if there are more results than fit on Lua's stack.
 fn check_results(values: &[mlua::Value]) -> Result<(), LibraryError> {
     const COUNT_MAX: usize = 7_000;
     if values.len() < COUNT_MAX { Ok(()) } else { Err("too many results to unpack".into()) }

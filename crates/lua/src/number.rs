@@ -43,7 +43,7 @@ pub(crate) fn as_float(value: &Value) -> Option<f64> {
     value.as_number().or(value.as_integer().map(|number| number as f64))
 }
 
-/// The index that a table key stands for, if it can be one of an array.
+/// Returns a table key as an array index, if it is a whole number of at least 1.
 pub(crate) fn as_index(key: &Value) -> Option<f64> {
     as_float(key).filter(|index| index.fract() == 0.0 && *index >= 1.0)
 }

@@ -25,7 +25,7 @@ use crate::{Callee, ErrorText, Flags, Function, Run, Sha};
 /// of many megabytes.
 const INSTRUCTIONS_COUNT: u32 = 1_000;
 
-/// The same while scripts hold more memory than [`LARGE_SIZE`].
+/// The number of instructions between yields while Lua uses more memory than [`LARGE_SIZE`].
 const LARGE_INSTRUCTIONS_COUNT: u32 = 50;
 const LARGE_SIZE: usize = 2 * 1024 * 1024;
 
@@ -317,7 +317,7 @@ struct Runtime<'a> {
     lua: &'a Lua,
     shared: Rc<Shared>,
     scripts: BTreeMap<Sha, LuaFunction>,
-    /// By library and name in lowercase.
+    /// Functions by library name, then by lowercase function name.
     functions: BTreeMap<String, BTreeMap<String, LuaFunction>>,
     script_globals: Table,
     function_globals: Table,

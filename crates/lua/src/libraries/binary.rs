@@ -1,4 +1,4 @@
-//! `struct`: values as C lays them out in memory.
+//! The `struct` library: packs and unpacks C-style binary data.
 
 use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
 
@@ -173,7 +173,7 @@ fn too_short() -> LibraryError {
     bad(2, "unpack", "data string too short")
 }
 
-/// Returns the values, and where the next one begins.
+/// Returns the unpacked values, then the position after the last byte read.
 fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValue, LibraryError> {
     let start = usize::try_from(start).ok().and_then(|start| start.checked_sub(1));
     let mut position = start.ok_or_else(|| bad(3, "unpack", "offset must be 1 or greater"))?;

@@ -4,7 +4,7 @@ use mlua::{Lua, Table, Variadic};
 
 use super::host_function;
 
-/// Adding this leaves the number, rounded, in the low bits of a double: numbers wrap around.
+/// 2^52 + 2^51. Adding it leaves the rounded number in the low bits of the double, so it wraps.
 const ROUNDING: f64 = 6_755_399_441_055_744.0;
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {

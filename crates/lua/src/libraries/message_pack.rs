@@ -133,7 +133,7 @@ fn put_number(out: &mut Vec<u8>, value: f64) {
     }
 }
 
-/// Writes the shortest form. Signed ones are for negative numbers only.
+/// Writes an integer in its shortest form; the signed forms are used only for negative numbers.
 fn put_integer(out: &mut Vec<u8>, value: i64) {
     let bytes = value.to_be_bytes();
     let (code, size) = match value {
