@@ -1,4 +1,4 @@
-//! What a peer may send over a link: frames, messages, and both sides of a walk over hash trees.
+//! Fuzzes what a peer may send: frames, messages, and both sides of a walk over hash trees.
 
 use std::num::NonZeroUsize;
 
@@ -111,7 +111,7 @@ fn read_request(script: &mut Script<'_>) -> Option<WalkRequest> {
     Some(WalkRequest::Nodes(nodes.collect::<Result<_, _>>().ok()?))
 }
 
-/// An answer, most often about as many nodes as were asked for.
+/// Generates a response, usually for as many nodes as were requested.
 fn read_response(script: &mut Script<'_>, pending_count: usize) -> Option<WalkResponse> {
     let [choice, depth, fill] = script.array();
     let depth = Depth::new(depth % 8).ok()?;

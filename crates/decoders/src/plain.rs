@@ -33,7 +33,7 @@ pub(crate) fn codec_values(input: &[u8]) {
 const SECRET: [u8; 16] = [5; 16];
 const SCOPE: ContextScope = ContextScope { cluster: 7, shard: 3, key: 99 };
 
-/// Without the secret nothing is accepted; with it, exactly what would be written again.
+/// A context without a valid MAC is rejected; one that is accepted encodes to the same bytes.
 pub(crate) fn client_context(input: &[u8]) {
     let key = ContextKey::new(SECRET);
     assert!(Context::open(input, &key, SCOPE).is_err(), "a context that was never issued");
@@ -92,7 +92,7 @@ fn commands(ends: &[usize], stream: &[u8]) -> Vec<Option<Vec<Vec<u8>>>> {
     found
 }
 
-/// Replies of a server, as far as they go.
+/// Parses server replies until the input is incomplete or malformed.
 pub(crate) fn resp_replies(input: &[u8]) {
     let mut parser = ReplyParser::new(ReplyLimits::default());
     let mut rest = input;

@@ -1,11 +1,11 @@
-//! Input read as a sequence of choices and parts. Never fails: what is missing reads as zero, or
-//! is shorter, so that every input means something and small changes of it mean small changes.
+//! Reads fuzz input as a sequence of choices and parts. It never fails: missing bytes read as zeros
+//! or shorten a part, so every input is valid and small mutations have small effects.
 
 use causality::{Actor, Dot, Incarnation, NodeId};
 
 const PART_LENGTH_SIZE: usize = 2;
 
-/// What is left of an input.
+/// A cursor over the fuzz input.
 #[derive(Clone, Copy, Debug)]
 pub struct Script<'a> {
     rest: &'a [u8],
@@ -32,7 +32,7 @@ impl<'a> Script<'a> {
         bytes
     }
 
-    /// Reads a part as [`put_part`] writes it; one that is longer than the rest is the rest.
+    /// Reads a part as [`put_part`] writes it, truncated at the end of the input.
     pub fn part(&mut self) -> &'a [u8] {
         let length = usize::from(u16::from_le_bytes(self.array::<PART_LENGTH_SIZE>()));
         let (part, rest) = self.rest.split_at(length.min(self.rest.len()));

@@ -21,7 +21,7 @@ const ALL_VERSIONS: CellsRequest = CellsRequest {
     budget: 0,
 };
 
-/// The input is messages of one peer: whatever decodes is taken as if it were asked for.
+/// The input is a peer's messages; each one that decodes is handled as if it had been requested.
 pub(crate) fn replica_peer(input: &[u8]) {
     let mut script = Script::new(input);
     let mut store = MemoryStore::new();

@@ -39,7 +39,7 @@ pub(crate) fn replica_state(input: &[u8]) {
     store.set_state(SHARD, input).expect("memory does not fail");
     let Ok(mut replica) = open(&mut store) else { return };
     read_everything(&mut replica, &mut store);
-    // What was read is written and read again as the same.
+    // The state must survive a round trip.
     let Ok(()) = replica.save_state(&mut store) else { panic!("memory does not fail") };
     let again = open(&mut store).expect("it was written by a replica");
     assert_eq!(again.summary(), replica.summary());
@@ -90,14 +90,14 @@ pub(crate) fn replica_rows(input: &[u8]) {
     let Ok(mut replica) = open(&mut store) else { return };
     read_everything(&mut replica, &mut store);
     if replica.condition() == Condition::Serving {
-        // Derived rows at most: no digest covers them, so nothing was noticed.
+        // Nothing was noticed, so there are at most derived rows, which no digest covers.
         let _ = change_everything(&mut replica, &mut store);
     } else if replica.accept_rows(&mut store).is_ok() {
         read_everything(&mut replica, &mut store);
     }
 }
 
-/// Where the rows of a key lie.
+/// The storage group of a key's rows.
 fn group_of(key: KeyAddress<'_>) -> Vec<u8> {
     let keyspace = key.keyspace.0.to_be_bytes();
     [&keyspace[..], &key.hash().to_be_bytes(), key.key].concat()
@@ -177,7 +177,7 @@ fn give_everything(replica: &Replica, store: &mut MemoryStore) {
     }
 }
 
-/// Looks at the key as every data type.
+/// Reads the key as every data type.
 pub(crate) fn view_everything(replica: &Replica, store: &mut MemoryStore) {
     let Ok(mut reader) = replica.reader(store, KEY, NOW) else { return };
     let _ = string::get(&mut reader);
