@@ -1,7 +1,7 @@
 //! The client side: the connections, and which call belongs to which.
 //!
-//! Invariant: every open call is in one table, from the moment it is in the inbox until its
-//! outcome; a client that has left is no longer waited for.
+//! Invariant: a call is in the table of open calls from entering the inbox until its outcome
+//! arrives. Nothing waits for a client that has disconnected.
 
 mod connection;
 pub(crate) mod eviction;
@@ -149,7 +149,7 @@ impl Clients {
                     self.ask(&client, ticket, calls, clock::steady());
                 }
                 client.track_blocking(self);
-                // The outcomes of one client's commands mostly follow each other.
+                // Outcomes for the same client are usually consecutive.
                 if touched.last().is_none_or(|last| last.id != client.id) {
                     touched.push(client);
                 }
@@ -254,7 +254,7 @@ impl Clients {
         self.hub.feed(self.view().me, key, clock::now());
     }
 
-    /// Takes a new count for a client's `WAIT`, and answers it if that is enough.
+    /// Updates the replica count of a client's `WAIT`, and unblocks the client if it is enough.
     pub(crate) fn count_replicas(&self, WaitProgress { session, wait, reached }: WaitProgress) {
         let Some(client) = self.connected.borrow().get(&ClientId(session.0)).cloned() else {
             return;

@@ -48,9 +48,9 @@ pub struct Config {
     pub tls: Option<TlsConfig>,
     /// The data directory.
     pub data: PathBuf,
-    /// Every member, this node too, by rising id.
+    /// All members including this node, sorted by id.
     pub members: Vec<Member>,
-    /// Where this node listens, which may differ from where others reach it.
+    /// The listen addresses, which may differ from the advertised ones.
     pub listen: Listen,
     /// How many shards the keys are spread over.
     pub shard_count: u16,
@@ -62,7 +62,7 @@ pub struct Config {
     pub exchange_interval_ms: u64,
     /// The interval of gossip and liveness probes.
     pub gossip_interval_ms: u64,
-    /// With how many random peers a round gossips.
+    /// The number of random peers per gossip round.
     pub gossip_fanout: usize,
     /// How long a coordinator waits for owners.
     pub request_timeout_ms: u64,
@@ -135,7 +135,7 @@ impl Config {
         ContextKey::new(xxh3_128(self.secret.as_bytes()).to_le_bytes())
     }
 
-    /// Whether only this machine reaches the node.
+    /// Whether the node listens only on loopback addresses.
     #[must_use]
     pub fn is_on_loopback(&self) -> bool {
         let addresses = [Some(self.listen.redis), self.listen.http, Some(self.listen.peers)];

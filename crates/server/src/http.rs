@@ -41,7 +41,7 @@ pub(crate) struct Http {
     connections_count_max: usize,
     connections_count: Cell<usize>,
     input_size: Cell<usize>,
-    /// Connections that have no request under way.
+    /// Connections without a request in progress.
     evictable: EvictableConnections,
     is_closing: Cell<bool>,
     /// Wakes every connection when the node is about to stop.

@@ -1,4 +1,4 @@
-//! The real world around a node: sockets, disk, clock, configuration, shutdown.
+//! The driver that runs a node in production: sockets, disk, clock, configuration, shutdown.
 //!
 //! ```text
 //! clients -> Clients --+                                +-> replies to Clients

@@ -120,8 +120,8 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// Year, month and day of a count of days since 1970, counted in years that begin in March, so
-/// that the leap day is a year's last.
+/// Converts days since 1970 to year, month and day. The calculation starts years in March, so that
+/// the leap day is the last day of a year.
 const fn date(days: u64) -> (u64, u64, u64) {
     const DAYS_TO_1970: u64 = 719_468;
     const DAYS_OF_400_YEARS: u64 = 146_097;

@@ -1,10 +1,10 @@
 //! Links to all other members: connecting, and reconnecting after any failure.
 //!
 //! Members and their addresses come from the node's current view; the configuration fills gaps. The
-//! node with the lower id connects; when it does not, because it has lost its disk or uses an old
-//! address, the other one does. Failed connections are retried with backoff. A connecting node,
+//! node with the lower id dials. If it does not, because it has lost its disk or uses an old
+//! address, the other node dials. Failed connections are retried with backoff. A connecting node,
 //! known or not, has a short time to prove that it belongs to this cluster; the two then exchange
-//! their membership views. A new connection of a peer replaces its old one, which must be dead.
+//! their membership views. A peer's new connection replaces its old one only if that is dead.
 
 mod backoff;
 mod cuts;
@@ -85,7 +85,7 @@ struct Peer {
     /// Its addresses: the advertised one first, then the previous or configured one.
     addresses: Vec<Address>,
     is_removed: bool,
-    /// Whether a task connects to it.
+    /// Whether a task is dialling this peer.
     is_dialled: bool,
 }
 
@@ -177,7 +177,7 @@ impl Peers {
         }
     }
 
-    /// A node that was removed connects to all members, until it has handed over what it holds.
+    /// Whether to dial a peer. A removed node keeps dialling all peers, to hand over its data.
     fn connects_to(&self, known: &Peer) -> bool {
         !known.addresses.is_empty() && (self.is_removed.get() || !known.is_removed)
     }

@@ -115,8 +115,7 @@ fn taken_or(cause: &io::Error, address: &SocketAddr) -> String {
 }
 
 /// Runs a node until a signal stops it or the process `parent` exits. With `join`, it first asks to
-/// be admitted, which an existing member may repeat. `ready` gets one line once clients and peers
-/// can connect.
+/// be admitted, which is harmless for a member. `ready` gets one line once the ports are open.
 ///
 /// # Errors
 /// [`ServeError`] gives the reason why it did not start, or stopped.
@@ -334,8 +333,7 @@ impl Port {
     fn bind(address: SocketAddr) -> Result<Self, ServeError> {
         let bind = || {
             let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            // Connections of an earlier incarnation that linger must not keep this one from
-            // starting.
+            // Lingering connections of an earlier process must not block the bind.
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
             Ok(socket)
@@ -364,7 +362,7 @@ async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until `parent` is not the parent any more; for ever when there is none to watch.
+/// Waits until the process `parent` has exited; for ever if it is `None`.
 async fn parent_gone(parent: Option<u32>) {
     let Some(parent) = parent else { return std::future::pending().await };
     let is_there = || {

@@ -5,9 +5,9 @@
 //! clients         the node shows its own; `tls_clients` says whether clients show one too
 //! ```
 //!
-//! Invariant: files are read and checked as a whole, at the start and whenever they change; the old
+//! Invariant: the files are read and checked together, at startup and whenever they change. The old
 //! ones stay in use until all new ones are valid. Between nodes no host name is checked: the peer
-//! proves its identity with the cluster's secret, bound to this very connection.
+//! proves its identity with the cluster's secret, bound to the TLS connection.
 
 mod client;
 mod files;
@@ -63,14 +63,14 @@ pub enum ClientsTls {
     User,
 }
 
-/// Why certificates cannot be used. Those in use stay in use.
+/// Why certificates cannot be used. Any previously loaded certificates stay in use.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TlsError {
     /// A file cannot be read or parsed, or no peer would accept the certificate in it.
     #[error("`{key}` is {path}: {what}")]
     File {
-        /// Which setting names it.
+        /// The setting that names the file.
         key: &'static str,
         /// The file.
         path: PathBuf,
@@ -169,12 +169,12 @@ impl Current {
     }
 }
 
-/// The one provider of cryptography.
+/// The cryptography provider for all connections.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Unpredictable bytes.
+/// Cryptographically secure random bytes.
 pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
     let mut bytes = [0; SIZE];
     SystemRandom::new().fill(&mut bytes).expect("the system has randomness");

@@ -7,8 +7,8 @@
 //!
 //! Invariants: nothing is acknowledged before the store has the data it depends on, as durably as
 //! the flush policy requires; when the store fails, no held output is sent and the node stops. A
-//! full disk stalls the node but does not stop it. No turn waits for a flush of the log: that runs
-//! on another thread, one at a time, and serves all turns before it.
+//! full disk stalls the node but does not stop it. No turn waits for a log flush. Flushes run on
+//! another thread, one at a time, and each covers all earlier turns.
 
 pub(crate) mod caller;
 mod held;
@@ -39,7 +39,7 @@ use held::Held;
 use profile::Phase;
 pub(crate) use profile::Profile;
 
-/// Events of one turn: enough to share a write, few enough to answer soon.
+/// The most events per turn: enough to batch log writes, few enough to keep latency low.
 const EVENTS_COUNT_MAX: usize = 4096;
 /// The time slice of a turn. Remaining input waits for the next one.
 const TURN_MICROS: u64 = 1_000;
@@ -309,8 +309,8 @@ impl<'a> Turns<'a> {
         at
     }
 
-    /// Sends what a primary has written before it is logged. A process that is killed then leaves
-    /// nothing on its disk that the next primary does not know, and all owners flush at once.
+    /// Sends a primary's writes before they are logged. If the process is killed, its disk then
+    /// holds no write unknown to the next primary. It also lets all owners flush in parallel.
     fn send_ahead(&self, node: &Node<Store>, now: Instant, out: &mut Outbox) {
         if !out.sends.is_empty() && !self.owes_checkpoint {
             self.shared

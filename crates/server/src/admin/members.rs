@@ -23,7 +23,7 @@ use crate::shared::Shared;
 /// The assumed transfer rate for estimates.
 const BYTES_PER_SECOND: u64 = 20_000_000;
 
-/// The least duration of a change: it must reach every member twice.
+/// The minimum duration of a change, which must reach every member twice.
 const SECONDS_MIN: u64 = 5;
 
 /// The error code of a temporary refusal.
@@ -33,7 +33,7 @@ pub(crate) const TRY_AGAIN: &str = "TRYAGAIN";
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request {
-    /// Which cluster it is to join.
+    /// The cluster to join.
     #[serde(default)]
     cluster: Option<String>,
     id: u32,
@@ -46,12 +46,12 @@ struct Request {
     replaces: Option<u32>,
 }
 
-/// How a request names the cluster.
+/// The cluster's name as it appears in a join request.
 pub(crate) fn cluster_name(config: &Config) -> String {
     format!("{:016x}", config.cluster)
 }
 
-/// Proves that the writer of a request knows the cluster's secret.
+/// Proves that the sender of a request knows the cluster's secret.
 pub(crate) fn proof(key: &ContextKey, request: &str) -> String {
     format!("{:016x}", key.mac("admit", request.as_bytes()))
 }

@@ -1,9 +1,8 @@
 //! JSON queries between the drivers of nodes, and the status reports gathered with them.
 //!
-//! The dashboard, a terminal and a scraper each ask one node; that node asks the others. So a
-//! client needs one address, a node that cannot be reached is shown as this node sees it, and
-//! nothing is sent while no client watches. Invariants: requests have a timeout; requests in flight
-//! are bounded.
+//! The dashboard, a terminal and a scraper each ask one node, which queries the others. So a client
+//! needs one address, and an unreachable node is shown as this node sees it. Nothing is sent while
+//! no client watches. Invariants: requests have a timeout; requests in flight are bounded.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -263,8 +262,7 @@ impl PeerQueries {
         trips.push_back(trip);
     }
 
-    /// The round trips of the last requests: rows of the peer, the median and the 99th percentile,
-    /// in milliseconds.
+    /// Recent round-trip times in milliseconds, one row per peer: id, median, 99th percentile.
     fn trips(&self) -> Value {
         let row = |(peer, trips): (&NodeId, &VecDeque<Duration>)| {
             let mut sorted: Vec<Duration> = trips.iter().copied().collect();
@@ -278,7 +276,7 @@ impl PeerQueries {
         self.trips.borrow().iter().map(row).collect()
     }
 
-    /// Has reports gathered for as long as the result lives.
+    /// Keeps reports being gathered until the returned guard is dropped.
     pub(crate) fn watch(&self) -> Watcher<'_> {
         self.watchers_count.set(self.watchers_count.get() + 1);
         self.watched.notify_one();

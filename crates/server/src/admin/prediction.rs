@@ -17,8 +17,8 @@ struct Site<'a> {
     trips: Histogram,
 }
 
-/// Predicts, for readers in each datacenter, every sensible pair of levels of a write to a key that
-/// this node owns and a read of it.
+/// Predicts each useful pair of read and write levels, for readers in each datacenter. The write
+/// goes to a key that this node owns.
 pub(crate) fn describe(config: &Config, members: &[MemberStatus], seen: &Introspection) -> Value {
     let sites = sites(config, members, seen);
     let reads = &seen.ledger.reads;
@@ -60,7 +60,7 @@ fn sites<'a>(
     names.into_iter().map(site).collect()
 }
 
-/// Every pair of levels for readers in every datacenter; nothing before anything was measured.
+/// One row per pair of levels and reader datacenter; no rows until there are measurements.
 fn rows(sites: &[Site<'_>]) -> Vec<Value> {
     let owners: usize = sites.iter().map(|site| site.copies).sum();
     let one = |at| ("local_one", Quorum { within: Some(at), answers: 1 });

@@ -24,7 +24,7 @@ pub(crate) struct PeerReport {
     pub(crate) dropped_count: u64,
     /// Writes of this node that the peer is not known to have.
     pub(crate) writes_behind: u64,
-    /// For how long it has lacked the oldest of them.
+    /// How long the peer has lacked the oldest of those writes.
     pub(crate) behind_ms: Option<u64>,
 }
 
@@ -55,9 +55,8 @@ impl Shared {
         }
     }
 
-    /// A compact report of the node, for cluster overviews: peers are rows of their id, link,
-    /// silence, differing shards, dropped messages, liveness, how many writes of this node they
-    /// lack, and for how long.
+    /// A compact report for cluster overviews. Each peer is a row: id, link, silence, differing
+    /// shards, dropped messages, liveness, writes behind, and milliseconds behind.
     pub(crate) fn report(&self) -> Value {
         let row = |peer: PeerReport| {
             json!([
@@ -98,7 +97,7 @@ impl Shared {
         status
     }
 
-    /// What the compact report and the full status have in common.
+    /// The fields that the compact report and the full status share.
     fn describe_basics(&self, status: &Status) -> Value {
         let usage = self.usage();
         let node = self.node.borrow();
@@ -127,7 +126,7 @@ impl Shared {
         self.node.borrow().introspect(clock::now())
     }
 
-    /// Returns the members that have not left, this node too.
+    /// Returns the members that have not left, including this node.
     pub(crate) fn active_members(&self) -> Vec<MemberStatus> {
         let mut members = self.node.borrow().members();
         members.retain(|member| !member.state.is_out());
@@ -142,8 +141,7 @@ impl Shared {
         self.clients.upgrade().map_or(0, |clients| clients.count())
     }
 
-    /// Returns how each peer is seen from here. A link counts as up when both the node and the
-    /// driver have it up.
+    /// Returns this node's view of each peer. A link is up only if the node and the driver agree.
     pub(crate) fn peer_reports(&self) -> Vec<PeerReport> {
         let (seen, now) = (self.introspect(), clock::now());
         let report = |peer: &PeerStatus| {

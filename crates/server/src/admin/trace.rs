@@ -1,6 +1,6 @@
 //! Traces a key: which of its versions each owner has.
 //!
-//! Each owner is asked twice: which versions are live at it, and then which of all versions found
+//! Each owner is queried twice: first for its live versions, then for which of all owners' versions
 //! it has applied. A version that is applied but not live was superseded there.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::shared::Shared;
 
 /// The timeout of each of the two requests.
 const TIMEOUT: Duration = Duration::from_millis(1500);
-/// The most dots that are asked about at once.
+/// The maximum number of dots in one query.
 const DOTS_COUNT_MAX: usize = 1024;
 
 impl Shared {

@@ -129,7 +129,7 @@ impl Client {
         Ok(())
     }
 
-    /// Takes the outcome of a call; [`Self::flush`] sends it. Returns the calls of another round.
+    /// Stores a call's outcome; [`Self::flush`] sends the reply. Returns the next round's calls.
     pub(crate) fn answer(
         &self,
         ticket: Ticket,
@@ -171,7 +171,7 @@ impl Client {
         state.is_listening && is_sent && is_ready && is_parsed && !state.has_ended
     }
 
-    /// Returns the id of its session in the node.
+    /// Returns the id of the client's session in the node.
     pub(crate) fn session(&self) -> SessionId {
         self.state.borrow().session.session_id()
     }
@@ -181,13 +181,13 @@ impl Client {
         self.changed.notify();
     }
 
-    /// Whether it still has to authenticate.
+    /// Whether the client still has to authenticate.
     pub(crate) fn is_unauthenticated(&self) -> bool {
         let state = self.state.borrow();
         !state.is_closing && state.session.user().is_none()
     }
 
-    /// Takes no more commands; the connection ends when all are answered.
+    /// Stops accepting commands. The connection closes once the open ones are answered.
     pub(crate) fn close(&self) {
         self.state.borrow_mut().close();
         self.changed.notify();

@@ -1,8 +1,7 @@
 //! Expiry and eviction: publishes events for expired keys, and evicts keys when a limit is set.
 //!
-//! Both are done by the node responsible for a shard, so that each key is reported once, and no two
-//! owners evict different ones. An evicted key is deleted as a client would delete it, and is
-//! counted and reported.
+//! Both are done by the node responsible for the shard, so each key is reported once and owners do
+//! not evict different keys. Eviction is an ordinary delete that is also counted and reported.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -18,7 +17,7 @@ use crate::clients::Clients;
 use crate::clock;
 use crate::turns::caller::Caller;
 
-/// The polling interval; an expiry is reported no sooner.
+/// The polling interval, and so the delay with which an expiry may be reported.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that are removed at once.
 const BATCH_MAX: u128 = 256;
@@ -60,7 +59,7 @@ fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
     node.choose_evicted(clock::now(), eviction.leaving, (clock::steady().0, count))
 }
 
-/// Removes keys as a client would; returns how many are gone.
+/// Deletes keys with ordinary calls; returns how many were deleted.
 async fn remove(hub: &ClientHub, caller: &Rc<Caller>, keys: BTreeSet<KeyOf>) -> usize {
     let removals = keys.into_iter().map(|(keyspace, key)| {
         let call = Call {

@@ -50,8 +50,8 @@ impl HeldReplies {
         self.is_flushed.set(false);
     }
 
-    /// Decides whether the client's next reply is held; `has_more` means that more input follows.
-    /// `hold` holds the client's output for the given turn, and returns false if it already was.
+    /// Holds the client's next reply if needed. `has_more` means that more input follows. `hold`
+    /// holds the client's output for the given turn, and returns false if it was held already.
     pub(super) fn serve(
         &self,
         client: &Rc<Client>,
@@ -71,7 +71,7 @@ impl HeldReplies {
         served.replies_count += 1;
     }
 
-    /// Waits until something is held.
+    /// Waits until a reply is held.
     pub(crate) async fn used(&self) {
         while self.served.borrow().replies_count == 0 {
             self.used.notified().await;

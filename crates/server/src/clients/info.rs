@@ -39,7 +39,7 @@ impl Clients {
 /// `None` if there is no `/proc`.
 fn cpu_time() -> Option<CpuTime> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name may hold blanks. `utime` is the twelfth field behind it.
+    // The program's name may contain spaces. `utime` is the twelfth field after it.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut next = || Some(fields.next()?.parse::<u64>().ok()? * TICK_MS);
     Some(CpuTime { user_ms: next()?, system_ms: next()? })

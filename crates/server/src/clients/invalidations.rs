@@ -1,9 +1,9 @@
 //! Client-side caching across nodes: a node whose clients cache subscribes to the keys that change
 //! at the primaries of its datacenter.
 //!
-//! Invariant: when a change may have been missed, clients are told to drop everything. That is so
-//! when primaries or links change, and when the numbers of a node's notices have a gap. Each
-//! renewal of a subscription is answered by a notice, so a gap shows within a second.
+//! Invariant: if a change may have been missed, clients are told to drop their whole cache. This
+//! happens when primaries or links change, and on a gap in a node's invalidation sequence numbers.
+//! Each renewal of a subscription is answered by an invalidation, so a gap shows within a second.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,12 +30,12 @@ pub(crate) struct Invalidation {
 }
 coded_struct!(Invalidation { number, client, read, changed });
 
-/// Both sides of the subscriptions of one node.
+/// This node's subscriptions at other nodes, and theirs at this node.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    /// Until when each node is subscribed here.
+    /// When each subscriber's lease expires.
     leases: BTreeMap<NodeId, Instant>,
-    /// The numbers of the last notices to each node, and from each.
+    /// The sequence numbers of the last invalidation sent to, and received from, each node.
     sent: BTreeMap<NodeId, u64>,
     received: BTreeMap<NodeId, u64>,
     renewed: Instant,
@@ -49,7 +49,7 @@ impl Clients {
         self.send_to_peers(None, &PeerMessage::Subscribed { is_renewal: false });
     }
 
-    /// Takes a subscription at once, before the reads that follow it on its link.
+    /// Registers a subscription immediately, before the reads that follow it on the same link.
     pub(crate) fn on_subscription(
         &self,
         node: &mut Node<Store>,

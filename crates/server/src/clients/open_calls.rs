@@ -69,7 +69,7 @@ struct Slot {
 }
 
 impl OpenCalls {
-    /// Stores the caller and returns a request id.
+    /// Stores an open call and returns its request id.
     pub(super) fn put(&mut self, open_call: OpenCall) -> RequestId {
         let at = self.free.pop().unwrap_or(self.slots.len());
         assert!(at < SLOTS_COUNT_MAX, "every connection has a bound of open calls");
@@ -101,7 +101,7 @@ impl OpenCalls {
         slot.open_call.as_mut().filter(|_| slot.generation == request.0 >> SLOT_BITS)
     }
 
-    /// Removes and returns the caller.
+    /// Removes and returns an open call.
     pub(super) fn take(&mut self, request: RequestId) -> Option<OpenCall> {
         let at = usize::try_from(request.0).ok()? % SLOTS_COUNT_MAX;
         let slot = self.slots.get_mut(at)?;

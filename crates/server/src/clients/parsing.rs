@@ -130,7 +130,7 @@ impl Clients {
 }
 
 impl Client {
-    /// Begins every complete command that has arrived, as far as the bounds allow.
+    /// Starts every complete command in the input buffer, until a limit is reached.
     pub(super) fn take_commands(self: &Rc<Self>, clients: &Clients) {
         let Input { parser, input } = &mut *self.arrived.borrow_mut();
         let state = &mut *self.state.borrow_mut();

@@ -27,7 +27,7 @@ pub(crate) enum PeerMessage {
     /// A script has run at the sender for this many milliseconds, so commands on its keys are
     /// refused. 0 means that it has finished.
     Busy(BusyScript, Millis),
-    /// Clients of the sender cache keys.
+    /// The sender has clients that cache keys, and subscribes to invalidations.
     Subscribed { is_renewal: bool },
     /// Keys have changed at the sender.
     Changed(Invalidation),
@@ -42,7 +42,7 @@ coded_enum!(PeerMessage {
 });
 
 impl PeerMessage {
-    /// Wraps it in a peer message.
+    /// Wraps this message in a `wire` message.
     pub(crate) fn message(&self) -> Message {
         let bytes = self.encode().into_boxed_slice();
         Message::StatusRequest { request: RequestId(0), bytes }

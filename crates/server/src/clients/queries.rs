@@ -12,7 +12,7 @@ use crate::shared::Shared;
 
 /// The result of a query that had to wait for other nodes or for another thread.
 pub(super) enum Answer {
-    /// Whether the password is the user's.
+    /// Whether the password is correct.
     Login(bool),
     /// `OK`.
     Done,

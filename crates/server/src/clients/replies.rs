@@ -25,7 +25,7 @@ const OUTPUT_KEPT_SIZE_MAX: usize = 16 * 1024;
 const OUTPUT_SIZE_MAX: usize = 1024 * 1024;
 /// The output buffer limit for push messages. A client that exceeds it is disconnected.
 const PUSHED_SIZE_MAX: usize = 32 * 1024 * 1024;
-/// Calls that may be open, however short their replies.
+/// The maximum number of open calls, however small their replies.
 const OPEN_CALLS_COUNT_MAX: usize = 1024;
 /// The initial estimate of a reply's size, in bytes.
 const REPLY_SIZE_FIRST: usize = 64 * 1024;
@@ -45,7 +45,7 @@ pub(crate) struct Replies {
     /// For each unreleased turn, its number and the offset of its output.
     held: VecDeque<(u64, usize)>,
     open: VecDeque<OpenCommand>,
-    /// Bytes that are ready but wait for replies before them.
+    /// The size of the replies that are ready but queued behind open commands.
     behind_size: usize,
     /// The estimated size of the reply to one call, from recent replies.
     reply_size: usize,
@@ -54,13 +54,13 @@ pub(crate) struct Replies {
     /// Ticket of the front of `open`.
     front: u64,
     open_calls_count: usize,
-    /// Times commands.
+    /// Measures command durations.
     timer: CommandTimer,
     /// The arguments of open commands, for the slow log.
     slow_log_args: SlowLogArgs,
 }
 
-/// The time that a command has taken so far, and the size of its entry in `notes`.
+/// The time that a command has taken so far, and the size of its entry in `slow_log_args`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Timing {
     work: Span,
@@ -72,19 +72,19 @@ struct OpenCommand {
     pending: Pending,
     timing: Timing,
     outcomes: Outcomes,
-    /// Replies of the commands behind this one that needed no calls.
+    /// The replies of later commands that needed no calls.
     behind: Vec<u8>,
 }
 
 /// The outcomes of a command's calls that have arrived so far.
 #[derive(Debug)]
 struct Outcomes {
-    /// In the order of the calls; `Nothing` stands where an outcome is missing.
+    /// In the order of the calls; `Nothing` is the placeholder for a missing outcome.
     all: SmallVec<[Outcome; 1]>,
     /// Which outcomes have arrived. Empty in the common case of a single call.
     arrived: Vec<bool>,
     missing: usize,
-    /// How much memory they take together.
+    /// The total size of the outcomes in bytes; counted only if there are several calls.
     size: usize,
 }
 
@@ -132,7 +132,7 @@ impl Replies {
         }
     }
 
-    /// Writes the reply of a command that may be answered at once, and measures it if it is.
+    /// Starts a command by running `write`, and records its duration if it is answered at once.
     pub(crate) fn begin(
         &mut self,
         args: &[&[u8]],
@@ -163,7 +163,7 @@ impl Replies {
         self.timer.answered(command, took, clock::wall, args, &self.output[start..]);
     }
 
-    /// Writes a reply behind those of all commands before.
+    /// Writes a reply after those of all earlier commands.
     pub(crate) fn write<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> T {
         self.write_from(write).0
     }
@@ -188,7 +188,7 @@ impl Replies {
             && self.open_calls_count < OPEN_CALLS_COUNT_MAX
     }
 
-    /// Opens a command of `count` calls; one without any is answered by [`Self::settle`].
+    /// Opens a command with `count` calls. A command without calls is answered by [`Self::settle`].
     pub(crate) fn open(&mut self, pending: Pending, count: usize, args: &[&[u8]]) -> Ticket {
         let args_size = self.slow_log_args.put(args);
         self.open_again(pending, count, Timing { work: Span::default(), args_size })
@@ -250,8 +250,8 @@ impl Replies {
         self.output.len() + self.behind_size <= PUSHED_SIZE_MAX
     }
 
-    /// Takes the outcome of one call of a command; a second one for the same call is ignored.
-    /// Returns the calls of another round, where a command has one.
+    /// Stores the outcome of one call of a command; duplicates are ignored. Returns the calls of
+    /// the command's next round, if it has one.
     pub(crate) fn close(
         &mut self,
         ticket: Ticket,

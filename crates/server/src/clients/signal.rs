@@ -1,5 +1,5 @@
-//! A signal for one task: what [`tokio::sync::Notify`] does for many, in fewer steps. Every request
-//! of a client waits for one.
+//! A cheaper [`tokio::sync::Notify`] for a single waiting task. It is on the path of every client
+//! request.
 
 use std::cell::Cell;
 use std::future::poll_fn;

@@ -20,27 +20,27 @@ pub(super) const PREFETCH_COUNT: usize = 16;
 /// After this long, the rest of a pipeline goes through the inbox, which is handled in slices.
 const DIRECT_MS: u64 = 10;
 
-/// One client, as its task and the node's turns see it.
+/// The state of one client, shared by its task and the node's turns.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) session: Session,
     pub(super) replies: Replies,
-    /// The client sends no more; what it sent is still run.
+    /// The client has closed its sending side. Commands already received still run.
     pub(super) has_ended: bool,
-    /// No more commands are taken; what is open is still answered.
+    /// No more commands are accepted. Open commands are still answered.
     pub(super) is_closing: bool,
     /// The client read its replies too slowly, so nothing more is sent.
     pub(super) is_cut_off: bool,
     pub(super) waiting: Option<Waiting>,
-    /// The id under which the node counts replicas for its `WAIT`.
+    /// The id under which the node counts replicas for this client's `WAIT`.
     pub(super) wait: Option<u64>,
     /// A slow request, such as a login, is pending, and no later command may begin.
     pub(super) has_slow_request: bool,
-    /// Its last command ran on the fast path.
+    /// The last command ran on the fast path.
     pub(super) used_fast_path: bool,
-    /// Its task waits for the next command and for nothing else.
+    /// The connection's task waits only for the next command.
     pub(super) is_listening: bool,
-    /// Its next command waits until then, because of `CLIENT PAUSE`.
+    /// The next command waits until this instant, because of `CLIENT PAUSE`.
     pub(super) paused_until: Option<causality::Instant>,
     /// Input that is not processed yet.
     pub(super) unparsed: Unparsed,
@@ -51,9 +51,9 @@ pub(super) struct State {
 pub(super) enum Unparsed {
     /// No complete command.
     Nothing,
-    /// Perhaps commands, for which there was no room.
+    /// Possibly commands, left unparsed because the connection could not accept more.
     NoRoom,
-    /// Commands that have to wait for something else.
+    /// Commands that wait for earlier replies, or for the end of `CLIENT PAUSE`.
     Deferred,
 }
 
@@ -61,7 +61,7 @@ pub(super) enum Unparsed {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Waiting {
     pub(super) retry_at: Instant,
-    /// A wake-up came during a check, so it checks again.
+    /// A wake-up arrived during a check of the keys, so another check must follow.
     pub(super) needs_retry: bool,
 }
 
@@ -70,10 +70,10 @@ pub(super) struct Incoming<'a> {
     pub(super) clients: &'a Clients,
     pub(super) client: &'a Rc<Client>,
     pub(super) args: &'a [&'a [u8]],
-    /// More input follows it.
+    /// More input follows this command.
     pub(super) has_more: bool,
     pub(super) now: Now,
-    /// When it starts; advanced when it is answered at once, so that the next one starts then.
+    /// The start time. If the command is answered at once, it advances to the next one's start.
     pub(super) at: &'a mut Micros,
 }
 
@@ -116,7 +116,7 @@ impl State {
         }
     }
 
-    /// Whether there is room again for commands that are left.
+    /// Whether unparsed commands can now be accepted.
     pub(super) fn may_resume(&self) -> bool {
         self.unparsed == Unparsed::NoRoom && self.may_take()
     }
@@ -171,7 +171,7 @@ impl State {
         clients.shared.node.borrow_mut().run_point(now.instant, &point.call, answer).is_some()
     }
 
-    /// Runs a command that involves no other node; returns it if it needs ordinary calls.
+    /// Runs a command that involves no other node. Hands it back if it needs ordinary calls.
     fn serve_unreplicated(
         &mut self,
         pending: Pending,

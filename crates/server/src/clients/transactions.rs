@@ -20,8 +20,8 @@ use crate::shared;
 /// How long a command runs before it yields.
 const SLICE_MICROS: u64 = 50_000;
 
-/// How many slices a command or transaction gets before it first yields. A turn's writes are
-/// logged, so a crash between two turns can leave a part of it behind.
+/// How many slices a command or transaction gets before it first yields. Each turn's writes are
+/// logged, so a crash between two turns can leave it partly applied.
 const FIRST_TURN_SLICES: u32 = 4;
 
 /// How often peers are notified of a busy script.
@@ -37,7 +37,7 @@ const LIMIT_MS_MIN: u64 = 10_000;
 pub(super) struct Running {
     command: AtomicCommand,
     run: Execution,
-    /// When it began to run, once it has needed another turn.
+    /// When it started; set only once it needs a second turn.
     since: Option<Micros>,
     /// When peers were last notified that it is busy.
     announced_at: Option<Micros>,
@@ -183,8 +183,8 @@ impl Clients {
         }
     }
 
-    /// Publishes the events of a transaction that has met its level. Blocked clients are woken in
-    /// any case: its writes may have been applied.
+    /// Publishes a transaction's events if it has met its consistency level. Blocked clients are
+    /// woken in any case, because its writes may have been applied.
     pub(crate) fn on_answered(&self, transaction: TransactionId, is_done: bool) {
         let Some(deferred) = self.notifications.borrow_mut().remove(&transaction) else { return };
         if is_done {

@@ -8,7 +8,7 @@ use redis::{ClusterNode, ClusterView, Liveness, SlotRange};
 use crate::config::{Address, Config};
 use crate::disk::store::Store;
 
-/// Describes the members, and their slots.
+/// Builds the view from the node's members and their slots.
 pub(crate) fn of(config: &Config, started: Instant, source: &Node<Store>) -> ClusterView {
     let view = of_members(config, started, &source.members(), &source.owners_for_clients());
     ClusterView { has_one_primary: source.has_one_primary(), ..view }
@@ -40,7 +40,7 @@ pub(crate) fn has_stale_liveness(view: &ClusterView, seems: impl Fn(NodeId) -> S
     peers.any(|peer| (peer.liveness == Liveness::Down) != (seems(peer.id) == Seems::Down))
 }
 
-/// A member with no known address is left out.
+/// Describes a member; `None` if its address is unknown.
 fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
     let configured = config.member(member.id);
     let redis: Address = member.redis.parse().ok().or(configured.map(|one| one.redis.clone()))?;

@@ -15,14 +15,14 @@ use crate::log::{Format, Level, Log};
 use crate::tls::{ClientsTls, TlsConfig};
 
 const NODES_COUNT_MAX: usize = 1024;
-/// A store with less would write tables without pause.
+/// With less memory, the store would write tables constantly.
 const STORE_MEMORY_MIN: usize = 16 << 20;
 
 impl Settings {
     /// Parses the settings, with defaults for unset keys.
     ///
     /// # Errors
-    /// Something is missing, impossible, or contradicts something else.
+    /// A setting is missing, invalid, or contradicts another.
     pub fn into_config(self) -> Result<Config, ConfigError> {
         let settings = self.over(Self::defaults());
         let me = NodeId(settings.node_id.ok_or(ConfigError::Missing("node_id"))?);
@@ -201,11 +201,11 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
 /// Which owner executes the calls on a shard in its datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Primaries {
-    /// One node for all shards, where it owns all.
+    /// The same node for all shards, if it owns them all.
     One,
-    /// Another one for each shard.
+    /// Primaries are spread over the nodes, shard by shard.
     Spread,
-    /// Any owner.
+    /// No primaries: any owner executes calls.
     Off,
 }
 
@@ -273,7 +273,7 @@ fn invalid(key: &'static str, value: impl Display, expected: impl Into<String>) 
     ConfigError::Invalid { key, value: value.to_string(), expected: expected.into() }
 }
 
-/// The members by rising id; a node without a list is alone.
+/// The members, sorted by id. Without a member list, this node is the only member.
 fn members(settings: &Settings, me: NodeId) -> Result<Vec<Member>, ConfigError> {
     let mut members = match &settings.members {
         Some(list) if !list.is_empty() => list.clone(),
@@ -359,7 +359,7 @@ fn check_numbers(config: &Config) -> Result<(), ConfigError> {
     at_least(config.peer_queue_size_max, "peer_queue_size_max", 65_536)
 }
 
-/// The first port that listens beyond loopback without TLS, with its key.
+/// The first port that listens beyond loopback without TLS, with the name of its setting.
 fn unencrypted_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
     if config.tls.is_none() && !config.listen.peers.ip().is_loopback() {
         return Some(("peer_address", config.listen.peers));
@@ -367,7 +367,7 @@ fn unencrypted_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
     public_client_port(config).filter(|_| config.clients_tls() == ClientsTls::Off)
 }
 
-/// The first port for clients that listens beyond loopback, with its key.
+/// The first client port that listens beyond loopback, with the name of its setting.
 fn public_client_port(config: &Config) -> Option<(&'static str, SocketAddr)> {
     let http = config.listen.http.map(|address| ("http_address", address));
     let mut ports = [("redis_address", config.listen.redis)].into_iter().chain(http);

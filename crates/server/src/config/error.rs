@@ -14,7 +14,7 @@ pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read {path}: {cause}")]
     Unreadable {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// The cause, which the message includes.
         cause: std::io::Error,
@@ -32,9 +32,9 @@ pub enum ConfigError {
     UnknownKey {
         /// The line number.
         line: usize,
-        /// As written.
+        /// The unknown key.
         key: String,
-        /// The key it resembles.
+        /// The most similar known key.
         suggestion: Option<String>,
     },
     /// A required key is not set.
@@ -43,9 +43,9 @@ pub enum ConfigError {
     /// A value is not allowed.
     #[error("`{key}` is `{value}`, but must be {expected}")]
     Invalid {
-        /// Which key.
+        /// The setting's name.
         key: &'static str,
-        /// As written.
+        /// The rejected value.
         value: String,
         /// The allowed values.
         expected: String,
@@ -56,9 +56,9 @@ pub enum ConfigError {
          to listen on, like 0.0.0.0:{}", .name.port()
     )]
     Nowhere {
-        /// Which key.
+        /// The setting that is missing.
         key: &'static str,
-        /// The name.
+        /// The advertised address, which is a host name.
         name: Address,
     },
     /// Some of the keys for TLS are set and others are not.
@@ -66,10 +66,10 @@ pub enum ConfigError {
     HalfTls {
         /// A key that is set.
         set: &'static str,
-        /// A key that is not.
+        /// A key that is not set.
         unset: &'static str,
     },
-    /// Any process that reaches a port could pose as any node.
+    /// No cluster secret is set, so any process that reaches a port could pose as any node.
     #[error(
         "a cluster of several nodes needs a `cluster_secret`, or a `cluster_secret_file`, the same \
          at all of them; it may be empty only on loopback addresses, without password and \
@@ -82,7 +82,7 @@ pub enum ConfigError {
          `password_file`, or `auth = \"off\"` if everyone there may do everything"
     )]
     Unguarded {
-        /// Which key.
+        /// The setting's name.
         key: &'static str,
         /// The address.
         address: SocketAddr,
@@ -93,14 +93,14 @@ pub enum ConfigError {
     /// The member list is invalid or contradicts other keys.
     #[error("{0}")]
     Members(String),
-    /// Plain traffic would leave the machine.
+    /// Unencrypted traffic would leave the machine.
     #[error(
         "`{key}` is {address}, which is not a loopback address, and traffic there is not \
          encrypted: set `tls_ca`, `tls_certificate` and `tls_key` (`starling cert` makes them), \
          listen on 127.0.0.1, or set `insecure = true` if the network is safe"
     )]
     Exposed {
-        /// Which key.
+        /// The setting's name.
         key: &'static str,
         /// The address.
         address: SocketAddr,

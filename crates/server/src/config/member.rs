@@ -1,4 +1,4 @@
-//! One line of the members' list, and the addresses in it.
+//! An entry of the member list, and its addresses.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The keys, each once: in the file, as a flag and as an environment variable.
+//! The settings. Each is declared once, as a file key, a flag and an environment variable.
 //!
 //! Invariant: a value that is absent here was not set; `default.toml` and the layers below apply
 //! then. Flags and environment are merged by the command line parser.
@@ -180,7 +180,7 @@ impl Settings {
     /// Returns the defaults.
     ///
     /// # Panics
-    /// Never: a test reads them.
+    /// Never: a test checks that the defaults parse.
     #[must_use]
     pub fn defaults() -> Self {
         toml::from_str(super::DEFAULT_TOML).expect("the defaults are part of the program")

@@ -30,7 +30,7 @@ pub enum DirectoryError {
     /// An IO error.
     #[error("cannot use the data directory {path}: {cause}")]
     Unusable {
-        /// Which file or directory.
+        /// The path of the file or directory.
         path: PathBuf,
         /// The cause, which the message includes.
         cause: io::Error,
@@ -41,9 +41,9 @@ pub enum DirectoryError {
     /// It belongs to another node or cluster.
     #[error("the data directory {path} belongs to {owner}: choose another `data_directory`")]
     Foreign {
-        /// Which directory.
+        /// The directory's path.
         path: PathBuf,
-        /// Whose it is.
+        /// The node that owns it.
         owner: String,
     },
     /// It is not empty, but has no identity file.
@@ -55,7 +55,7 @@ pub enum DirectoryError {
          everything from the other owners"
     )]
     Damaged {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
         /// What is wrong with it.
         what: String,

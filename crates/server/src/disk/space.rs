@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const CHECKS_PER_SAMPLE: usize = 10;
 /// The samples of one hour.
 const SAMPLES_COUNT: usize = 360;
-/// The least time for a forecast: free space swings with every compaction.
+/// The minimum sampling period for a forecast: free space fluctuates with every compaction.
 const SPAN_MIN_MS: u64 = 5 * 60 * 1_000;
 /// A warning is logged when the disk will be full within this time.
 const SOON_MS: u64 = 24 * 3_600 * 1_000;

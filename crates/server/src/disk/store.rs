@@ -89,7 +89,7 @@ impl Upkeep {
         Self { log, is_more: true, paused_until: None }
     }
 
-    /// Whether there is work to be done even if nothing arrives.
+    /// Whether background work remains, even without new input.
     pub(crate) const fn is_more(&self) -> bool {
         self.is_more
     }

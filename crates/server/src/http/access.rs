@@ -15,7 +15,7 @@ use super::Http;
 
 /// What a connection reveals about its client.
 pub(super) struct ClientIdentity {
-    /// The name in its certificate, which was checked.
+    /// The user name from the client's verified certificate.
     pub(super) certified: Option<String>,
     pub(super) address: IpAddr,
 }
@@ -49,7 +49,7 @@ impl Http {
                 check(AccessRequest { key: Some(key), ..access("starling|siblings", *keyspace) })
             }
             Step::Query(Query::Keys(scan)) => check(access("scan", scan.keyspace)),
-            // It reveals the key names of all users.
+            // The list of conflicts reveals the key names of all users.
             Step::Query(
                 Query::Conflicts | Query::BeginRepair { .. } | Query::AcceptLosses { .. },
             ) => check(access("starling|node", Keyspace::OWN)),

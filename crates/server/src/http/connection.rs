@@ -40,7 +40,7 @@ const READ_SIZE: usize = 16 * 1024;
 /// connections, so that they cannot lock out health checks and ordinary requests.
 const SMALL_SIZE_MAX: usize = 64 * 1024;
 
-/// What came next on a connection.
+/// The result of waiting for the next request.
 enum Next {
     Request(Box<Request>),
     /// The client is done, or was idle for too long, or the node is about to stop.
@@ -58,7 +58,7 @@ struct Input<'a> {
     total: &'a Cell<usize>,
 }
 
-/// Serves a connection to its end.
+/// Serves a connection until it closes.
 pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let config = http.shared.tls.as_ref().and_then(|tls| tls.clients());
@@ -117,7 +117,7 @@ pub(super) fn reject(socket: &TcpStream) {
     let mut out = Vec::new();
     let problem = Problem::busy("too many connections are open");
     problem.response().encode(Shape::Whole, Persistence::Close, &mut out);
-    // It may have left already.
+    // The client may have disconnected already.
     let _ = socket.try_write(&out);
 }
 
@@ -196,7 +196,7 @@ async fn write(
     write_all(socket, &out, Instant::now() + WRITE_TIMEOUT).await
 }
 
-/// Writes everything, or fails when the client does not take it in time.
+/// Writes all bytes, or fails if the client does not read them by the deadline.
 pub(super) async fn write_all(socket: &Socket, bytes: &[u8], deadline: Instant) -> io::Result<()> {
     timeout_at(deadline, socket.write_all(bytes)).await?
 }
@@ -206,7 +206,7 @@ impl<'a> Input<'a> {
         Self { bytes: Vec::new(), request_size: 0, counted: 0, total }
     }
 
-    /// Moves bytes into the parser. They count until the next request is begun.
+    /// Moves bytes into the parser. They count against the limit until the next request starts.
     fn parse(&mut self, parser: &mut Parser) -> Result<Parsed, ParseError> {
         let outcome = parser.parse(&self.bytes)?;
         let (consumed, size) = match &outcome {

@@ -67,7 +67,7 @@ async fn is_gone(socket: &Socket) -> io::Result<()> {
 }
 
 impl Http {
-    /// The cluster now, with the last second of this node's history.
+    /// The current cluster report, with the latest sample of this node's history.
     fn now(&self) -> Value {
         let mut now = self.shared.describe_cluster();
         now["last"] = self.history.last();

@@ -16,13 +16,13 @@ use crate::admin::status::PeerReport;
 use crate::clock;
 use crate::shared::Shared;
 
-/// A quarter of an hour by seconds.
+/// 15 minutes of per-second samples.
 const SECONDS_COUNT: usize = 900;
-/// A day by minutes.
+/// A day of per-minute samples.
 const MINUTES_COUNT: usize = 1440;
 const SECONDS_PER_MINUTE: usize = 60;
 
-/// The numbers of a sample, in their order.
+/// The names of a sample's values, in order.
 const SERIES: [&str; 10] = [
     "convergence_p50_ms",
     "convergence_p95_ms",
@@ -42,7 +42,7 @@ const WINDOW_COUNT: usize = 10;
 /// `None` marks an undefined value, such as a quantile of no writes.
 type Numbers = [Option<f64>; SERIES.len()];
 
-/// The numbers of one moment.
+/// The values of all series at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Sample {
     at_ms: u64,

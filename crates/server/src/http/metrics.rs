@@ -1,6 +1,6 @@
-//! The node's metrics: one table of families, each with the source of its numbers.
+//! The node's metrics: one table of metric families, each with the source of its values.
 //!
-//! Cardinality is bounded by the number of members. Numbers are gathered when they are asked for.
+//! Cardinality is bounded by the number of members. Values are collected at scrape time.
 
 use http::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
 use node::{ClockStatus, Coverage, Histogram, Introspection, Status};

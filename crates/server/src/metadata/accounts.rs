@@ -21,7 +21,7 @@ use crate::tls::random;
 
 /// The most pending password checks; further ones are refused.
 const WAITING_COUNT_MAX: usize = 256;
-/// The most from one address, which can thus delay other logins by about a second.
+/// The most pending checks per address. One address can thus delay other logins by about a second.
 const WAITING_OF_ONE_COUNT_MAX: usize = 8;
 /// The size of the cache of successful logins.
 const KNOWN_COUNT_MAX: usize = 1024;
@@ -101,7 +101,8 @@ impl Accounts {
         compared.unwrap_or(false)
     }
 
-    /// A tag of a user, its stored passwords and a password, meaningful only in this process.
+    /// The cache key of a login: an HMAC of user, stored hashes and password, with a per-process
+    /// key.
     fn tag(&self, user: &str, hashes: &[String], password: &[u8]) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&self.key);
         let parts = hashes.iter().map(String::as_bytes).chain([user.as_bytes(), password]);

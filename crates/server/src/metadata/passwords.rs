@@ -29,10 +29,10 @@ pub(crate) fn hash(password: &[u8]) -> String {
     format!("{METHOD}:{ITERATIONS}:{}:{}", hexadecimal::encode(&salt), hexadecimal::encode(&hash))
 }
 
-/// Returns whether a password matches a stored one; takes as long when none is stored.
+/// Returns whether a password matches any stored hash. Takes just as long if none is stored.
 pub(crate) fn matches_any(hashes: &[String], password: &[u8]) -> bool {
     if hashes.is_empty() {
-        // Only the time spent matters.
+        // Hash anyway, so that timing does not reveal that no hash is stored.
         let _ = verify(&format!("{METHOD}:{ITERATIONS}:00:00"), password);
         return false;
     }

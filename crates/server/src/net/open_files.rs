@@ -6,7 +6,7 @@ use crate::config::Config;
 
 /// The most HTTP connections, if the limit allows.
 const HTTP_COUNT: u64 = 1024;
-/// For the store's files and peers.
+/// File descriptors reserved for the store and for peers.
 const OWN_COUNT: u64 = 256;
 
 /// The connection limit of each port.

@@ -105,7 +105,7 @@ impl Socket {
         .await
     }
 
-    /// Whether the other end has hung up, though something may still be read.
+    /// Whether the other end has hung up. Unread input may remain.
     pub(crate) fn is_abandoned(&self) -> bool {
         let ready = pin!(self.tcp.ready(Interest::READABLE));
         let ready = ready.poll(&mut Context::from_waker(Waker::noop()));

@@ -9,10 +9,9 @@
 //! The acceptor sends its proof only after the dialler's: an attacker could replay it to a third
 //! node.
 //!
-//! The secret never travels. A proof names its sender and recipient, so that it can neither be sent
-//! back to its author nor shown to a third; on an encrypted connection it also names that very
-//! connection, so that a man in the middle cannot relay proofs. Nothing but these frames is read
-//! before the proof.
+//! The secret is never sent. A proof covers its sender and recipient, so it cannot be reflected or
+//! replayed to a third node. With TLS it also covers the connection (channel binding), so a man in
+//! the middle cannot relay proofs. Only handshake frames are read before the proof.
 
 use std::cell::Cell;
 use std::hash::Hasher as _;

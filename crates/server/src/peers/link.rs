@@ -38,7 +38,7 @@ pub(crate) struct Link {
     delay: Duration,
     queue_size_max: usize,
     connection: RefCell<Option<Connection>>,
-    /// When the present connection was made.
+    /// When the current connection was established.
     since: Cell<Option<Instant>>,
     is_cut: Cell<bool>,
     dropped_count: Cell<u64>,
@@ -107,7 +107,7 @@ impl Link {
         end
     }
 
-    /// Whether a connection was made just now: both sides may have tried at the same time.
+    /// Whether the connection was just established. Both sides may have dialled at the same time.
     pub(super) fn is_new(&self) -> bool {
         self.is_up() && self.since.get().is_some_and(|since| since.elapsed() < NEW)
     }

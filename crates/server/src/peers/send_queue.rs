@@ -17,7 +17,7 @@ pub(super) struct SendQueue {
     size_max: usize,
     chunks: VecDeque<Chunk>,
     size: usize,
-    /// Bytes of the first chunk that are sent.
+    /// How many bytes of the first chunk have been sent.
     sent: usize,
     /// The buffer of a sent chunk, for reuse.
     spare: Vec<u8>,
@@ -35,7 +35,7 @@ impl SendQueue {
         Self { delay, size_max, chunks: VecDeque::new(), size: 0, sent: 0, spare: Vec::new() }
     }
 
-    /// Lets `write` append bytes queued at `now`, unless the queue is full; `None` then.
+    /// Lets `write` append bytes queued at `now`. Returns `None` if the queue is full.
     pub(super) fn append<T>(
         &mut self,
         now: Instant,
@@ -67,7 +67,7 @@ impl SendQueue {
         chunk.bytes.get(self.sent..)
     }
 
-    /// How many bytes wait.
+    /// The number of queued bytes.
     #[cfg(test)]
     pub(super) const fn size(&self) -> usize {
         self.size

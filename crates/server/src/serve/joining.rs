@@ -17,7 +17,7 @@ use crate::admin::members::{TRY_AGAIN, cluster_name, proof};
 use crate::config::Config;
 use crate::tls::{self, ClientTls, ClientsTls, TlsError};
 
-/// How long connecting and the answer may take, each.
+/// The timeout of connecting, and of each read and write.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The retries while the cluster is busy with another membership change.
@@ -40,7 +40,7 @@ pub enum JoinError {
     /// No node answers at the address.
     #[error("no node answers at {address}: {cause}")]
     Unreachable {
-        /// Where.
+        /// The address that was tried.
         address: String,
         /// The cause, which the message includes.
         cause: io::Error,
@@ -60,9 +60,9 @@ pub enum JoinError {
     /// The configuration does not fit the cluster.
     #[error("the cluster has `{key} = {theirs}`: set the same value here")]
     Settings {
-        /// Which setting.
+        /// The setting's name.
         key: &'static str,
-        /// Its value there.
+        /// The cluster's value.
         theirs: u64,
     },
 }

@@ -70,7 +70,7 @@ fn seconds(kind: u8, text: &[u8]) -> Option<u64> {
     Some(((days * 24 + hour) * 60 + minute) * 60 + second)
 }
 
-/// Days up to a date, counted in years that begin in March.
+/// Converts a date to days since 1970. The calculation starts years in March.
 fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
     const DAYS_TO_1970: u64 = 719_468;
     if !(1970..10_000).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day) {

@@ -1,7 +1,6 @@
-//! Calls that the driver makes for itself or for HTTP, each waiting for its own outcome.
+//! Calls that the driver makes for itself or for HTTP clients. Each caller awaits its outcome.
 //!
-//! Invariant: every open call is in one table, from the moment it is in the inbox until its
-//! outcome.
+//! Invariant: a call is in the table from entering the inbox until its outcome arrives.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -44,7 +43,7 @@ impl Caller {
         outcome.await.ok()
     }
 
-    /// Delivers the outcome of a call that was made here; returns any other outcome.
+    /// Delivers the reply to a call that was made here. Hands back any other reply.
     pub(crate) fn take(&self, reply: Reply) -> Option<Reply> {
         if reply.request.0 & ID_BIT == 0 {
             return Some(reply);

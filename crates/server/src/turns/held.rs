@@ -47,7 +47,7 @@ impl<T> Held<T> {
         self.count
     }
 
-    /// Counts those that still wait after a flush up to `flushed`.
+    /// Counts the messages and replies that are still held after a flush up to `flushed`.
     pub(super) fn count_behind(&self, flushed: Ticket) -> usize {
         let behind = self.turns.iter().rev().take_while(|(ticket, ..)| *ticket > flushed);
         behind.map(|(_, count, _)| count).sum()

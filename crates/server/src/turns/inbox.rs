@@ -1,7 +1,7 @@
 //! The queue of events for the node's next turn.
 //!
-//! Bound: a socket reader waits for room first, so that a busy node slows its clients and peers
-//! down instead of growing.
+//! Bound: a socket reader waits for room first, so a busy node applies backpressure to its clients
+//! and peers instead of using more memory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -12,20 +12,20 @@ use tokio::sync::Notify;
 
 use crate::clock;
 
-/// Events that may wait before reading stops; one read may go over it.
+/// Reading stops at this many queued events; one read may exceed it.
 const EVENTS_COUNT_MAX: usize = 65_536;
 
-/// Bytes of events that may wait before reading stops; one read may go over it.
+/// Reading stops at this many bytes of queued events; one read may exceed it.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Events, each with when it arrived.
+/// Events with their arrival times.
 pub(crate) type Arrivals = Vec<(Micros, Event)>;
 
 /// A queue of events from many tasks of one thread to its node.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     events: RefCell<VecDeque<(Micros, Event)>>,
-    /// How many bytes were read for the events, and for those taken last, which may be put back.
+    /// The bytes read for the queued events, and for the last batch taken, which may be put back.
     bytes: Cell<usize>,
     taken_bytes: Cell<usize>,
     arrived: Notify,
@@ -48,7 +48,7 @@ impl Inbox {
         events.push_back((arrived, event));
     }
 
-    /// Notes how many bytes were read for events that were added.
+    /// Counts the bytes read for newly added events against the size limit.
     pub(crate) fn note_read(&self, bytes: usize) {
         self.bytes.set(self.bytes.get() + bytes);
     }
@@ -88,14 +88,14 @@ impl Inbox {
         self.events.borrow().is_empty()
     }
 
-    /// Waits for something to arrive.
+    /// Waits until the queue is not empty.
     pub(crate) async fn arrived(&self) {
         while self.is_empty() {
             self.arrived.notified().await;
         }
     }
 
-    /// Waits until more may be added.
+    /// Waits until the queue has room.
     pub(crate) async fn room(&self) {
         loop {
             // Register before checking, so that no wake-up is missed.

@@ -27,7 +27,7 @@ pub(crate) enum Phase {
 }
 
 impl Phase {
-    /// All of them, with their names in metrics.
+    /// All phases, with their names in metrics.
     pub(crate) const ALL: [(Self, &'static str); 6] = [
         (Self::Commands, "commands"),
         (Self::Events, "events"),
