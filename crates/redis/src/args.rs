@@ -86,7 +86,7 @@ pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())
 }
 
-/// Lowercases an argument on the stack, to match it with keywords. They all have under 16 bytes.
+/// Lowercases an argument on the stack, to match it against keywords, which are all under 16 bytes.
 pub(crate) fn lowercase(text: &[u8]) -> SmallVec<[u8; 16]> {
     text.iter().take(16).map(u8::to_ascii_lowercase).collect()
 }

@@ -133,7 +133,7 @@ fn shard_of_request(request: &Request<'_, '_>) -> Option<u16> {
     common_shard(shards.iter().copied()).filter(|_| shards.len() > 1)
 }
 
-/// The same for a transaction that holds a multi-key command.
+/// The shard of a transaction, if it has only one and contains a multi-key command.
 fn shard_of_transaction(
     request: &Request<'_, '_>,
     commands: &[(&Command, Vec<&[u8]>)],

@@ -8,8 +8,8 @@ use resp::Protocol;
 use crate::command::Command;
 use crate::session::ClientId;
 
-/// Written only by the connection's own session. That keeps a copy of the user, which every command
-/// borrows.
+/// Written only by the connection's own session. The session also keeps its own copy of the user
+/// name, because every command reads it.
 #[derive(Debug)]
 pub(crate) struct ClientInfo {
     pub(crate) id: ClientId,
@@ -28,7 +28,7 @@ pub(crate) struct ClientInfo {
     /// The number of queued commands; -1 outside `MULTI`.
     pub(crate) multi: Cell<i64>,
     pub(crate) command: Cell<Option<&'static Command>>,
-    /// When its last command began.
+    /// When the last command started.
     pub(crate) active: Cell<Instant>,
 }
 

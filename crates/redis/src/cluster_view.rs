@@ -11,9 +11,9 @@ pub struct ClusterView {
     pub me: NodeId,
     /// Its process id, for tools that measure resource use.
     pub process: u32,
-    /// When it started.
+    /// When this node started.
     pub started: Instant,
-    /// Every member, this one included, by id.
+    /// All members including this node, sorted by id.
     pub nodes: Vec<ClusterNode>,
     /// The number of shards, which are slot ranges of equal size.
     pub shard_count: u16,
@@ -34,7 +34,7 @@ pub struct ClusterNode {
     pub id: NodeId,
     /// The address that clients can reach it by.
     pub host: String,
-    /// Its port for this protocol.
+    /// Its Redis port.
     pub port: u16,
     /// Its port for other nodes.
     pub peer_port: u16,
@@ -54,9 +54,9 @@ pub enum Liveness {
 /// A range of slots with the same owners.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotRange {
-    /// The first slot.
+    /// The first slot, inclusive.
     pub first: u16,
-    /// The last slot.
+    /// The last slot, inclusive.
     pub last: u16,
     /// The owners. The first is reported as the master, but all accept reads and writes.
     pub owners: Vec<NodeId>,
@@ -81,7 +81,7 @@ impl ClusterView {
 }
 
 impl SlotRange {
-    /// Returns how many slots there are.
+    /// Returns the number of slots in the range.
     pub(crate) fn count(&self) -> u32 {
         u32::from(self.last.saturating_sub(self.first)) + 1
     }

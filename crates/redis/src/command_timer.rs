@@ -111,8 +111,7 @@ impl SlowLogArgs {
     }
 }
 
-/// Returns whether the arguments of a command may hold a password, or a proof of the cluster's
-/// secret.
+/// Returns whether a command's arguments may contain a password or a proof of the cluster secret.
 #[must_use]
 pub fn has_secret(args: &[&[u8]]) -> bool {
     const PARAMETERS: &[&str] =

@@ -58,25 +58,25 @@ pub(crate) enum Receives {
 
 /// What a command does after a round.
 pub(crate) enum Next {
-    /// Its reply is written.
+    /// The reply has been written.
     Answered,
-    /// It runs these operations with the session's settings.
+    /// Runs these operations with the session's settings.
     Run(Operations, Then),
-    /// It makes these prebuilt calls.
+    /// Makes these prebuilt calls.
     Call(Vec<Call>, Then),
-    /// It blocks.
+    /// Blocks the client.
     Wait(Wait),
 }
 
 /// What a blocked command waits for, and how it continues.
 pub(crate) struct Wait {
-    /// Empty if no key can wake it.
+    /// The keys to wait on; empty if no key can wake the command.
     pub(crate) keys: Vec<BlockedKey>,
-    /// When it first blocked.
+    /// When the command first blocked.
     pub(crate) since: Millis,
     /// The deadline, if any.
     pub(crate) until: Option<Instant>,
-    /// Retries the command; `None` if it only waits on.
+    /// Retries the command; `None` if there is nothing to retry.
     pub(crate) retry: Option<Box<dyn FnOnce() -> Next>>,
     /// Writes the timeout reply.
     pub(crate) on_timeout: Act,
@@ -85,7 +85,7 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
-    /// A wait that no key ends.
+    /// Creates a wait that no key can end.
     pub(crate) fn new(
         since: Millis,
         until: Option<Instant>,
@@ -96,7 +96,7 @@ impl Wait {
     }
 }
 
-/// How many owners must have the writes of a connection, and how many do.
+/// How many owners must have a connection's writes, and how many have them so far.
 ///
 /// The node counts them. The driver sets `reached`, and ends the wait when that is enough.
 #[derive(Clone, Debug)]
@@ -117,13 +117,13 @@ pub struct Blocked {
 }
 
 impl Blocked {
-    /// Returns the keys that it is blocked on.
+    /// Returns the keys that the command is blocked on.
     #[must_use]
     pub fn keys(&self) -> &[BlockedKey] {
         &self.wait.keys
     }
 
-    /// Returns when it first blocked.
+    /// Returns when the command first blocked.
     #[must_use]
     pub const fn since(&self) -> Millis {
         self.wait.since
@@ -161,14 +161,14 @@ impl Blocked {
 
     /// Writes the empty reply inside a transaction or script, where commands cannot block.
     pub(crate) fn skip_wait(mut self, writer: &mut Writer<'_>) {
-        // There these answer as `LMOVE` does.
+        // In a transaction or script, these commands reply like `LMOVE`.
         if matches!(self.caller.command.name, "blmove" | "brpoplpush") {
             self.wait.on_timeout = Box::new(|writer: &mut Writer<'_>| writer.null());
         }
         self.write_timeout(writer);
     }
 
-    /// Replies that another client has unblocked it.
+    /// Ends the wait with the timeout reply or an error, as `how` selects.
     pub fn unblock(self, how: UnblockReason, writer: &mut Writer<'_>) {
         match how {
             UnblockReason::Timeout => self.write_timeout(writer),
@@ -193,7 +193,7 @@ pub(crate) struct Caller {
     pub(crate) protocol: Protocol,
     /// The client wants no reply.
     pub(crate) is_silent: bool,
-    /// Its permissions; `None` if unrestricted.
+    /// The user's permissions; `None` if unrestricted.
     pub(crate) permissions: Option<Rc<Permissions>>,
     pub(crate) keyspace: Keyspace,
     pub(crate) consistency: Consistency,

@@ -100,7 +100,7 @@ fn start(
     run_or_queue(&mut Request { session, command, args, now, view, writer, permissions })
 }
 
-/// Runs or queues a command that its user may run.
+/// Runs or queues a command that has passed the permission check.
 pub(crate) fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
     let command = request.command;
     let is_queued = request.session.transaction.is_open() && !transactions::is_immediate(command);

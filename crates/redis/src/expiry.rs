@@ -13,11 +13,11 @@ pub(crate) enum Unit {
     Millis,
 }
 
-/// The origin of a time argument.
+/// What a time argument is relative to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Basis {
     Now,
-    /// From the Unix epoch.
+    /// The Unix epoch.
     Epoch,
 }
 
@@ -38,7 +38,7 @@ impl TimeFormat {
     /// `PXAT`, `PEXPIREAT`, `PEXPIRETIME`.
     pub(crate) const UNIX_MILLIS: Self = Self { unit: Unit::Millis, basis: Basis::Epoch };
 
-    /// Returns the form that an option names.
+    /// Returns the format that an option such as `EX` names.
     pub(crate) fn named(word: &[u8]) -> Option<Self> {
         let forms = [
             ("ex", Self::SECONDS),

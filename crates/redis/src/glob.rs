@@ -38,7 +38,7 @@ fn matches_as(pattern: &[u8], text: &[u8], case: Case) -> bool {
         }
         let rest = pattern.get(pattern_at..).unwrap_or_default();
         let (size, fits) = match_one(rest, byte, case);
-        // A set costs as many steps as it is long.
+        // A character set costs one step per byte of its pattern.
         steps = steps.saturating_sub(size.max(1));
         if steps == 0 {
             return false;

@@ -71,11 +71,11 @@ pub enum UnblockReason {
 /// A script that has exceeded `busy-reply-threshold`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BusyScript {
-    /// The function, or the hash of the script.
+    /// The function's name, or the script's hash.
     pub name: Vec<u8>,
-    /// The command that runs it, as one line.
+    /// The command that started the script, as one line.
     pub command: Vec<u8>,
-    /// Whether it is a function.
+    /// Whether it is a function rather than a script.
     pub is_function: bool,
 }
 codec::coded_struct!(BusyScript { name, command, is_function });
@@ -179,7 +179,7 @@ impl ClientHub {
         self.waiters.borrow_mut().leave(client);
     }
 
-    /// Returns which keys a client waits for, and since when.
+    /// Returns the keys that a client is blocked on, each with the time it first blocked.
     pub fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
         self.waiters.borrow().awaited_by(client)
     }
@@ -309,7 +309,7 @@ impl ClientHub {
         self.busy.replace(script.map(|script| (script, now.minus(took.0))));
     }
 
-    /// The script that blocks all clients, and since when.
+    /// The script that blocks all clients, and when it started.
     pub(crate) fn busy(&self, now: Instant) -> Option<(BusyScript, Instant)> {
         self.busy_until.get().filter(|until| now < *until)?;
         self.busy.borrow().clone()

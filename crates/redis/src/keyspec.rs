@@ -21,14 +21,14 @@ pub(crate) enum Span {
     One,
     /// Every argument, or every second one, from the first key on.
     Rest {
-        /// From one key to the next.
+        /// The distance from one key to the next.
         step: usize,
     },
-    /// Every argument from the first key on but the last one.
+    /// Every argument from the first key on, except the last.
     AllButLast,
     /// A `numkeys` argument, followed by that many keys.
     Counted {
-        /// From one key to the next.
+        /// The distance from one key to the next.
         step: usize,
     },
     /// One key after a keyword.

@@ -1,5 +1,5 @@
-//! The Redis surface: the command table and one file per family; arguments become calls, and
-//! outcomes become one reply.
+//! The Redis API: the command table, and one file per command family. Arguments become calls, and
+//! their outcomes become one reply.
 //!
 //! ```text
 //! bytes -> resp::Parser -> arguments -> begin  -> Calls    -> the node -> outcomes

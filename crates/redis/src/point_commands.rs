@@ -28,9 +28,9 @@ pub struct PointCommand<'a> {
 /// A command whose name has been looked up.
 #[derive(Clone, Copy, Debug)]
 pub enum Classified<'a> {
-    /// It may take the fast path.
+    /// A command that may take the fast path.
     Point(PointCommand<'a>),
-    /// Any other; `None` if its name is unknown.
+    /// Any other command; `None` if its name is unknown.
     Other(Option<CommandRow>),
 }
 
@@ -78,8 +78,8 @@ impl Session {
         point.map_or(Classified::Other(named.map(CommandRow)), Classified::Point)
     }
 
-    /// Parses a point command; `None` for other commands, or if the user's permissions, a
-    /// transaction, a subscriber or a blocked client are involved.
+    /// Parses a point command. Returns `None` for other commands, if the user lacks permission, or
+    /// if session or hub state requires the full dispatch path.
     fn point_command<'a>(
         &self,
         command: &'static Command,

@@ -1,7 +1,7 @@
 //! The common reply shapes, and the error replies of failed calls.
 //!
-//! Invariant: one reply whatever the outcomes are. A call that failed makes the whole reply its
-//! error, except where Redis answers otherwise (`MGET` over a key of another type).
+//! Invariant: there is exactly one reply, whatever the outcomes. If a call failed, its error is the
+//! whole reply, except where Redis differs (`MGET` on a key of another type).
 
 use api::{ANSWER_SIZE_MAX, CallError, Outcome, SHORT_ANSWER_SIZE_MAX, Score, Sibling, Siblings};
 use causality::Millis;
@@ -15,7 +15,7 @@ use crate::refusal::write_failure;
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyShape {
-    /// `OK` once all are done.
+    /// `OK` if all calls succeeded.
     Ok,
     /// `OK`, ignoring the returned context.
     Resolved,
@@ -23,55 +23,55 @@ pub(crate) enum ReplyShape {
     OkCounted,
     /// `OK`, or null when the condition failed.
     OkOrNull,
-    /// 1 when done, or 0 when the condition failed.
+    /// 1 on success, or 0 when the condition failed.
     DoneOrNot,
     /// The value or null.
     Value,
     /// Like `Value`, with the error text for a hash field.
     FieldValue,
-    /// The size of the value in a hash; 0 for none.
+    /// The length of a hash field's value; 0 if the field is missing.
     FieldSize,
-    /// The size of the value; 0 for none.
+    /// The length of the value; 0 if the key is missing.
     Size,
-    /// Each value or null; keys of other types have none.
+    /// An array with each call's value; null for a missing key or a key of another type.
     EachValue,
-    /// A simple string.
+    /// The key's type, as a simple string.
     Word,
-    /// The number.
+    /// The call's integer.
     Integer,
     /// Like `Integer`, with the error text for a hash field.
     FieldInteger,
-    /// The sum of all numbers.
+    /// The sum of the integers of all calls.
     Sum,
-    /// The first of the numbers.
+    /// The only integer of a list of integers.
     FirstInteger,
-    /// All numbers.
+    /// An array of integers.
     Integers,
     /// This number, whatever the calls return.
     Constant(i64),
-    /// Strings without order.
+    /// A set of strings.
     Set,
-    /// Strings in their order.
+    /// An array of strings.
     List,
-    /// Like `List`, or a null array for no key.
+    /// Like `List`, or a null array if the key is missing.
     ListOrNull,
-    /// The first element, field or member; null for none.
+    /// The first element, field or member; null if there is none.
     First,
-    /// The only string or null.
+    /// A single string or null.
     FirstOptional,
-    /// Each string or null.
+    /// An array of strings or nulls.
     Optionals,
-    /// Whether there is a string, as 1 or 0.
+    /// 1 if the single optional string is present, else 0.
     Presence,
-    /// The only score or null.
+    /// A single score or null.
     Score,
-    /// Each score or null.
+    /// An array of scores or nulls.
     Scores,
-    /// Fields and values.
+    /// A map of fields to values.
     Pairs,
-    /// The fields of pairs.
+    /// An array of only the fields of field-value pairs.
     Names,
-    /// The values of pairs.
+    /// An array of only the values of field-value pairs.
     Values,
     /// An expiry in the command's time format; -1 for no expiry, -2 for no key.
     Expiry {
@@ -236,7 +236,7 @@ fn sum_of(outcomes: &[Outcome]) -> Option<i64> {
     })
 }
 
-/// Writes names with their values: as pairs in RESP3, and side by side in RESP2.
+/// Writes names with their values: as pairs in RESP3, and as a flat array in RESP2.
 pub(crate) fn write_pairs<T>(
     pairs: &[(Vec<u8>, T)],
     writer: &mut Writer<'_>,

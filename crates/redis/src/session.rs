@@ -59,7 +59,7 @@ pub struct Session {
     /// The keys that a forwarded command has read, if its client tracks them.
     pub(crate) read_keys: Option<BTreeSet<Vec<u8>>>,
     pub(crate) caching: Option<Caching>,
-    /// Its reads are answered by the nearest owner.
+    /// `READONLY` is set: reads go to the nearest owner.
     pub(crate) reads_near: bool,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) transaction: Transaction,
@@ -164,7 +164,7 @@ impl Session {
         }
     }
 
-    /// Returns the meter that times the connection's commands.
+    /// Returns the timer for the connection's commands.
     #[must_use]
     pub fn timer(&self) -> CommandTimer {
         CommandTimer { info: Rc::clone(&self.info), hub: Rc::clone(&self.hub) }

@@ -89,7 +89,7 @@ pub(crate) fn resolve(
     }
 }
 
-/// Completes a row and its subcommands with what follows from their place in the table.
+/// Fills in the group of a row and of its subcommands, and the subcommands' container.
 fn in_group(row: &Command, group: Group) -> Command {
     let subcommand = |one: &Command| Command { group, container: Some(row.name), ..*one };
     let subcommands = Vec::leak(row.subcommands.iter().map(subcommand).collect());

@@ -1,9 +1,9 @@
 //! Access control: the cluster's users and their permissions.
 //!
 //! Invariants: a command is checked before it is executed or queued, and again when a transaction
-//! executes it; so is every call that it makes. Permissions are looked up each time, so a change
-//! applies from the next command on, and before a message or an awaited element is delivered. Only
-//! password hashes are kept here; the driver computes and compares them.
+//! executes it. Every call that it makes is checked too. Permissions are looked up each time, so a
+//! change applies to the next command, push message or retry of a blocked command. Only password
+//! hashes are kept here; the driver computes and compares them.
 
 mod checks;
 mod log;

@@ -12,7 +12,7 @@ use crate::reply::{bound_reply, unexpected_outcome};
 use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step};
 
-/// A started command of a transaction.
+/// A command of a transaction whose handler has run.
 pub(crate) enum Planned {
     /// Its reply is ready.
     Replied(Vec<u8>),
@@ -21,7 +21,7 @@ pub(crate) enum Planned {
 }
 
 impl Planned {
-    /// Whether it can share a batch with other commands.
+    /// Whether the command can share a batch with other commands.
     fn is_batchable(&self) -> bool {
         match self {
             Self::Replied(_) => true,
@@ -41,7 +41,7 @@ fn is_batchable(calls: &[Call], pending: &Pending) -> bool {
     pending.is_last_round() && !calls.iter().any(is_alone)
 }
 
-/// Joins the calls of a command on one shard, so that no other call runs between them.
+/// Batches a command's calls if they are all in one shard, so that no other call runs between them.
 pub(super) fn batch_command(step: Step, shard_count: u16) -> Step {
     let Step::Calls { calls, pending } = step else { return step };
     let shard = common_shard(calls.iter().map(|call| shard_of(&call.key, shard_count)));

@@ -14,7 +14,7 @@ pub(super) struct RunningCommand {
     pending: Pending,
     calls: std::vec::IntoIter<Call>,
     outcomes: SmallVec<[Outcome; 1]>,
-    /// The bytes of the outcomes.
+    /// The total size of the outcomes, in bytes.
     size: usize,
 }
 
@@ -52,7 +52,7 @@ impl RunningCommand {
         }
     }
 
-    /// Returns `None` if the step needs no call; its reply is written then.
+    /// Returns `None` if the step needs no call; its reply has then been written.
     fn of(step: Step, writer: &mut Writer<'_>) -> Option<Self> {
         let (calls, pending) = step.into_calls(writer)?;
         let outcomes = SmallVec::with_capacity(calls.len());

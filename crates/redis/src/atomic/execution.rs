@@ -46,7 +46,7 @@ pub struct Execution {
     queued: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
     paused: Option<Box<RunningCommand>>,
-    /// Where the reply to the current command begins.
+    /// The offset in `reply` where the current command's reply begins.
     reply_start: usize,
     is_timed_out: bool,
     /// The arguments of the latest script command.
@@ -128,7 +128,7 @@ impl Execution {
                 return Some(std::mem::take(&mut self.reply));
             }
             bound_reply(&mut self.reply, self.reply_start, self.reply_start);
-            // A script must begin before it pauses, or there would be nothing to kill.
+            // A script must start before execution yields, or there would be nothing to kill.
             let is_between_commands = self.script.is_none() && !self.queued.is_empty();
             if self.paused.is_some() || is_between_commands && world.should_yield() {
                 return None;
@@ -149,7 +149,7 @@ impl Execution {
         if self.is_timed_out {
             return writer.error(NOT_FINISHED);
         }
-        // Writes still run, so that the size of its replies does not leave a transaction half done.
+        // Writes still run, so that oversized replies do not leave a transaction half done.
         let is_read = || table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly));
         if self.reply_start > ANSWER_SIZE_MAX && is_read() {
             return write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
@@ -184,7 +184,7 @@ impl Execution {
         None
     }
 
-    /// Clients cache the reply of a script under the keys that they have declared.
+    /// Tracks a script's declared keys, because clients cache its reply under them.
     fn track_declared_keys(&mut self) {
         if let Some(read) = self.session.read_keys.as_mut().filter(|read| !read.is_empty()) {
             let args: Vec<&[u8]> = self.command.iter().map(Vec::as_slice).collect();
@@ -206,13 +206,13 @@ impl Execution {
         self.origin.is_some()
     }
 
-    /// The script that runs, if there is one.
+    /// Returns the running script, if any.
     #[must_use]
     pub const fn script(&self) -> Option<&RunningScript> {
         self.script.as_ref()
     }
 
-    /// Describes the script to the clients that it blocks.
+    /// Describes the running script, for the clients that it blocks.
     #[must_use]
     pub fn busy_script(&self) -> BusyScript {
         let (name, is_function) = match &self.script {
@@ -229,7 +229,7 @@ impl Execution {
         }
     }
 
-    /// Fails the current command and all later ones, once this is resumed.
+    /// Fails the current command now, and all later ones when execution resumes.
     pub fn time_out(&mut self) {
         self.is_timed_out = true;
         self.kill("Script ended at its time limit; what it wrote stays.");

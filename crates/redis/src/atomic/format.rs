@@ -19,7 +19,7 @@ pub(super) struct ForwardedCommand {
     pub(super) user: String,
     pub(super) database: Database,
     pub(super) is_resp3: bool,
-    /// For reads and for writes.
+    /// The read level and the write level.
     pub(super) levels: (Level, Level),
     pub(super) only_shard: Option<u16>,
     pub(super) is_transaction: bool,
@@ -28,7 +28,7 @@ pub(super) struct ForwardedCommand {
     pub(super) tracks_reads: bool,
     /// The `notify-keyspace-events` of the client's node; `None` uses the receiver's.
     pub(super) event_classes: Option<u16>,
-    /// Libraries of functions that it needs, where the receiver cannot look them up.
+    /// The function libraries that the command needs, if the receiver cannot look them up.
     pub(super) libraries: Vec<Vec<u8>>,
     pub(super) checks: Vec<Check>,
     pub(super) commands: Commands,

@@ -35,9 +35,9 @@ const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 enum Resume {
     Begin(Run),
     Continue,
-    /// It waits for the reply to a command.
+    /// The script has called a command that has not started yet.
     Command(Vec<Vec<u8>>, Protocol),
-    /// That command has paused; this much of its reply is written.
+    /// The script's command has paused; holds the part of its reply written so far.
     Paused(Box<RunningCommand>, Protocol, Vec<u8>),
     End(&'static str),
 }
@@ -46,7 +46,7 @@ enum Resume {
 #[derive(Debug)]
 pub struct RunningScript {
     resume: Resume,
-    /// The function, or the hash of the script.
+    /// The function's name, or the script's hash.
     pub(super) name: String,
     is_readonly: bool,
     is_function: bool,
@@ -246,13 +246,13 @@ impl RunningScript {
         Ok((command, permissions))
     }
 
-    /// Whether it has written data, after which it cannot be killed.
+    /// Whether the script has written data, after which `SCRIPT KILL` refuses to stop it.
     #[must_use]
     pub const fn has_written(&self) -> bool {
         self.has_written
     }
 
-    /// Whether it is a function of a library.
+    /// Whether this is a library function rather than a script.
     #[must_use]
     pub const fn is_function(&self) -> bool {
         self.is_function

@@ -1,4 +1,4 @@
-//! `ACL`: users, their permissions, and what was denied.
+//! `ACL`: users, their permissions, and the log of denials.
 //!
 //! Users belong to the cluster, not to a node: the driver keeps them, and hashes their passwords.
 //! This module validates the arguments first.

@@ -75,13 +75,13 @@ pub(crate) const ZSET_COMMANDS: &[Command] = &[
 /// The kind of pop, which determines the reply.
 #[derive(Clone, Copy, Debug)]
 enum PopKind {
-    /// One element: key and element.
+    /// One list element; replies with the key and the element.
     Element(ListEnd),
-    /// Several: key and elements.
+    /// Several list elements; replies with the key and an array of them.
     Elements(ListEnd, u64),
-    /// One member: key, member and score.
+    /// One sorted set member; replies with the key, the member and its score.
     Member(Order),
-    /// Several: key and pairs.
+    /// Several sorted set members; replies with the key and member-score pairs.
     Members(Order, u64),
 }
 

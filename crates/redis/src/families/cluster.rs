@@ -140,8 +140,8 @@ fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
-/// `id host:port@peer-port flags master ping pong epoch link slots...`: a node that is first for no
-/// slot is shown as a replica of the first owner of slots it holds.
+/// Formats `id host:port@peer-port flags master ping pong epoch link slots...`. A node that is
+/// master of no slot is shown as a replica of the master of its first range.
 fn node_line(view: &ClusterView, node: &ClusterNode) -> String {
     let myself = if node.id == view.me { "myself," } else { "" };
     let (failed, link) = match node.liveness {

@@ -65,7 +65,7 @@ fn show<'a>(name: &'static str, pattern: &'a [u8]) -> Option<&'a [u8]> {
     glob::matches(pattern, name.as_bytes()).then_some(name.as_bytes())
 }
 
-/// Sets all or nothing.
+/// Sets all parameters, or none if one is invalid.
 fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args = request.args_after_name();
     let (pairs, []) = args.as_chunks::<2>() else {

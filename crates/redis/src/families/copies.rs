@@ -61,7 +61,7 @@ enum Target {
     Kept,
 }
 
-/// A copy or rename in progress.
+/// The state of a copy, move or rename across its rounds.
 struct Transfer {
     from: KeyRef,
     to: KeyRef,
@@ -159,7 +159,7 @@ impl Transfer {
         Next::one(key, checked_batch(checks, parts), then)
     }
 
-    /// Finds out whether the check on the source or on the target failed.
+    /// Determines which check failed: the source's or the target's.
     fn read_target(self) -> Next {
         let (key, exists) = (self.to.key.clone(), self.to.batch([Operation::Exists]));
         let then = Then::next(move |outcomes, writer| match outcomes {

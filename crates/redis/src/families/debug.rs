@@ -94,7 +94,7 @@ fn digest(mut content: WholeValue) -> String {
 /// Writes a reply.
 type Write = fn(&mut Writer<'_>);
 
-/// One reply of each kind that the protocol has.
+/// Sends a sample reply of the requested RESP type.
 #[expect(clippy::approx_constant, reason = "test suites compare with just this number")]
 fn protocol(request: &mut Request<'_, '_>, kind: &[u8]) -> Result<Step, Refusal> {
     let writer = &mut *request.writer;

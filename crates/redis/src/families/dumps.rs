@@ -59,7 +59,7 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         match lowercase(word).as_slice() {
             b"replace" => replaces = true,
             b"absttl" => form = TimeFormat::UNIX_MILLIS,
-            // These two are only checked: accesses are not tracked.
+            // `IDLETIME` and `FREQ` are only validated: accesses are not tracked.
             b"idletime" => {
                 let text = "ERR Invalid IDLETIME value, must be >= 0";
                 parse_unsigned::<u64>(next_arg(&mut args)?, text)?;

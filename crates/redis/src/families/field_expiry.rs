@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 
-/// The latest expiry of a field that Redis takes.
+/// The latest field expiry that Redis accepts.
 const EXPIRY_MAX: Millis = Millis((1 << 46) - 1);
 
 const NO_FIELDS: Refusal =
@@ -131,7 +131,7 @@ fn expire(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> 
 }
 
 fn read_expiries(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusal> {
-    // Unlike those of keys, the seconds of fields are rounded up.
+    // Field TTLs in seconds are rounded up, unlike key TTLs.
     let (now, rounding_ms) = (request.now, if form.unit == Unit::Seconds { 499 } else { 0 });
     let then = Then::write(move |outcomes, writer| {
         let [Outcome::Integers(numbers)] = outcomes else { return Err(unexpected_outcome()) };

@@ -181,7 +181,7 @@ fn restore(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     let loaded =
         codes.iter().map(|code| interpreter.load(code, is_replaced, || call.store.should_yield()));
     let loaded: Result<Vec<String>, _> = loaded.collect();
-    // Forces a reload, which drops all of them if one failed to load.
+    // Forces a reload, which drops all restored libraries if one failed to load.
     call.scripts.invalidate_libraries();
     // Redis quotes the library name in this error for `LOAD`, but not for `RESTORE`.
     let names = loaded.map_err(|problem| Refusal::generic(problem.replace('\'', "")))?;

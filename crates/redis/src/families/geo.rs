@@ -95,7 +95,7 @@ fn geoadd(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.call(key, operation, ReplyShape::Integer)
 }
 
-/// Reads where members are, and replies with `write`.
+/// Reads the coordinates of members, and replies with `write`.
 fn read_points(
     request: &Request<'_, '_>,
     members: &[&[u8]],

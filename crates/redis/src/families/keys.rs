@@ -40,7 +40,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .flags(READ_FAST)
         .keys(Keys::rest(1, &["RO"]))
         .run(exists),
-    // It only counts the keys: access times are not tracked.
+    // `TOUCH` only counts the keys: access times are not tracked.
     summing(
         "touch",
         "3.2.1",

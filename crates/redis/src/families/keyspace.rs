@@ -1,7 +1,7 @@
 //! A keyspace as a whole: scans of the keys of all shards, and clearing.
 //!
-//! A scan goes shard by shard and in each in the order of the keys' hashes, which every owner
-//! shares. So a key that exists throughout is returned once, whichever owner answers and despite
+//! A scan goes shard by shard, and within a shard in key hash order, which is the same on every
+//! owner. So a key that exists throughout is returned once, whichever owner answers and despite
 //! concurrent writes. A cursor holds only the scan's position, so any node can continue it.
 
 use std::collections::VecDeque;
@@ -100,8 +100,8 @@ fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 impl Scan {
-    /// Replies, or requests the whole remaining count from each of the next shards, since most have
-    /// fewer keys.
+    /// Replies, or starts the next round. Each shard is asked for the whole remaining count, since
+    /// most have fewer keys.
     fn next(mut self, writer: &mut Writer<'_>) -> Next {
         let is_enough = self.seen >= self.wanted || self.pages_count >= ROUND_SHARDS_MAX;
         let Some(at) = self.at.filter(|_| !is_enough) else {

@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
 
-/// The most pairs of bytes that are compared: the table of their lengths is held in memory.
+/// The most pairs of bytes that are compared, which bounds the memory of the length table.
 const PAIRS_COUNT_MAX: usize = 16 * 1024 * 1024;
 
 pub(crate) const COMMANDS: &[Command] = &[row("lcs", -3, "7.0.0", "Find longest common substring")
@@ -101,7 +101,7 @@ impl Match {
 #[derive(Debug)]
 struct Common {
     text: Vec<u8>,
-    /// From the last one to the first, as Redis finds them.
+    /// The matches from last to first, in Redis's order.
     matches: Vec<Match>,
 }
 

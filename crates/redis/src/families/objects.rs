@@ -68,7 +68,7 @@ pub(crate) const SERVER_COMMANDS: &[Command] =
 /// A key's type and size.
 struct KeySummary<'a> {
     kind: KeyType,
-    /// The string, if it is one.
+    /// The value, if the key holds a string.
     string: Option<&'a [u8]>,
     count: i64,
 }
@@ -135,7 +135,7 @@ fn read_encoding(key_ref: &KeyRef, hub: Rc<ClientHub>) -> Next {
 
 fn encoding_of_string(value: Option<&[u8]>) -> &'static str {
     match value {
-        // A HyperLogLog.
+        // A `HyperLogLog`, which has no string value.
         None => "raw",
         Some(value) if resp::parse_integer(value).is_some() => "int",
         Some(value) if value.len() <= EMBEDDED_SIZE_MAX => "embstr",

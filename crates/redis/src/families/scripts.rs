@@ -1,4 +1,4 @@
-//! `EVAL` and `SCRIPT`: Lua that runs where the data is.
+//! `EVAL` and `SCRIPT`: Lua scripts, run on the node that orders their keys.
 //!
 //! Scripts that were loaded or run are replicated like ordinary data, so every node can use them.
 
@@ -110,7 +110,7 @@ fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     })
 }
 
-/// A debugger would block all writes.
+/// Refuses to enable debugging, because a debugger would block all writes.
 fn debug(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if is_keyword(request.args[2], "no") {
         return request.ok();

@@ -76,7 +76,7 @@ fn last_save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// The lines of a section of `INFO`, each `name:value`.
 type Lines = Vec<String>;
 
-/// The name of a section, and what makes its lines.
+/// The name of a section, and the function that produces its lines.
 type Section = (&'static str, fn(&Request<'_, '_>) -> Lines);
 
 /// The supported sections of `INFO`, in order.

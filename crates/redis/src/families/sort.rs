@@ -76,7 +76,7 @@ impl Pattern {
         let Some(at) = text.iter().position(|&byte| byte == b'*') else { return Self::Nothing };
         let (before, after) = (&text[..at], &text[at + 1..]);
         let arrow = after.windows(2).position(|pair| pair == b"->");
-        // An arrow at the very end belongs to the name.
+        // A trailing `->` is part of the key name.
         let arrow = arrow.filter(|arrow| arrow + 2 < after.len());
         let (after, field) = match arrow {
             Some(arrow) => (&after[..arrow], Some(after[arrow + 2..].to_vec())),

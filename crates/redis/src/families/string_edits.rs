@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
 
-/// The longest string that Redis takes.
+/// The longest string that Redis accepts.
 const STRING_SIZE_MAX: u64 = 512 * 1024 * 1024;
 
 pub(crate) const COMMANDS: &[Command] = &[

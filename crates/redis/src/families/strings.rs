@@ -113,13 +113,13 @@ struct SetOptions<'a> {
     expected: Option<&'a [u8]>,
     expiry: Option<(TimeFormat, &'a [u8])>,
     keeps_expiry: bool,
-    /// `GET`.
+    /// The `GET` option: reply with the old value.
     returns_old: bool,
 }
 
 impl<'a> SetOptions<'a> {
-    /// Parses the options in any order. As in Redis an option may come twice, but not with another
-    /// that contradicts it.
+    /// Parses the options in any order. As in Redis, an option may be repeated, but conflicting
+    /// options are refused.
     fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
         let mut options = Self::default();
         while let Some(word) = args.split_off_first() {

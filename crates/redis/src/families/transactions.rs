@@ -19,7 +19,7 @@ use crate::reply::{bound_reply, unexpected_outcome};
 use crate::request::Request;
 use crate::{Step, atomic};
 
-/// Keys that one connection watches at most.
+/// The most keys that one connection may watch.
 const WATCHED_MAX: usize = 1 << 12;
 
 const FLAGS: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy];
@@ -128,7 +128,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let caching = request.session.caching;
     let mut replies_size = 0;
     let planned = commands.iter().map(|command| {
-        // `CLIENT CACHING` before a transaction holds for all of it.
+        // `CLIENT CACHING` before a transaction applies to all its commands.
         request.session.repeat_caching_override(caching);
         let mut planned = plan(request, command);
         if let Planned::Replied(reply) = &mut planned {
@@ -139,7 +139,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         planned
     });
     let planned = planned.collect();
-    // The calls of each command are checked as that command's.
+    // Each command's calls were checked when it was planned, so `EXEC` needs no check of its own.
     request.permissions = None;
     let shard_count = request.view.shard_count;
     let run = BatchedTransaction::new(planned, watched.take(), shard_count, request.caller());

@@ -155,7 +155,7 @@ fn rank(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
     request.call(key, Operation::Zset(operation), then)
 }
 
-/// Whether members are answered alone or with their scores.
+/// Whether a reply lists members alone or with their scores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shown {
     Members,

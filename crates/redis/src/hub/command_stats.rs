@@ -1,4 +1,4 @@
-//! How long commands took on this node: what `SLOWLOG`, `LATENCY` and `INFO commandstats` report.
+//! Command durations on this node, for `SLOWLOG`, `LATENCY` and `INFO commandstats`.
 //!
 //! A command is timed from its start until its reply is ready: this includes waiting for other
 //! owners, but not queueing or blocking on a pop. Everything here is bounded: commands by the
@@ -15,11 +15,11 @@ use crate::command::{Command, Flag};
 /// How many arguments an entry of the slow log shows, and how many bytes of each.
 const SHOWN_ARGS_MAX: usize = 32;
 const SHOWN_BYTES_MAX: usize = 128;
-/// How many samples are kept of an event.
+/// How many samples are kept per latency event.
 const SAMPLES_COUNT_MAX: usize = 160;
 /// How many kinds of errors are counted.
 const ERRORS_COUNT_MAX: usize = 128;
-/// Buckets of a histogram: the last one holds what took longer than an hour.
+/// The number of histogram buckets. The last one also counts all longer durations.
 pub(crate) const BUCKETS_COUNT: usize = 32;
 
 /// An entry of the slow log.

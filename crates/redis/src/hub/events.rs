@@ -1,8 +1,8 @@
-//! Keyspace notifications: what happened to keys, published on channels.
+//! Keyspace notifications: changes to keys, published on channels.
 //!
 //! A change is published once, by the node whose client made it, to subscribers on all nodes. That
-//! node's `notify-keyspace-events` decides. Replicated operations are not published again. An
-//! expiry or eviction is published by the node responsible for the key's shard.
+//! node's `notify-keyspace-events` selects the events. Replicated operations are not published
+//! again. An expiry or eviction is published by the node responsible for the key's shard.
 
 use api::streams::{StreamOperation, StreamOutcome};
 use api::{
@@ -16,7 +16,7 @@ use crate::session::Database;
 
 /// The class characters in display order. Those that `A` includes come first.
 const CLASSES: &str = "g$lshzxetdnKEm";
-/// How many of them `A` stands for.
+/// How many classes `A` includes.
 const ALL_COUNT: usize = 10;
 /// Bit masks of the classes in `A`, and of the two channel kinds.
 const ALL: u16 = (1 << ALL_COUNT) - 1;

@@ -1,8 +1,8 @@
 //! Redis's configuration parameters, for `CONFIG GET` and `CONFIG SET`.
 //!
-//! Each is one line of `settings.txt`: name, kind, default. A value is checked as Redis checks it
-//! and kept in the form that Redis shows. What a parameter does, if anything, is documented where
-//! it is read; the table in `docs/redis.md` names those.
+//! Each is one line of `settings.txt`: name, kind, default. Values are validated as in Redis and
+//! stored in the form that Redis shows. A parameter's effect, if any, is documented where it is
+//! read; `docs/redis.md` lists the parameters that have one.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use super::EventClasses;
 use crate::reply::integer;
 
-/// The parameters, one a line.
+/// The parameters, one per line.
 const TEXT: &str = include_str!("../settings.txt");
 
 static TABLE: LazyLock<BTreeMap<&'static str, Setting>> = LazyLock::new(|| {

@@ -22,14 +22,14 @@ pub type Origin = (NodeId, ClientId);
 /// Which keys a client gets invalidations for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Those that it has read.
+    /// The keys that the client has read.
     #[default]
     Reads,
-    /// Those that it has read right after `CLIENT CACHING YES`.
+    /// The keys read right after `CLIENT CACHING YES`.
     OptIn,
-    /// Those that it has read, except right after `CLIENT CACHING NO`.
+    /// The keys read, except right after `CLIENT CACHING NO`.
     OptOut,
-    /// All with one of its prefixes.
+    /// All keys that start with one of the client's prefixes.
     Broadcast,
 }
 
@@ -54,7 +54,7 @@ pub(crate) struct Tracker {
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
     pub(crate) trackers: BTreeMap<ClientId, Tracker>,
-    /// Those in the mode `Broadcast`.
+    /// The clients in `Broadcast` mode.
     broadcast: BTreeSet<ClientId>,
     keys: BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
 }

@@ -23,7 +23,7 @@ pub struct Eviction {
 pub struct ExpirySample {
     /// The sample size.
     pub key_count: u64,
-    /// How many of them expire.
+    /// How many of the sampled keys have an expiry.
     pub expiring_count: u64,
     /// The sum of their remaining TTLs.
     pub ttl_sum_ms: u128,
@@ -32,16 +32,16 @@ pub struct ExpirySample {
 /// The CPU time of the process.
 #[derive(Clone, Copy, Debug)]
 pub struct CpuTime {
-    /// In user mode.
+    /// The time in user mode.
     pub user_ms: u64,
-    /// In the kernel.
+    /// The time in kernel mode.
     pub system_ms: u64,
 }
 
 /// Resource usage, as reported by the driver.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
-    /// For each database.
+    /// The number of keys in each database.
     pub(crate) key_counts: [Cell<u64>; api::KEYSPACE_COUNT as usize],
     pub(crate) expiries: Cell<[ExpirySample; api::KEYSPACE_COUNT as usize]>,
     pub(crate) cpu: Cell<Option<CpuTime>>,
@@ -99,7 +99,7 @@ impl ClientHub {
     }
 }
 
-/// How long those statistics are cached.
+/// How long the statistics that only `INFO` needs are cached.
 const FRESH_MS: u64 = 500;
 
 /// The cap on `maxmemory-samples`.

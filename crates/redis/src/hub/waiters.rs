@@ -24,9 +24,9 @@ pub type ReadyKey = (BlockedKey, Wakes);
 /// Which waiters a key wakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wakes {
-    /// The oldest waiter: an element is for one client.
+    /// The oldest waiter, because only one client can pop an element.
     First,
-    /// All waiters: an entry of a stream is for all its readers and groups.
+    /// All waiters, because every reader and group may read a stream entry.
     All,
     /// All waiters on this node; the other nodes have been notified.
     AllHere,
@@ -147,7 +147,7 @@ impl Waiters {
         self.local.is_empty() && self.remote.is_empty()
     }
 
-    /// Returns what a client waits for, and since when.
+    /// Returns the keys that a client is blocked on, each with the time it first blocked.
     pub(crate) fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
         let waiting = self.of_client.get(&client).into_iter();
         waiting
@@ -173,7 +173,7 @@ impl Waiters {
         }
     }
 
-    /// Returns all waiters for a key; those of this node in their order.
+    /// Returns all waiters for a key: the local ones oldest first, then the remote ones.
     pub(crate) fn all(&self, key: &BlockedKey, now: Instant) -> Vec<Wake> {
         let local = self.local(key).map(|(client, _)| Wake::Here(client));
         let nodes = self.remote.get(key).into_iter().flatten();

@@ -11,10 +11,10 @@ use crate::command::{Command, Flag};
 use crate::refusal::Refusal;
 use crate::reply::{integer, unexpected_outcome};
 
-/// Commands that one transaction holds at most.
+/// The most commands in one transaction.
 const COMMANDS_MAX: usize = 1 << 16;
 
-/// Bytes of arguments that one transaction holds at most.
+/// The most bytes of arguments in one transaction.
 const SIZE_MAX: usize = 64 * 1024 * 1024;
 
 /// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.

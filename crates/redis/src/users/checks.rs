@@ -29,7 +29,7 @@ pub struct AccessRequest<'a> {
     pub command: &'a str,
     /// The number of the database.
     pub database: u32,
-    /// The key, where there is one.
+    /// The key, if any.
     pub key: Option<&'a [u8]>,
     /// Whether the key is written.
     pub is_write: bool,
@@ -117,7 +117,8 @@ impl User {
         self.channels.iter().any(|pattern| glob::matches_exactly(pattern, channel))
     }
 
-    /// A pattern must literally equal one of the user's.
+    /// Whether the user may subscribe to a pattern: it must equal one of the user's, or they have
+    /// `*`.
     fn may_use_pattern(&self, pattern: &[u8]) -> bool {
         self.channels.iter().any(|allowed| allowed == b"*" || allowed == pattern)
     }

@@ -12,8 +12,8 @@ use super::user::{Commands, Databases, KeyPattern, Target, User, Verdict};
 use crate::command::{Category, Command};
 use crate::table;
 
-/// How many key patterns, channel patterns and passwords one user may have, each. Command rules
-/// need no limit: there is at most one for each command and category.
+/// The limit on a user's key patterns, channel patterns and passwords, each counted separately.
+/// Command rules need no limit: there is at most one for each command and category.
 const RULES_COUNT_MAX: usize = 1024;
 
 /// Why an ACL rule is invalid. The texts match Redis.

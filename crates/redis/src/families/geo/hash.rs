@@ -17,7 +17,7 @@ const EARTH_RADIUS_METERS: f64 = 6_372_797.560_856;
 /// The geohash base-32 alphabet.
 const DIGITS: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 
-/// A cell of the grid that `step` bits of each coordinate make.
+/// A cell of the grid with `step` bits per coordinate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cell {
     pub(super) column: u32,
@@ -110,22 +110,22 @@ pub(super) fn distance(from: Point, to: Point) -> f64 {
     2.0 * EARTH_RADIUS_METERS * a.sqrt().asin()
 }
 
-/// Returns meters between two latitudes.
+/// Returns the distance between two latitudes, in meters.
 pub(super) fn latitude_distance(from: f64, to: f64) -> f64 {
     EARTH_RADIUS_METERS * (to.to_radians() - from.to_radians()).abs()
 }
 
-/// Returns the angle, in degrees, of meters along a meridian.
+/// Converts a distance along a meridian from meters to degrees.
 pub(super) fn degrees(meters: f64) -> f64 {
     (meters / EARTH_RADIUS_METERS).to_degrees()
 }
 
-/// Puts a zero before every bit.
+/// Spreads the bits of `value` to the even bit positions.
 fn spread(value: u32) -> u64 {
     (0..u32::BITS).fold(0, |spread, bit| spread | (u64::from(value) >> bit & 1) << (2 * bit))
 }
 
-/// Takes every second bit.
+/// Collects the bits at even positions: the inverse of `spread`.
 fn every_other(bits: u64) -> u32 {
     (0..u32::BITS).fold(0, |value, bit| {
         let is_set = bits >> (2 * bit) & 1 == 1;

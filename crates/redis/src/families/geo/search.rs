@@ -1,4 +1,4 @@
-//! Searches around a location.
+//! `GEOSEARCH` and `GEORADIUS`: searches around a location.
 
 use api::{Operation, Order, Outcome, Score, ZsetOperation};
 use resp::Writer;
@@ -55,7 +55,7 @@ enum Center {
     Member(Vec<u8>),
 }
 
-/// What the scores of stored members are.
+/// What is stored as the score of each result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stored {
     Geohashes,

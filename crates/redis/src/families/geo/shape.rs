@@ -69,7 +69,7 @@ impl Shape {
         }
     }
 
-    /// How many bits of each coordinate make cells of about the shape's size.
+    /// Returns the bits per coordinate at which a cell is about as large as the shape.
     fn step(self, latitude: f64) -> u32 {
         let mut radius = match self {
             Self::Circle { radius } => radius,
@@ -93,7 +93,7 @@ impl Shape {
 const NEIGHBOURS: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
-/// Whether a cell and those around it reach as far as the bounds.
+/// Whether a cell and its neighbours cover the bounding box.
 fn covers(cell: Cell, bounds: Area) -> bool {
     cell.beside(0, 1).area().latitude.1 >= bounds.latitude.1
         && cell.beside(0, -1).area().latitude.0 <= bounds.latitude.0

@@ -14,7 +14,7 @@ use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::{Step, atomic};
 
-/// How often a move tries to return an element that it could not push.
+/// How many times a move tries to put back an element that it could not push.
 const PUT_BACK_TRIES: u32 = 3;
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -48,7 +48,7 @@ fn lmove(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     start(request, parse_end(from)?, parse_end(to)?, None)
 }
 
-/// From where an element is moved, and to where.
+/// The source and target of a move.
 #[derive(Clone)]
 struct Move {
     keyspace: Keyspace,
@@ -56,15 +56,15 @@ struct Move {
     from: ListEnd,
     target: Vec<u8>,
     to: ListEnd,
-    /// No other client comes between its calls.
+    /// No other client's calls can run between this move's calls.
     is_atomic: bool,
-    /// Waits for an element if there is none.
+    /// Set if the move blocks while the source is empty.
     blocking: Option<Blocking>,
 }
 
-/// A move within one list is one operation. Between two lists an atomic move pushes before it pops,
-/// so that no failure loses the element. Any other move must pop first, or two clients would move
-/// the same element; if its push fails, it puts the element back.
+/// Starts a move. Within one list it is one operation. Between two lists an atomic move pushes
+/// before it pops, so that no failure loses the element. Any other move must pop first, or two
+/// clients could move the same element; if its push fails, it puts the element back.
 pub(crate) fn start(
     request: &Request<'_, '_>,
     from: ListEnd,
@@ -93,7 +93,7 @@ impl Move {
         let then = Then::next(move |outcomes, writer| match outcomes {
             [Outcome::Integer(0)] => Ok(self.handle_empty(writer)),
             _ => {
-                // Pushing nothing checks the target's type, its owners and their room.
+                // An empty push checks the target's type, its owners and their free space.
                 let (values, rule) = (Vec::new(), PushRule::IfPresent);
                 let probe = Operation::List(ListOperation::Push { end: self.to, values, rule });
                 let look = vec![(self.target.clone(), probe)];
@@ -188,14 +188,14 @@ impl Move {
                 writer.bulk(&value);
                 Ok(Next::Answered)
             }
-            // The push may have been done all the same; a duplicate is better than a loss.
+            // The push may have been applied anyway; a duplicate is better than a loss.
             [Outcome::Failed(error)] => Ok(self.put_back(value, error.clone(), PUT_BACK_TRIES)),
             _ => Err(unexpected_outcome()),
         });
         Next::Run(operations, then)
     }
 
-    /// Returns an element to the source, and replies with `error`.
+    /// Pushes an element back onto the source, and replies with `error`.
     fn put_back(self, value: Vec<u8>, error: CallError, tries_left: u32) -> Next {
         let operations = vec![(self.source.clone(), push(self.from, value.clone()))];
         let then = Then::next_any(move |outcomes, _| match outcomes {

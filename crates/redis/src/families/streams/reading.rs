@@ -262,7 +262,7 @@ impl Reading {
         Next::Call(calls, then)
     }
 
-    /// A call outside of the session, which would otherwise depend on other datacenters.
+    /// Builds a call outside the session, which would otherwise depend on other datacenters.
     fn bookkeeping(&self, source: &Source, write: Level, operation: StreamOperation) -> Call {
         let call = self.caller.make(source.key.clone(), operation.into());
         let (read, order) = (Level::LocalOne, CallOrder::Primary);

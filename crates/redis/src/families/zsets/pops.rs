@@ -48,7 +48,7 @@ fn pop(request: &Request<'_, '_>, order: Order) -> Result<Step, Refusal> {
     request.call(key, Operation::Zset(ZsetOperation::Pop { order, limit }), then)
 }
 
-/// One member and its score side by side, in either protocol.
+/// Writes one member and its score as a flat array, in both protocols.
 fn write_one(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
     let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
     writer.array(2 * members.len());
