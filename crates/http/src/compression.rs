@@ -1,7 +1,7 @@
 //! Compresses responses with gzip.
 //!
-//! Only texts small enough to compress quickly, since this blocks the node's thread. Values are
-//! sent as stored; clients compress large ones themselves.
+//! Only text bodies that compress quickly are compressed, since this blocks the node's thread.
+//! Values are sent as stored; clients compress large ones themselves.
 
 use std::borrow::Cow;
 use std::io::{self, Write as _};

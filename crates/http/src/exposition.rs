@@ -1,14 +1,14 @@
-//! Metrics as text: the format of Prometheus, and OpenMetrics where it is asked for.
+//! Metrics as text: the Prometheus format, or OpenMetrics on request.
 //!
-//! Invariants: each family is begun once and its samples follow it; a counter's samples end in
-//! `_total`; a family's unit is the end of its name. The driver defines the families.
+//! Invariants: each family has one header, followed by its samples; a counter's samples end in
+//! `_total`; a family's name ends in its unit. The driver defines the families.
 
 use std::fmt::Write as _;
 
 /// The exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextFormat {
-    /// The text of Prometheus, version 0.0.4.
+    /// The Prometheus text format, version 0.0.4.
     Prometheus,
     /// OpenMetrics, version 1.0.0.
     OpenMetrics,
@@ -42,9 +42,9 @@ pub type Labels = Vec<(&'static str, String)>;
 /// The value of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Sample {
-    /// Of a counter or a gauge.
+    /// The value of a counter or a gauge.
     Number(f64),
-    /// Of a histogram.
+    /// The value of a histogram.
     Histogram {
         /// The upper bound of each bucket, and how many values fell in it. The last is infinite.
         buckets: Vec<(f64, u64)>,
@@ -161,12 +161,12 @@ impl Exposition {
     }
 }
 
-/// A number as both formats read it.
+/// Formats a number for either format.
 fn show(value: f64) -> String {
     if value == f64::INFINITY { "+Inf".into() } else { format!("{value}") }
 }
 
-/// Converts a count. Those above 2^53 lose precision, which is harmless in a graph.
+/// Converts a count to a float. Counts above 2^53 lose precision, which is harmless in a graph.
 #[must_use]
 pub const fn float(count: u64) -> f64 {
     count as f64

@@ -1,4 +1,4 @@
-//! The HTTP surface: requests become calls or queries about the node, answers become responses.
+//! The HTTP API: requests become calls or queries about the node, and results become responses.
 //!
 //! ```text
 //! bytes -> Parser -> Request -> begin  -> Calls    -> the node -> outcomes -> finish --+
@@ -6,9 +6,9 @@
 //! bytes <- Response::encode <-----------  Reply   <------------------------------------+
 //! ```
 //!
-//! Invariants: every request gives exactly one response; a refused request has changed nothing;
-//! what exists is in one table of routes, from which requests are matched and the OpenAPI document
-//! is made. Nothing here knows a node, a peer, a socket or a clock.
+//! Invariants: every request gets exactly one response; a refused request has changed nothing. One
+//! route table drives both request matching and the OpenAPI document. This crate has no access to
+//! nodes, peers, sockets or clocks.
 
 mod compression;
 mod credentials;
@@ -47,15 +47,15 @@ pub use routes::keys::{KeyScan, cursor};
 #[derive(Debug)]
 #[must_use]
 pub enum Step {
-    /// It is answered.
+    /// Send this response.
     Reply(Response),
-    /// The calls are to be made, and their outcomes given to [`finish`].
+    /// Make the calls, and pass their outcomes to [`finish`].
     Calls {
         /// At least one call.
         calls: Vec<Call>,
-        /// How to answer.
+        /// How to build the response from the outcomes.
         pending: Pending,
-        /// The session they are made in, if any.
+        /// The session that the calls belong to, if any.
         session: Option<Session>,
     },
     /// The node's driver must answer.
@@ -65,13 +65,13 @@ pub enum Step {
 /// A request's session, which gives read-your-writes and monotonic reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Session {
-    /// One that begins with this request.
+    /// A session that starts with this request.
     New,
-    /// One that is resumed from a token.
+    /// A session resumed from a token.
     Known(Token),
 }
 
-/// The header that carries a session's token, in and out.
+/// The header that carries a session token, in requests and responses.
 pub const SESSION_HEADER: &str = "Starling-Session";
 
 /// The response header that is `true` if fallback nodes took part.
@@ -92,7 +92,7 @@ pub enum Query {
     Keyspaces,
     /// The versions of a key at each owner.
     Trace {
-        /// Its keyspace.
+        /// The key's keyspace.
         keyspace: Keyspace,
         /// The key.
         key: Vec<u8>,
@@ -103,7 +103,7 @@ pub enum Query {
     Keys(KeyScan),
     /// Accept the remaining rows of a damaged shard as correct.
     AcceptLosses {
-        /// Which one.
+        /// The damaged shard.
         shard: u16,
     },
     /// Begin a repair of some shards, or of all.
@@ -115,7 +115,7 @@ pub enum Query {
     Repairs,
     /// The status of one repair.
     Repair {
-        /// Its number.
+        /// The repair's id.
         id: u64,
     },
     /// Running and recently finished background tasks.
@@ -126,7 +126,7 @@ pub enum Query {
     Cluster,
     /// The status of every node, and this node's history of the last day.
     Convergence,
-    /// The same as a stream of events, for as long as the connection lasts.
+    /// Like `Convergence`, as a stream of events for as long as the connection lasts.
     Watch,
 }
 
@@ -167,7 +167,7 @@ impl Pending {
 /// Checks the origin of a request and finds its route, without running the handler.
 ///
 /// # Errors
-/// The origin is not allowed, or no route takes the request.
+/// The origin is not allowed, or no route matches the request.
 pub fn find_route(request: &Request, guard: &OriginPolicy) -> Result<Matched, Problem> {
     guard.admit(request)?;
     route::find(request)
@@ -186,7 +186,7 @@ pub fn begin(
     begun.unwrap_or_else(|problem| Step::Reply(problem.response()))
 }
 
-/// Answers a request whose calls are done, with one outcome for each call.
+/// Builds the response to a request from its outcomes, one for each call.
 pub fn finish(pending: Pending, outcomes: Vec<Outcome>) -> Response {
     pending.format.finish(outcomes).unwrap_or_else(Problem::response)
 }

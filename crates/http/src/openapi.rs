@@ -65,7 +65,7 @@ pub(crate) fn document() -> Value {
             { "name": "Operations", "description": "The node and its cluster" },
         ],
         "paths": paths,
-        // Without either, a request is the user `default`'s.
+        // Without credentials, a request runs as the user `default`.
         "security": [{ "basic": [] }, { "bearer": [] }, {}],
         "components": {
             "schemas": *PARSED_SCHEMAS,

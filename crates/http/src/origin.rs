@@ -12,8 +12,8 @@ use crate::request::Request;
 pub struct OriginPolicy {
     /// The node listens on loopback only, so `Host` must be an IP address or `localhost`.
     pub is_on_loopback: bool,
-    /// Origins besides the node's own that an operator allows, like `https://app.example`. A proxy
-    /// may send their hosts as its own.
+    /// Origins besides the node's own that an operator allows, like `https://app.example`. Their
+    /// hosts are also accepted as `Host`, which a proxy may send.
     pub origins: Vec<String>,
 }
 
@@ -42,8 +42,8 @@ impl OriginPolicy {
     }
 }
 
-/// Whether a host, with or without a port, is an address or `localhost`. No name on the web has
-/// brackets, or ends in a part of digits only.
+/// Whether a host, with or without a port, is an IP address or `localhost`. No public DNS name has
+/// brackets or ends in an all-digit label.
 fn is_local_name(host: &str) -> bool {
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());

@@ -125,7 +125,7 @@ pub(crate) fn context(routed: &RoutedRequest<'_>) -> Result<Option<SealedContext
 /// The longest staleness that can be asked for: a day.
 const STALENESS_MS_MAX: u64 = 86_400_000;
 
-/// Reads how stale an answer may be.
+/// Reads the staleness bound of a request.
 pub(crate) fn staleness(
     routed: &RoutedRequest<'_>,
     defaults: Consistency,

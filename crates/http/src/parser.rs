@@ -1,9 +1,9 @@
 //! Requests from a stream of bytes: HTTP/1.0 and 1.1, bounded, strict where leniency is dangerous.
 //!
-//! Invariants: the result does not depend on how the input is split; a request whose length could
-//! be read in two ways is refused (two lengths, a length and an encoding, an unknown encoding),
-//! because a proxy in front might read the other one. The caller keeps the bytes that are not
-//! consumed; the parser keeps at most one head and one body, both bounded.
+//! Invariants: the result does not depend on how the input is split. A request with an ambiguous
+//! length is refused (two lengths, a length and an encoding, an unknown encoding), because a proxy
+//! in front might read it differently. The caller keeps the bytes that are not consumed; the parser
+//! keeps at most one head and one body, both bounded.
 
 use thiserror::Error;
 
@@ -31,12 +31,12 @@ pub enum Parsed {
     Complete {
         /// The request.
         request: Box<Request>,
-        /// How many bytes it took.
+        /// How many bytes of this input were consumed.
         consumed: usize,
     },
     /// More input is needed.
     Incomplete {
-        /// How many bytes may be dropped.
+        /// How many bytes of this input were consumed and may be dropped.
         consumed: usize,
         /// Whether the client waits for `100 Continue` before it sends the body.
         is_waiting: bool,
@@ -76,10 +76,10 @@ pub struct Parser {
 #[derive(Debug)]
 struct Partial {
     request: Box<Request>,
-    /// The memory of its head, measured once rather than at every read.
+    /// The memory size of the head, measured once rather than at every read.
     head_size: usize,
     framing: Framing,
-    /// The client expects `100 Continue`, and the caller does not know that yet.
+    /// The client expects `100 Continue`, and this has not been reported to the caller yet.
     is_waiting: bool,
 }
 
@@ -90,7 +90,7 @@ enum Framing {
     Chunked(Stage),
 }
 
-/// Where in a chunked body the next byte is.
+/// The part of a chunked body that is expected next.
 #[derive(Clone, Copy, Debug)]
 enum Stage {
     Size,
@@ -99,7 +99,7 @@ enum Stage {
 }
 
 impl Parser {
-    /// Starts on a new connection.
+    /// Creates the parser for a new connection.
     #[must_use]
     pub const fn new(limits: Limits) -> Self {
         Self { limits, partial: None }
@@ -120,7 +120,7 @@ impl Parser {
     /// Continues parsing; `input` begins with the first byte that was not consumed.
     ///
     /// # Errors
-    /// [`ParseError`]; the connection has to end, because where the next request begins is unknown.
+    /// [`ParseError`]. The connection must be closed, since the next request's start is unknown.
     pub fn parse(&mut self, input: &[u8]) -> Result<Parsed, ParseError> {
         let mut consumed = 0;
         if self.partial.is_none() {

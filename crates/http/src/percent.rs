@@ -1,4 +1,4 @@
-//! Percent coding of paths and queries: any bytes, as RFC 3986 writes them.
+//! Percent-decoding of paths and queries into arbitrary bytes (RFC 3986).
 
 /// Decodes `%41` to `A`; `None` when a percent sign is not followed by two hex digits.
 pub(crate) fn decode(text: &[u8]) -> Option<Vec<u8>> {

@@ -115,7 +115,7 @@ problems! {
 }
 
 impl ProblemKind {
-    /// The members that all problems of this kind have.
+    /// The JSON members that all problems of this kind share.
     pub(crate) fn document(&self) -> Value {
         json!({
             "type": format!("/problems/{}", self.name),
@@ -175,13 +175,13 @@ impl Problem {
         Self::new(NOT_OWNED, format!("shard {shard} has no replica here")).with("shard", shard)
     }
 
-    /// A shard is not damaged, or what is left of it cannot be read.
+    /// A shard is not damaged, or its remaining rows cannot be read or saved.
     #[must_use]
     pub fn not_damaged(shard: u16, detail: impl std::fmt::Display) -> Self {
         Self::new(NOT_DAMAGED, detail.to_string()).with("shard", shard)
     }
 
-    /// The session's token is not one of this cluster.
+    /// The session token was not issued by this cluster.
     #[must_use]
     pub fn bad_session(detail: impl std::fmt::Display) -> Self {
         Self::new(BAD_SESSION, detail.to_string())
@@ -193,19 +193,19 @@ impl Problem {
         Self::new(TOO_SLOW, "the request did not arrive in time")
     }
 
-    /// Adds a member of the document.
+    /// Adds a JSON member to the problem document.
     pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
         self.more.insert(name.into(), value.into());
         self
     }
 
-    /// Adds a header of the response.
+    /// Adds a header to the response.
     pub(crate) fn with_header(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.headers.push((name, value.into()));
         self
     }
 
-    /// Returns the response that reports it.
+    /// Returns the response that reports the problem.
     #[must_use]
     pub fn response(self) -> Response {
         let mut document = self.kind.document();

@@ -15,7 +15,7 @@ pub enum Method {
     Post,
     /// `DELETE`.
     Delete,
-    /// Anything else: no route takes it.
+    /// Any other method; no route matches it.
     Other,
 }
 
@@ -83,7 +83,7 @@ impl Request {
         found.and_then(|(_, value)| std::str::from_utf8(value).ok())
     }
 
-    /// Returns the last value of a name in the query.
+    /// Returns the last value of a query parameter.
     #[must_use]
     pub fn query(&self, name: &str) -> Option<&[u8]> {
         let mut named = self.query.iter().rev().filter(|(known, _)| known == name.as_bytes());

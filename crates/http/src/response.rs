@@ -12,7 +12,7 @@ use serde_json::Value;
 pub struct Response {
     /// The status code.
     pub status: u16,
-    /// Headers beside those that [`Response::encode`] writes.
+    /// Headers in addition to those that [`Response::encode`] writes.
     pub headers: Vec<(&'static str, String)>,
     /// The body.
     pub body: Cow<'static, [u8]>,
@@ -23,14 +23,14 @@ pub struct Response {
 pub enum Persistence {
     /// The next request may follow.
     Keep,
-    /// It is closed.
+    /// The connection is closed.
     Close,
 }
 
 /// How much of a response is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// All of it.
+    /// Status, headers and body.
     Whole,
     /// Everything but the body: the answer to HEAD.
     Head,

@@ -15,9 +15,9 @@ pub(crate) struct Route {
     pub(crate) method: Method,
     /// The path template; a segment in braces matches any non-empty segment.
     pub(crate) path: &'static str,
-    /// Its name in the OpenAPI document.
+    /// The operation id in the OpenAPI document.
     pub(crate) id: &'static str,
-    /// Its group there.
+    /// The tag in the OpenAPI document.
     pub(crate) tag: &'static str,
     /// Whether its handler runs without authentication.
     pub(crate) is_public: bool,
@@ -89,8 +89,8 @@ impl std::fmt::Debug for Route {
 }
 
 impl Route {
-    /// An operational GET without parameters, for authenticated users. Other routes are written
-    /// as their differences from it.
+    /// Builds an operational GET route that takes no parameters and needs authentication. Other
+    /// routes override the fields that differ.
     pub(crate) const fn get(
         path: &'static str,
         id: &'static str,

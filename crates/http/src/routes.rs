@@ -12,7 +12,7 @@ mod repairs;
 
 use crate::route::Route;
 
-/// The tables of all groups, in the order of the documents.
+/// The route tables of all groups, in documentation order.
 pub(crate) const TABLES: &[&[Route]] = &[
     data::ROUTES,
     collections::ROUTES,

@@ -9,8 +9,8 @@ use crate::problem::{BAD_BODY, Problem, TOO_LARGE};
 use crate::route::RoutedRequest;
 use crate::{Pending, Step, openapi, text};
 
-/// The longest member of a set or field of a map: half of the owners' limit, because some bytes are
-/// stored as two.
+/// The longest set member or map field: half of the owners' limit, because a byte may be stored as
+/// two.
 const ELEMENT_SIZE_MAX: usize = 32_000;
 
 /// Builds one call that applies several changes to a key in order.
@@ -41,7 +41,7 @@ pub(super) fn invalid_value(detail: &str) -> Problem {
     Problem::new(BAD_BODY, detail)
 }
 
-/// The body as an object; no body is an empty one.
+/// Parses the body as a JSON object; a missing body counts as an empty object.
 pub(super) fn body(routed: &RoutedRequest<'_>) -> Result<Value, Problem> {
     if routed.request.body.is_empty() {
         return Ok(json!({}));
@@ -61,7 +61,7 @@ pub(super) fn body(routed: &RoutedRequest<'_>) -> Result<Value, Problem> {
     }
 }
 
-/// Counts the members in a valid JSON text. Of those with one name, parsing keeps only the last.
+/// Counts the object members in a valid JSON text, including duplicates, which parsing would drop.
 fn written_members_count(text: &[u8]) -> usize {
     let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
     while let Some(byte) = bytes.next() {
@@ -83,7 +83,7 @@ fn members_count(value: &Value) -> usize {
     }
 }
 
-/// A list of strings of the body, if it is there and not empty.
+/// Reads the body's list of strings under `name`; `None` if it is missing or empty.
 pub(super) fn strings(body: &Value, name: &str) -> Result<Option<Vec<Vec<u8>>>, Problem> {
     let expected = || invalid_value(&format!("`{name}` must be a list of strings"));
     let Some(list) = body.get(name) else { return Ok(None) };

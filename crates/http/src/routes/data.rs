@@ -124,7 +124,7 @@ pub(crate) const ROUTES: &[Route] = &[
 /// How a request's outcomes become a response.
 #[derive(Debug)]
 pub(crate) enum ResponseFormat {
-    /// The bytes of the one value.
+    /// The value as raw bytes.
     Bytes,
     /// The value, its versions and its expiry.
     Document {
@@ -144,7 +144,7 @@ pub(crate) enum ResponseFormat {
 /// One request of a batch.
 #[derive(Debug)]
 pub(crate) enum Part {
-    /// It is answered.
+    /// The response is already known.
     Answered(Response),
     /// The number of its calls, and the format of its response.
     Calls(usize, ResponseFormat),

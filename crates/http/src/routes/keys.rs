@@ -13,7 +13,7 @@ use crate::request::Method;
 use crate::route::{ResponseSpec, Route, RoutedRequest, document};
 use crate::{Query, Step};
 
-/// The most keys of one page.
+/// The most keys per page.
 const LIMIT_MAX: u32 = 10_000;
 const LIMIT: u32 = 1_000;
 
@@ -57,13 +57,13 @@ pub(crate) const ROUTES: &[Route] = &[Route {
 /// A request for a page of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyScan {
-    /// In which keyspace.
+    /// The keyspace to scan.
     pub keyspace: Keyspace,
     /// The read level for each shard.
     pub level: Level,
     /// The shard and the position to begin at.
     pub from: (u16, Position),
-    /// How many at most.
+    /// The page size, in keys.
     pub limit: u32,
 }
 

@@ -113,7 +113,7 @@ fn accept(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     Ok(Step::Query(Query::AcceptLosses { shard }))
 }
 
-/// Reads numbers and ranges of them. Each shard is inserted once, however many ranges hold it.
+/// Parses shard numbers and ranges. Each shard is inserted once, even if ranges overlap.
 fn ranges(text: &str) -> Option<BTreeSet<u16>> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
