@@ -1,5 +1,5 @@
-//! `starling check`: tests eventual consistency of a running cluster, ours or any other that
-//! speaks the Redis protocol, and judges histories from anywhere.
+//! `starling check`: tests the eventual consistency of any running cluster that speaks the Redis
+//! protocol, or checks a recorded history.
 
 mod faults;
 mod history;
@@ -144,7 +144,7 @@ impl Check {
     }
 }
 
-/// The addresses of all nodes that one node knows, itself too.
+/// The addresses of all nodes that `node` knows, including itself.
 fn members(node: &Endpoint) -> anyhow::Result<Vec<Endpoint>> {
     let status = status::ask(node)?;
     let peers = status["peers"].as_array().into_iter().flatten();

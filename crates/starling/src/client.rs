@@ -1,6 +1,6 @@
 //! A small client: one command, one reply, over one connection, plain or encrypted.
 //!
-//! Bound: every call ends within a time; a node that does not answer is an error.
+//! Bound: every call has a timeout; a node that does not answer is an error.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::time::Duration;

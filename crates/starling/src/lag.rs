@@ -23,7 +23,7 @@ pub(crate) struct Lag {
     json: bool,
 }
 
-/// A report older than this is stale.
+/// A report older than this many milliseconds is stale.
 const FRESH_MS: u64 = 3500;
 
 impl Lag {
@@ -50,7 +50,7 @@ pub(crate) fn peers(node: &Value) -> impl Iterator<Item = &Value> {
     node["report"]["peers"].as_array().into_iter().flatten()
 }
 
-/// Whether a node has answered just now.
+/// Whether a node's report is recent.
 pub(crate) fn is_fresh(node: &Value) -> bool {
     node["age_ms"].as_u64().is_some_and(|age| age <= FRESH_MS)
 }

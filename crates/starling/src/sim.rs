@@ -233,7 +233,7 @@ fn parse_profile(text: &str) -> Result<Profile, String> {
     Profile::named(text).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
-/// Reads a span in seconds and the nodes concerned, the first if none is named.
+/// Parses a time span in seconds and the affected nodes; node 1 if none is named.
 fn parse_outage(text: &str) -> Result<Outage, String> {
     let problem = || "expected FROM-TO or FROM-TO:NODES in seconds, like 10-20:1,2".to_owned();
     let (span, nodes) = text.split_once(':').unwrap_or((text, "1"));

@@ -14,7 +14,7 @@ impl Table {
         Self { rows: vec![titles.iter().map(|title| (*title).into()).collect()] }
     }
 
-    /// Adds a row; what is absent is shown as a dash.
+    /// Adds a row; a null cell is shown as a dash.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = impl Borrow<Value>>) {
         let show = |cell: &Value| match cell {
             Value::Null => "-".into(),
@@ -24,7 +24,7 @@ impl Table {
         self.rows.push(cells.into_iter().map(|cell| show(cell.borrow())).collect());
     }
 
-    /// Returns the table with its columns aligned, without a line end behind the last row.
+    /// Returns the table with its columns aligned, without a trailing newline.
     pub(crate) fn text(&self) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {

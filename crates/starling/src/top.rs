@@ -76,7 +76,7 @@ fn headline(now: &Value) -> String {
     )
 }
 
-/// The last second of the asked node's history, by name.
+/// The latest sample of the queried node's history, as names and values.
 fn latest(now: &Value) -> impl Iterator<Item = (&str, String)> {
     let series = now["history"]["series"].as_array().into_iter().flatten();
     let last = now["history"]["seconds"].as_array().and_then(|rows| rows.last());

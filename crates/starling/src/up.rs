@@ -147,7 +147,7 @@ impl Directory {
         LocalCluster::open(&self.data)
     }
 
-    /// Returns when both nodes have noticed.
+    /// Cuts the link between two nodes. Returns when both have noticed, or after a timeout.
     fn cut(&self, a: &str, b: &str) -> anyhow::Result<Exit> {
         let cluster = self.cluster()?;
         let answer = cluster.request(&format!("cut {a} {b}"))?;
@@ -159,7 +159,7 @@ impl Directory {
         self.print(&answer)
     }
 
-    /// Returns when the nodes have converged, or after a timeout.
+    /// Restores all links. Returns when the nodes have converged, or after a timeout.
     fn heal(&self) -> anyhow::Result<Exit> {
         let cluster = self.cluster()?;
         let answer = cluster.request("heal")?;

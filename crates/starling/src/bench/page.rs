@@ -5,7 +5,7 @@ use sim::{Line, Page, Plot, Scale};
 
 use super::report::{TITLES, row};
 
-/// The most lines that a plot can tell apart.
+/// The most lines that a plot can show distinguishably.
 const LINES_MAX: usize = 6;
 
 /// Renders the page. Each row is prefixed with the name of its run.

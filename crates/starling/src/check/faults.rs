@@ -15,7 +15,7 @@ enum Fault {
     Kill,
 }
 
-/// In this order, each with another node.
+/// The faults in order of injection; each hits the next node.
 const FAULTS: [Fault; FAULTS_COUNT as usize] = [Fault::Cut, Fault::Pause, Fault::Kill];
 const FAULTS_COUNT: u32 = 3;
 

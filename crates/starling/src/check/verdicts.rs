@@ -1,8 +1,7 @@
 //! Checks a history against each guarantee, and collects the violations.
 //!
-//! Every key that is written has one writer, whose values rise. So of two values of a key the
-//! larger is the newer, and no order has to be guessed. A history in which that is not so is
-//! refused rather than judged.
+//! Every written key has one writer, whose values increase. So the larger of two values is the
+//! newer one, and no order has to be guessed. Any other history is refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +13,7 @@ use super::history::{Op, Outcome, Record};
 /// The most violations that are reported for one guarantee.
 const EXAMPLES_COUNT_MAX: usize = 10;
 
-/// One guarantee, and what was found.
+/// The result of checking one guarantee.
 #[derive(Debug, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) guarantee: &'static str,
@@ -40,7 +39,7 @@ impl Verdict {
     }
 }
 
-/// Judges a history by every guarantee.
+/// Checks a history against every guarantee.
 pub(crate) fn judge(records: &[Record]) -> anyhow::Result<Vec<Verdict>> {
     let writers = writers(records)?;
     let by_process = by_process(records);
@@ -104,7 +103,7 @@ fn read_your_writes(processes: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
     verdict
 }
 
-/// A counter that is also decremented is left out: a smaller value of it need not be older.
+/// Skips counters that are also decremented, because a smaller value need not be older.
 fn monotonic_reads(processes: &BTreeMap<&str, Vec<&Record>>, all: &[Record]) -> Verdict {
     let decrements =
         all.iter().filter(|one| one.op == Op::Add && one.value.is_some_and(|by| by < 0));
@@ -127,7 +126,7 @@ fn monotonic_reads(processes: &BTreeMap<&str, Vec<&Record>>, all: &[Record]) -> 
     verdict
 }
 
-/// No read sees a value that was not written, or before it was.
+/// Checks that no read returns a value that was never written, or not yet written.
 fn reads_see_written_values(records: &[Record], writers: &BTreeMap<&str, Vec<&Record>>) -> Verdict {
     let mut verdict = Verdict::new("reads see written values");
     let reads = records.iter().filter(|one| one.op == Op::Read && one.outcome == Outcome::Ok);

@@ -14,7 +14,7 @@ use super::history::{Op, Outcome, Record};
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Spread {
     pub(crate) writes: usize,
-    /// Writes that some endpoint had not shown when the history ended.
+    /// Writes that were not visible at some endpoint when the history ended.
     pub(crate) unseen: usize,
     pub(crate) p50_ms: f64,
     pub(crate) p95_ms: f64,
@@ -44,7 +44,7 @@ pub(crate) struct Results {
     pub(crate) recoveries: Vec<Recovery>,
 }
 
-/// A write, and when the last endpoint had shown it.
+/// When a write was acknowledged, and when it became visible at the last endpoint.
 struct Seen {
     written_us: u64,
     seen_us: u64,
@@ -90,7 +90,7 @@ pub(crate) fn measure(records: &[Record]) -> Results {
     Results { spread, recoveries }
 }
 
-/// How long a write took, not counting faults that held it up, in microseconds.
+/// The microseconds until a write was visible, counted from the end of any fault that delayed it.
 fn time_due(seen: &Seen, faults: &[&Record]) -> u64 {
     let met = faults
         .iter()
@@ -122,7 +122,7 @@ fn recovery(fault: &Record, records: &[Record], spread: &[Seen]) -> Recovery {
     }
 }
 
-/// When an endpoint first showed a write, or anything newer.
+/// When a read at an endpoint first returned a write's value, or a newer one.
 fn seen_at(write: &Record, reads: &[&Record]) -> Option<u64> {
     let first = reads.partition_point(|read| read.end_us < write.end_us);
     let seen = reads[first..].iter().find(|read| read.value >= write.value)?;

@@ -42,7 +42,7 @@ struct Worker<'a> {
     plan: &'a Plan,
     name: &'static str,
     index: usize,
-    /// Sessions before this one.
+    /// The number of earlier sessions of this worker.
     generation: usize,
     client: Option<Client>,
     begun: Instant,
@@ -166,7 +166,7 @@ impl<'a> Worker<'a> {
         self.records
     }
 
-    /// The key that the present session writes.
+    /// The key that the current session writes.
     fn own_key(&self) -> String {
         format!("{}:{}.{}", self.plan.prefix, self.index, self.generation)
     }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::table::Table;
 use crate::{Exit, output};
 
-/// Shows a forecast. `is_begun` says whether the change is made.
+/// Prints a forecast. `is_begun` is false for a dry run.
 pub(super) fn show(
     forecast: &Value,
     title: &str,
@@ -51,7 +51,7 @@ fn copies(forecast: &Value) -> String {
     table.text()
 }
 
-/// How much moves, how long it takes about, and what is at risk.
+/// How much data moves, roughly how long that takes, and what is at risk.
 fn summary(forecast: &Value) -> String {
     let number = |key: &str| forecast[key].as_u64().unwrap_or(0);
     let risk = match (number("lost_shards"), number("endangered_shards")) {

@@ -10,7 +10,7 @@ use crate::table::Table;
 /// The quantiles that are shown, in thousandths.
 const SHARES: [(u32, &str); 4] = [(500, "p50"), (950, "p95"), (990, "p99"), (1000, "max")];
 
-/// The sum of runs.
+/// The combined results of several runs.
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
     what: String,
@@ -52,7 +52,7 @@ impl Summary {
         }
     }
 
-    /// Ends the sum of runs that took `wall_time` together.
+    /// Completes the summary; `wall_time` is the duration of all runs together.
     pub(crate) fn finish(&mut self, wall_time: Duration) {
         self.measures.sort();
         self.wall_seconds = wall_time.as_secs_f64();
@@ -181,7 +181,7 @@ fn spread(sorted: &[u64]) -> String {
     format!("{} in {}", sorted.len(), SHARES.map(share).join(", "))
 }
 
-/// How many rounds of comparing clocks writes took to reach all owners.
+/// Formats how many exchange rounds writes took to reach all owners.
 fn rounds(sorted: &[u64]) -> String {
     if sorted.is_empty() {
         return "none".into();

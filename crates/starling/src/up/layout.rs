@@ -57,7 +57,7 @@ impl Layout {
         Ok(())
     }
 
-    /// Reads what an earlier run left in `root`, if anything.
+    /// Reads the layout of an earlier run in `root`, if any.
     pub(super) fn read(root: &Path) -> anyhow::Result<Option<Self>> {
         let path = root.join("cluster.json");
         let Ok(text) = fs::read_to_string(&path) else { return Ok(None) };

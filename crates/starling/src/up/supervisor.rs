@@ -63,7 +63,7 @@ impl Supervisor {
             check_free(self.layout.http(process.node))?;
             check_free(self.layout.peers(process.node))?;
         }
-        // Not earlier: a run that is refused must leave the files of a running cluster alone.
+        // Write only now: a refused run must not touch the files of a running cluster.
         self.layout.write()?;
         for process in &mut self.processes {
             process.start()?;
