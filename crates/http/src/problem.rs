@@ -250,9 +250,10 @@ impl From<CallError> for Problem {
             }
             CallError::EmptyKey => Self::new(BAD_PARAMETER, detail).with("parameter", "key"),
             // A refusal by another node is not an internal error of this one.
-            CallError::Busy | CallError::Full { .. } | CallError::Elsewhere(_) => {
-                Self::busy(&detail)
-            }
+            CallError::Busy
+            | CallError::HeldUp
+            | CallError::Full { .. }
+            | CallError::Elsewhere(_) => Self::busy(&detail),
             CallError::TooLarge { .. }
             | CallError::TooManyReads
             | CallError::TooManyWrites

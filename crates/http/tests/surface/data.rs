@@ -148,6 +148,7 @@ fn failures_say_what_state_remains() {
         (CallError::SessionAhead, 503),
         (CallError::StringTooLong, 413),
         (CallError::Busy, 503),
+        (CallError::HeldUp, 503),
         (CallError::TooLarge { what: "value".into() }, 413),
         (CallError::NoOwner, 503),
         (CallError::Unanswered, 504),
