@@ -117,7 +117,10 @@ pub fn events_of(call: &Call) -> Vec<KeyEvent> {
     let of = |keyspace: Keyspace, key: &[u8], operation: &Operation, part| {
         let is_conditional = matches!(
             operation,
-            Operation::String(StringOperation::IfEqual { .. }) | Operation::Fields(_)
+            Operation::String(StringOperation::IfEqual { .. })
+                | Operation::Fields(_)
+                | Operation::MapSetAbsent { .. }
+                | Operation::List(ListOperation::Push { .. } | ListOperation::Insert { .. })
         );
         let event = |(class, name)| KeyEvent {
             keyspace,
@@ -173,7 +176,7 @@ impl KeyEvent {
         ) || self.class == 't' && self.name != "xgroup-delconsumer";
         match outcome {
             Outcome::Failed(_) | Outcome::Nothing => false,
-            Outcome::Value(_) | Outcome::Integer(0) if self.is_conditional => false,
+            Outcome::Value(_) | Outcome::Integer(..=0) if self.is_conditional => false,
             Outcome::Integers(each) if self.name == "hdel" => each.contains(&2),
             Outcome::Integers(each) => each.contains(&1),
             Outcome::Optionals(each) if self.is_conditional => each.iter().any(Option::is_some),
@@ -364,5 +367,24 @@ mod tests {
         assert!(!event.has_happened(&Outcome::Nothing));
         let sum = &events_of(&call(Operation::Increment { by: 1 }))[0];
         assert!(sum.has_happened(&Outcome::Integer(0)), "a sum of 0 is one");
+    }
+
+    #[test]
+    fn a_conditional_write_that_wrote_nothing_is_no_event() {
+        let bytes = || b"v".to_vec();
+        let rule = api::PushRule::IfPresent;
+        let push = |end| Operation::List(ListOperation::Push { end, values: vec![bytes()], rule });
+        let side = api::ListSide::Before;
+        for operation in [
+            push(ListEnd::Front),
+            push(ListEnd::Back),
+            Operation::List(ListOperation::Insert { side, pivot: bytes(), value: bytes() }),
+            Operation::MapSetAbsent { field: bytes(), value: bytes() },
+        ] {
+            let event = &events_of(&call(operation))[0];
+            assert!(!event.has_happened(&Outcome::Integer(0)), "{}", event.name);
+            assert!(!event.has_happened(&Outcome::Integer(-1)), "{}", event.name);
+            assert!(event.has_happened(&Outcome::Integer(1)), "{}", event.name);
+        }
     }
 }
