@@ -1,11 +1,14 @@
 //! Commands and the calls they make.
 
+use api::streams::StreamOperation;
 use api::{
     Call, CallOrder, Level, Lifetime, Operation, SealedContext, SessionId, SetCondition,
     StringOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
+use redis::{Now, Step};
+use resp::{Protocol, Writer};
 
 use crate::client::{Begun, Client, NOW, finish, words};
 
@@ -288,4 +291,18 @@ fn assert_is_one_reply(out: &[u8], seed: u64, line: &str) {
         panic!("seed {seed}: {line}: the reply is cut short");
     };
     assert_eq!(consumed, out.len(), "seed {seed}: {line}: more than one reply");
+}
+
+#[test]
+fn the_time_of_a_claim_is_converted_to_cluster_time() {
+    let (mut client, mut reply) = (Client::new(), Vec::new());
+    let now = Now { date: NOW.plus(5_000), ..Now::at(NOW) };
+    let args = words(&format!("XCLAIM s g bob 0 1-0 TIME {}", now.date.0 - 100));
+    let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
+    let mut writer = Writer::new(&mut reply, Protocol::Resp2);
+    let step = redis::begin(&mut client.session, &args, now, &client.view, &mut writer);
+    let Step::Calls { calls, .. } = step else { panic!("XCLAIM makes a call") };
+    let Operation::Stream(operation) = &calls[0].operation else { panic!("{calls:?}") };
+    let StreamOperation::Claim { claim, .. } = &**operation else { panic!("{calls:?}") };
+    assert_eq!(claim.delivered, Some(NOW.minus(100)));
 }

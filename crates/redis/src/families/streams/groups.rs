@@ -13,6 +13,7 @@ use super::format::{
 use crate::Step;
 use crate::args::{integer_in, is_keyword, lowercase, parse_integer};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
+use crate::expiry::TimeFormat;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -168,7 +169,10 @@ fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
                     idle_ms.and_then(|ms| request.now.time.0.checked_sub(ms)).map(Millis);
             }
             b"time" => {
-                claim.delivered = parse_option(request, "TIME option", value()?)?.map(Millis);
+                let date = parse_option(request, "TIME option", value()?)?;
+                claim.delivered = date.and_then(|ms| {
+                    TimeFormat::UNIX_MILLIS.to_cluster_time(ms.cast_signed(), request.now).ok()
+                });
             }
             b"retrycount" => count = parse_option(request, "RETRYCOUNT option", value()?)?,
             b"lastid" => claim.last = parse_id(value()?)?,
