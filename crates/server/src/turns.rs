@@ -258,14 +258,12 @@ impl<'a> Turns<'a> {
         node: &mut Node<Store>,
         now: Instant,
         until: Micros,
-        mut events: impl Iterator<Item = (Micros, Event)>,
+        events: impl Iterator<Item = (Micros, Event)>,
         out: &mut Outbox,
     ) -> Vec<(NodeId, Message)> {
         let mut for_driver = Vec::new();
         let mut at = clock::steady();
-        while at < until
-            && let Some((arrived, event)) = events.next()
-        {
+        for (arrived, event) in events {
             node.set_waited(at.0.saturating_sub(arrived.0) / 1_000);
             if matches!(event, Event::LinkUp(_) | Event::LinkDown(_)) {
                 self.is_view_stale = true;
@@ -284,6 +282,11 @@ impl<'a> Turns<'a> {
                         message @ (Message::StatusRequest { .. } | Message::StatusResponse { .. }),
                 } => for_driver.push((from, message)),
                 event => at = self.handle_event(node, now, event, out),
+            }
+            // Checked only after an event: a prefetch that outlasts the turn would otherwise be
+            // repeated for ever.
+            if at >= until {
+                break;
             }
         }
         for_driver

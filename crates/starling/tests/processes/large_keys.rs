@@ -110,3 +110,16 @@ fn a_node_answers_others_during_a_long_transaction() {
     client.send(&["EXEC"]).unwrap();
     until("it is busy", TIMEOUT, || ask(other, "GET k").starts_with("-BUSY").then_some(()));
 }
+
+#[test]
+fn a_call_whose_prefetch_outlasts_a_turn_is_still_answered() {
+    let cluster = Cluster::start_with("request_timeout_ms = 10000");
+    let client = &mut cluster.client(1);
+    // Only a store that is too large for the CPU cache prefetches.
+    fill(client, 40_000, "'SET', 'k' .. i, i");
+    // The node that receives the call must be the one that executes it.
+    assert_eq!(ask(client, "STARLING ORDER near"), "OK");
+    let reply = ask(client, &format!("HSET h {} v", "f".repeat(16 << 20)));
+    assert!(reply.contains("subkey exceeds the maximum"), "{reply}");
+    assert_eq!(ask(client, "HSET h f v"), "1");
+}
