@@ -38,7 +38,7 @@ Exits with 5 when a guarantee is broken or writes spread slower than --within.
 
 Example:
   starling check --duration 5s --within 100ms
-  starling check --faults --duration 10s     # on a cluster that `starling up` runs
+  starling check --faults     # on a cluster that `starling up` runs
   starling check --against 127.0.0.1:7001,127.0.0.1:7002 --save history.jsonl
   starling check --history history.jsonl")]
 pub(crate) struct Check {
@@ -47,8 +47,9 @@ pub(crate) struct Check {
     /// Endpoints to test, joined by commas; without it, all nodes of the cluster of --node
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
     against: Vec<String>,
-    /// How long to write
+    /// How long to write; with --faults, 15s by default and at least 10s
     #[arg(long, value_name = "SPAN", default_value = "5s", value_parser = crate::duration::parse)]
+    #[arg(default_value_if("faults", "true", "15s"))]
     duration: u64,
     /// The interval between a session's writes
     #[arg(long, value_name = "SPAN", default_value = "5ms", value_parser = crate::duration::parse)]
@@ -168,7 +169,10 @@ fn text(
          {within_ms} ms; polled every {polling_ms:.1} ms); {unseen} not seen everywhere\n",
     );
     if !recoveries.is_empty() {
-        text.push_str("writes delayed by a fault are timed from the end of the fault\n");
+        text.push_str(
+            "failed and slowest: operations at the other nodes; delayed writes are timed from the \
+             end of the fault\n",
+        );
         text.push_str(&faults_table(recoveries));
         text.push('\n');
     }
@@ -185,7 +189,7 @@ fn text(
 }
 
 fn faults_table(recoveries: &[Recovery]) -> String {
-    let heads = ["fault", "node", "lasted", "refused elsewhere", "writes delayed", "healed after"];
+    let heads = ["fault", "node", "lasted", "failed", "slowest", "writes delayed", "healed after"];
     let mut table = Table::new(&heads);
     for one in recoveries {
         let span = |millis: f64| json!(format!("{millis:.0} ms"));
@@ -194,6 +198,7 @@ fn faults_table(recoveries: &[Recovery]) -> String {
             json!(one.endpoint),
             span(one.lasted_ms),
             json!(one.refused_elsewhere),
+            span(one.slowest_elsewhere_ms),
             json!(one.held_up),
             span(one.healed_ms),
         ]);

@@ -19,8 +19,8 @@ enum Fault {
 const FAULTS: [Fault; FAULTS_COUNT as usize] = [Fault::Cut, Fault::Pause, Fault::Kill];
 const FAULTS_COUNT: u32 = 3;
 
-/// The shortest check in which each fault lasts long enough to be noticed.
-pub(super) const DURATION_MIN: Duration = Duration::from_secs(3);
+/// The shortest check in which each fault outlasts a failover, which takes more than a second.
+pub(super) const DURATION_MIN: Duration = Duration::from_secs(10);
 
 impl Fault {
     const fn name(self) -> &'static str {
@@ -48,22 +48,22 @@ impl Fault {
     }
 }
 
-/// Injects every fault once within `duration`, with equally long pauses before, between and after.
+/// Injects every fault once within `duration`, with pauses half as long before, between and after.
 pub(super) fn run(
     cluster: &LocalCluster,
     endpoints: &[Endpoint],
     begun: Instant,
     duration: Duration,
 ) -> anyhow::Result<Vec<Record>> {
-    let span = duration / (2 * FAULTS_COUNT + 1);
+    let span = duration / (3 * FAULTS_COUNT + 1);
     let until = |turn: u32| sleep((begun + span * turn).saturating_duration_since(now()));
     let nodes = (1..).zip(endpoints).cycle();
     let mut records = Vec::new();
-    for (turn, (fault, (node, endpoint))) in (1..).step_by(2).zip(FAULTS.into_iter().zip(nodes)) {
+    for (turn, (fault, (node, endpoint))) in (1..).step_by(3).zip(FAULTS.into_iter().zip(nodes)) {
         until(turn);
         let start_us = micros_since(begun);
         fault.begin(cluster, node)?;
-        until(turn + 1);
+        until(turn + 2);
         fault.end(cluster, node)?;
         records.push(Record {
             process: "faults".into(),
@@ -76,6 +76,6 @@ pub(super) fn run(
             outcome: Outcome::Ok,
         });
     }
-    until(2 * FAULTS_COUNT + 1);
+    until(3 * FAULTS_COUNT + 1);
     Ok(records)
 }

@@ -32,6 +32,8 @@ pub(crate) struct Recovery {
     pub(crate) lasted_ms: f64,
     /// Operations that did not succeed at other endpoints during the fault.
     pub(crate) refused_elsewhere: usize,
+    /// The longest operation at other endpoints during the fault, as when they wait for a failover.
+    pub(crate) slowest_elsewhere_ms: f64,
     /// Writes that were not yet visible everywhere when the fault ended.
     pub(crate) held_up: usize,
     /// The time from the end of the fault until those writes were visible.
@@ -100,13 +102,12 @@ fn time_due(seen: &Seen, faults: &[&Record]) -> u64 {
 }
 
 fn recovery(fault: &Record, records: &[Record], spread: &[Seen]) -> Recovery {
-    let during = |one: &&Record| {
-        let is_elsewhere = one.endpoint != fault.endpoint;
-        one.op != Op::Fault
-            && is_elsewhere
-            && (fault.start_us..fault.end_us).contains(&one.start_us)
-    };
-    let refused = records.iter().filter(during).filter(|one| one.outcome != Outcome::Ok);
+    let elsewhere = records.iter().filter(|one| {
+        let overlaps = one.start_us < fault.end_us && one.end_us >= fault.start_us;
+        one.op != Op::Fault && one.endpoint != fault.endpoint && overlaps
+    });
+    let refused = elsewhere.clone().filter(|one| one.outcome != Outcome::Ok);
+    let slowest = elsewhere.map(|one| one.end_us.saturating_sub(one.start_us)).max();
     let held_up: Vec<u64> = spread
         .iter()
         .filter(|seen| seen.written_us < fault.end_us && seen.seen_us > fault.end_us)
@@ -117,6 +118,7 @@ fn recovery(fault: &Record, records: &[Record], spread: &[Seen]) -> Recovery {
         endpoint: fault.endpoint.clone(),
         lasted_ms: millis(fault.end_us - fault.start_us),
         refused_elsewhere: refused.count(),
+        slowest_elsewhere_ms: millis(slowest.unwrap_or_default()),
         held_up: held_up.len(),
         healed_ms: millis(held_up.into_iter().max().unwrap_or_default()),
     }
@@ -187,7 +189,8 @@ mod tests {
         let mut cut = record(Fault, "b", 0, 8000);
         cut.start_us = 500;
         let mut refused = record(Read, "a", 0, 700);
-        refused.outcome = Outcome::Unknown;
+        // It was in flight when the fault began.
+        (refused.start_us, refused.outcome) = (400, Outcome::Unknown);
         let history = [
             record(Write, "a", 1, 1000),
             record(Read, "a", 1, 1500),
@@ -204,5 +207,6 @@ mod tests {
         let recovery = &recoveries[0];
         assert_eq!((recovery.held_up, recovery.healed_ms), (1, 3.0));
         assert_eq!((recovery.refused_elsewhere, recovery.lasted_ms), (1, 7.5));
+        assert_eq!(recovery.slowest_elsewhere_ms, 0.3);
     }
 }

@@ -219,21 +219,23 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
 #[test]
 fn check_with_faults_reports_each_and_leaves_a_healthy_cluster() {
     let up = Up::start(&[]);
-    let check = |duration: &str| {
+    let check = |flags: &[&str]| {
         let mut command = starling();
-        command.args(["check", "--faults", "--json", "--within", "30s", "--duration", duration]);
+        command.args(["check", "--faults", "--json", "--within", "30s"]).args(flags);
         command.arg("--data").arg(up.directory.path()).output().unwrap()
     };
-    assert_eq!(check("1s").status.code(), Some(1));
-    let output = check("5s");
+    assert_eq!(check(&["--duration", "5s"]).status.code(), Some(1), "too short for a failover");
+    let output = check(&[]);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(output.status.success(), "{report}");
     let faults = report["faults"].as_array().unwrap();
     let names: Vec<_> = faults.iter().map(|fault| fault["fault"].as_str().unwrap()).collect();
     assert_eq!(names, ["cut off", "paused", "killed"]);
     for fault in faults {
-        assert!(fault["lasted_ms"].as_f64() > Some(500.0), "{fault}");
+        assert!(fault["lasted_ms"].as_f64() > Some(2_500.0), "{fault}");
         assert!(fault["held_up"].as_u64() > Some(0), "{fault}");
+        // The other nodes resumed service while the fault lasted.
+        assert!(fault["slowest_elsewhere_ms"].as_f64() < fault["lasted_ms"].as_f64(), "{fault}");
     }
     assert_eq!(report["spread"]["unseen"], 0);
     for node in 1..=3 {
