@@ -149,6 +149,8 @@ pub(crate) struct Primaries {
     claims: VecDeque<(RequestId, Instant)>,
     /// By node, when the latest claim that it has confirmed was made.
     confirmed: BTreeMap<NodeId, Instant>,
+    /// By node, the shards that it owns but cannot serve, such as damaged ones.
+    unserved: BTreeMap<NodeId, ShardSet>,
     /// By node, when its link last broke.
     unlinked: BTreeMap<NodeId, Instant>,
     /// The followers, by shard, that have caught up with this node as primary.

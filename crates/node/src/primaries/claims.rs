@@ -112,12 +112,14 @@ impl Primaries {
             }
             self.highest = self.highest.max(term.count);
         }
+        let unserved = self.unserved.get(&cx.config.me).cloned().unwrap_or_default();
         if self.knows_own_votes(cx) {
             self.cover(cx, from, number, clocks);
-            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost });
+            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
         } else if !lost.is_empty() {
             // A node that has just started reports later terms, but renews no lease.
-            send_message(cx, from, &PrimaryMessage::Confirmed { number: RequestId(0), lost });
+            let number = RequestId(0);
+            send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
         }
     }
 
@@ -426,6 +428,7 @@ impl Primaries {
         self.early.retain(|(node, ..)| *node != peer);
         self.unordered.retain(|(node, _), _| *node != peer);
         self.confirmed.remove(&peer);
+        self.unserved.remove(&peer);
     }
 }
 

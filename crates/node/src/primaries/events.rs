@@ -28,7 +28,8 @@ impl Primaries {
             PrimaryMessage::Claimed { number, terms, clocks } => {
                 self.on_claims(cx, from, number, &terms, clocks);
             }
-            PrimaryMessage::Confirmed { number, lost } => {
+            PrimaryMessage::Confirmed { number, lost, unserved } => {
+                self.unserved.insert(from, unserved);
                 self.on_confirmed(cx, from, number, &lost);
             }
             PrimaryMessage::Covered { number, shards } => {

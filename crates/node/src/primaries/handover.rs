@@ -2,7 +2,7 @@
 //! pending ones, and names its successor.
 //!
 //! The first owner in the order of candidates gets its shards back when it has been linked for a
-//! while, and a node that stops gives all of them away.
+//! while. A node that stops gives all of them away, and so does one that cannot serve them.
 
 use std::collections::BTreeMap;
 
@@ -27,32 +27,52 @@ impl Primaries {
     /// Whether peers still depend on this node as primary, and another owner could succeed it.
     pub(crate) fn is_awaited_as_primary(&self, cx: &Context) -> bool {
         let mut led = self.numbered().filter(|(_, state)| state.is_primary());
-        led.any(|(shard, _)| self.successor(cx, shard, Instant(u64::MAX)).is_some())
+        led.any(|(shard, _)| self.has_successor(cx, shard))
     }
 
-    /// The owner that should take over from this node as primary of a shard.
+    /// The owner that should take over from this node as primary of a shard. It must have been
+    /// linked for [`FAILBACK_MS`] by `now`.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
-        let is_eligible = |node: &&NodeId| {
+        let me = cx.config.me;
+        let is_eligible = |node: &NodeId| {
+            if *node == me {
+                return !self.is_leaving && cx.serves(shard);
+            }
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
             peer.is_some_and(|peer| peer.linked_since.plus(FAILBACK_MS) <= now)
-                && self.in_sync.contains(&(**node, shard))
+                && self.in_sync.contains(&(*node, shard))
+                && self.unserved.get(node).is_some_and(|unserved| !unserved.contains(shard))
         };
-        let (me, candidates) = (cx.config.me, cx.topology.candidates(shard));
-        if self.is_leaving {
-            return candidates.iter().filter(|node| **node != me).find(is_eligible).copied();
-        }
-        candidates.iter().take_while(|node| **node != me).find(is_eligible).copied()
+        // Where one node is primary of all shards, it should be one that serves them all.
+        let is_degraded = |node: &NodeId| has_one_primary(cx) && self.is_degraded(*node);
+        let eligible = cx.topology.candidates(shard).iter().copied().filter(is_eligible);
+        eligible.min_by_key(is_degraded).filter(|node| *node != me)
+    }
+
+    /// Whether another owner could take a shard over at once.
+    pub(super) fn has_successor(&self, cx: &Context, shard: u16) -> bool {
+        self.successor(cx, shard, Instant(u64::MAX)).is_some()
+    }
+
+    /// Whether a node owns a shard that it cannot serve.
+    fn is_degraded(&self, node: NodeId) -> bool {
+        self.unserved.get(&node).is_some_and(|unserved| !unserved.is_empty())
     }
 
     /// Hands over the shards that have a successor, once their pending calls are answered.
     pub(super) fn hand_over(&mut self, cx: &mut Context, busy: &ShardSet) {
+        let me = cx.config.me;
+        let held = cx.replicas.iter().map(|(shard, _)| shard);
+        let unserved = held.filter(|shard| cx.topology.is_reader(*shard, me) && !cx.serves(*shard));
+        self.unserved.insert(me, unserved.collect());
         let led = self.shards_where(ShardPrimary::is_primary);
         // Multi-shard commands wait while the primary role is split, so skip the usual delay.
         let is_of_other =
-            |state: &ShardPrimary| state.holder(cx.now).is_some_and(|node| node != cx.config.me);
+            |state: &ShardPrimary| state.holder(cx.now).is_some_and(|node| node != me);
         let is_split =
             !led.is_empty() && self.shards.iter().any(is_of_other) && has_one_primary(cx);
-        let at = if self.is_leaving || is_split { Instant(u64::MAX) } else { cx.now };
+        let is_urgent = self.is_leaving || is_split || self.is_degraded(me);
+        let at = if is_urgent { Instant(u64::MAX) } else { cx.now };
         let mut released: BTreeMap<(u64, NodeId), ShardSet> = BTreeMap::new();
         for shard in led.iter() {
             let successor = self.successor(cx, shard, at);

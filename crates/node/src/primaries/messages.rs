@@ -27,8 +27,8 @@ pub(crate) enum PrimaryMessage {
     /// covers `clocks`. Responses repeat `number`.
     Claimed { number: RequestId, terms: Vec<(u64, ShardSet)>, clocks: Vec<(u16, Clock)> },
     /// The receiver is still the primary of all that it claimed, apart from shards for which
-    /// the sender has promised a later term.
-    Confirmed { number: RequestId, lost: Vec<(u16, Term)> },
+    /// the sender has promised a later term. The sender cannot take over the `unserved` shards.
+    Confirmed { number: RequestId, lost: Vec<(u16, Term)>, unserved: ShardSet },
     /// The sender covers the clocks of claim `number` in these shards.
     Covered { number: RequestId, shards: ShardSet },
     /// The terms that the sender follows or has voted for, each with its shards.
@@ -42,7 +42,7 @@ coded_enum!(PrimaryMessage {
     0 => VoteRequest { count, shards },
     1 => Voted { count, shards, highest },
     2 => Claimed { number, terms, clocks },
-    3 => Confirmed { number, lost },
+    3 => Confirmed { number, lost, unserved },
     4 => Covered { number, shards },
     5 => Released { count, to, shards },
     6 => Terms { terms },
@@ -103,7 +103,11 @@ mod tests {
                 terms: vec![(3, shards.clone()), (4, ShardSet::from_iter([5]))],
                 clocks: vec![(5, clock)],
             },
-            PrimaryMessage::Confirmed { number: RequestId(1), lost: vec![(7, term)] },
+            PrimaryMessage::Confirmed {
+                number: RequestId(1),
+                lost: vec![(7, term)],
+                unserved: shards.clone(),
+            },
             PrimaryMessage::Covered { number: RequestId(1), shards: ShardSet::from_iter([3]) },
             PrimaryMessage::Released { count: 3, to: NodeId(2), shards: shards.clone() },
             PrimaryMessage::Terms { terms: vec![(term, shards)] },

@@ -56,6 +56,7 @@ impl Primaries {
                 true if is_atomic && !self.leads_all(cx.now) => Route::Later,
                 true if is_atomic && self.is_reconciling(cx.now) => Route::Later,
                 true => Route::Here,
+                false if self.has_successor(cx, shard) => Route::Later,
                 false => without_primary(cx, shard, call),
             };
         }

@@ -65,6 +65,8 @@ pub struct Net {
     rng: fastrand::Rng,
     /// This node does not answer requests for missing operations.
     pub withheld: Option<NodeId>,
+    /// This node gets no answers when it fetches this shard.
+    pub stalled_fetch: Option<(NodeId, u16)>,
 }
 
 pub const fn id(number: u32) -> NodeId {
@@ -180,6 +182,7 @@ impl Net {
             failed: BTreeMap::new(),
             rng: fastrand::Rng::with_seed(seed),
             withheld: None,
+            stalled_fetch: None,
         };
         let all: Vec<NodeId> = members.iter().map(|member| member.id).collect();
         for left in &all {
@@ -559,6 +562,12 @@ impl Net {
             let is_bringing = is_batch(&message)
                 || matches!(message, Message::Hints { .. } | Message::OpsResponse { .. });
             if self.withheld == Some(to) && matches!(message, Message::OpsResponse { .. }) {
+                continue;
+            }
+            if let Message::OpsResponse { shard, .. } | Message::SnapshotOpened { shard, .. } =
+                &message
+                && self.stalled_fetch == Some((peer, shard.0))
+            {
                 continue;
             }
             if is_bringing && self.starved.contains(&peer) {

@@ -446,3 +446,36 @@ fn a_node_that_wakes_from_a_pause_issues_no_id_without_a_primary() {
     let [missed, next] = ids_around_a_pause(Some(Mutation::AnsweredWithoutPrimary));
     assert_eq!(missed, next, "the mutation duplicates an id");
 }
+
+/// The primary's replica of one shard is corrupt, and its rebuild takes long.
+#[test]
+fn a_primary_with_a_damaged_shard_hands_over_until_it_is_rebuilt() {
+    let mut race = Race::start(&[3], 1);
+    let shard = race.net.shard_of("ids");
+    let primaries = |net: &Net| -> BTreeSet<_> {
+        let node = &net.nodes[&id(3)];
+        (0..16).map(|shard| node.primary_of(net.instant(), shard)).collect()
+    };
+    race.net.ask(id(1), ordered("{ids}corrupt", Operation::Increment { by: 1 }));
+    race.net.run(15_000);
+    let node = race.net.nodes.get_mut(&id(1)).unwrap();
+    let row = node.live_versions(shard).pop().unwrap();
+    node.garble(shard, &row);
+    race.net.stalled_fetch = Some((id(1), shard));
+    let read = race.net.ask(id(1), ordered("{ids}corrupt", Operation::Get));
+    assert!(matches!(read, Outcome::Failed(_)), "{read:?}");
+
+    race.run(&[1, 2, 3], 8_000);
+    assert!(!race.net.nodes[&id(1)].serves(shard));
+    race.assert_no_violations();
+    assert_eq!(race.failed, 0);
+    // Transactions need one primary for all shards.
+    assert_eq!(primaries(&race.net), [Some(id(2))].into());
+    assert_eq!(race.net.nodes[&id(2)].status().primaries.handed_over, 0);
+
+    race.net.stalled_fetch = None;
+    race.run(&[1, 2, 3], 15_000);
+    race.assert_no_violations();
+    assert_eq!(race.failed, 0);
+    assert_eq!(primaries(&race.net), [Some(id(1))].into());
+}
