@@ -12,6 +12,7 @@
 
 mod accounts;
 mod keyspaces;
+mod logins;
 pub(crate) mod passwords;
 
 use std::cell::{Cell, RefCell};

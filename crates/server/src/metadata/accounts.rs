@@ -1,30 +1,15 @@
 //! The users of the cluster at one node.
-//!
-//! Passwords are stored as hashes from [`passwords`]; they are checked on another thread, one at a
-//! time, and results are cached under a per-process key.
 
-use std::cell::RefCell;
-use std::collections::HashSet;
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use api::{Operation, Outcome};
 use redis::{Guard, User, Users};
-use ring::hmac;
-use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
+use super::logins::Logins;
 use super::{Record, passwords};
 use crate::config::Config;
-use crate::net::evictable::EvictableConnections;
-use crate::tls::random;
-
-/// The most pending password checks; further ones are refused.
-const WAITING_COUNT_MAX: usize = 256;
-/// The most pending checks per address. One address can thus delay other logins by about a second.
-const WAITING_OF_ONE_COUNT_MAX: usize = 8;
-/// The size of the cache of successful logins.
-const KNOWN_COUNT_MAX: usize = 1024;
 
 /// The user accounts, and the state for checking logins.
 pub(crate) struct Accounts {
@@ -32,12 +17,7 @@ pub(crate) struct Accounts {
     record: Record,
     /// The user `default`, unless the cluster stores its own.
     default: User,
-    key: hmac::Key,
-    /// The tags of successful logins; never iterated.
-    known: RefCell<HashSet<Vec<u8>>>,
-    comparing: Semaphore,
-    /// The pending password checks, by address.
-    waiting: EvictableConnections,
+    logins: Logins,
 }
 
 impl Accounts {
@@ -46,15 +26,7 @@ impl Accounts {
         let default = password.map_or_else(User::unrestricted, |password| {
             User::with_password(passwords::hash(password.bytes()))
         });
-        let accounts = Self {
-            guard: Rc::default(),
-            record,
-            default,
-            key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()),
-            known: RefCell::default(),
-            comparing: Semaphore::new(1),
-            waiting: EvictableConnections::default(),
-        };
+        let accounts = Self { guard: Rc::default(), record, default, logins: Logins::new() };
         accounts.guard.set(accounts.users());
         accounts
     }
@@ -70,47 +42,7 @@ impl Accounts {
             return Some(true);
         }
         let hashes = found.map_or_else(Vec::new, |found| found.passwords().to_vec());
-        let tag = self.tag(user, &hashes, password);
-        if self.known.borrow().contains(&tag) {
-            return Some(true);
-        }
-        if !self.may_wait(from) {
-            return None;
-        }
-        let waiting = self.waiting.enter(from);
-        let is_right = self.compare(hashes, password.to_vec()).await;
-        drop(waiting);
-        if is_right {
-            let mut known = self.known.borrow_mut();
-            if known.len() >= KNOWN_COUNT_MAX {
-                known.clear();
-            }
-            known.insert(tag);
-        }
-        Some(is_right)
-    }
-
-    fn may_wait(&self, from: IpAddr) -> bool {
-        self.waiting.count() < WAITING_COUNT_MAX
-            && self.waiting.count_from(from) < WAITING_OF_ONE_COUNT_MAX
-    }
-
-    async fn compare(&self, hashes: Vec<String>, password: Vec<u8>) -> bool {
-        let Ok(_one_at_a_time) = self.comparing.acquire().await else { return false };
-        let compared = spawn_blocking(move || passwords::matches_any(&hashes, &password)).await;
-        compared.unwrap_or(false)
-    }
-
-    /// The cache key of a login: an HMAC of user, stored hashes and password, with a per-process
-    /// key.
-    fn tag(&self, user: &str, hashes: &[String], password: &[u8]) -> Vec<u8> {
-        let mut context = hmac::Context::with_key(&self.key);
-        let parts = hashes.iter().map(String::as_bytes).chain([user.as_bytes(), password]);
-        for part in parts {
-            context.update(&part.len().to_le_bytes());
-            context.update(part);
-        }
-        context.sign().as_ref().to_vec()
+        self.logins.check(from, user, hashes, password).await
     }
 
     /// Applies the rules of `ACL SETUSER`, and creates the user if needed.

@@ -52,11 +52,6 @@ impl EvictableConnections {
     pub(crate) fn count(&self) -> usize {
         self.present.borrow().len()
     }
-
-    pub(crate) fn count_from(&self, address: IpAddr) -> usize {
-        let network = network_of(address);
-        self.present.borrow().values().filter(|(one, _)| *one == network).count()
-    }
 }
 
 impl Evictable<'_> {
@@ -73,7 +68,7 @@ impl Drop for Evictable<'_> {
 }
 
 /// A host with one IPv6 address usually controls the whole /64.
-fn network_of(address: IpAddr) -> IpAddr {
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         address => address,

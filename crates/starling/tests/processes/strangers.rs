@@ -86,11 +86,10 @@ fn only_public_routes_run_before_authentication() {
 #[test]
 fn password_guessing_delays_others_only_briefly() {
     let (_directory, node) = Lone::guarded("");
-    let guess = b"*2\r\n$4\r\nAUTH\r\n$5\r\nwrong\r\n";
     let guesses: Vec<TcpStream> = (0..300)
-        .map(|_| {
+        .map(|number| {
             let mut socket = socket_from("127.0.0.2:0", &node.address);
-            socket.write_all(guess).unwrap();
+            socket.write_all(format!("AUTH wrong{number}\r\n").as_bytes()).unwrap();
             socket
         })
         .collect();
@@ -98,6 +97,15 @@ fn password_guessing_delays_others_only_briefly() {
     let reply = client.call(&["AUTH", PASSWORD]).unwrap();
     assert!(!reply.is_error(), "{reply:?}");
     drop(guesses);
+}
+
+#[test]
+fn a_pool_of_connections_logs_in_all_at_once() {
+    let (_directory, node) = Lone::guarded("");
+    let mut pool: Vec<TcpStream> = (0..50).map(|_| socket(&node.address)).collect();
+    let login = format!("AUTH \"{PASSWORD}\"\r\nQUIT\r\n");
+    pool.iter_mut().for_each(|socket| socket.write_all(login.as_bytes()).unwrap());
+    pool.into_iter().for_each(|socket| assert_eq!(rest(socket), "+OK\r\n+OK\r\n"));
 }
 
 #[test]
