@@ -16,12 +16,12 @@ const LARGE: u32 = 4_000;
 
 /// A store that counts the rows it touches.
 #[derive(Debug)]
-struct AckPolicy {
+struct CountingStore {
     inner: MemoryStore,
     touched: u64,
 }
 
-impl Store for AckPolicy {
+impl Store for CountingStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
         self.touched += 1;
         self.inner.get(row)
@@ -105,7 +105,7 @@ impl Store for AckPolicy {
 
 /// One node that owns everything.
 struct SingleNode {
-    node: Node<AckPolicy>,
+    node: Node<CountingStore>,
     asked: u64,
 }
 
@@ -128,7 +128,7 @@ impl SingleNode {
             coordination: CoordinationConfig::default(),
             verification: node::VerificationConfig::default(),
         };
-        let store = AckPolicy { inner: MemoryStore::new(), touched: 0 };
+        let store = CountingStore { inner: MemoryStore::new(), touched: 0 };
         let mut node = Node::open(config, store, Clocks::at(Millis(990_000))).unwrap();
         // Let startup peer discovery finish.
         for now in (990_000..=1_000_000).step_by(250) {
