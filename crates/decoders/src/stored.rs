@@ -152,7 +152,7 @@ fn change_everything(replica: &mut Replica, store: &mut MemoryStore) -> Result<(
         ignore_refusal(replica.handle_sealing(store, &Sealing::Seal { actor, counters }))?;
     }
     ignore_refusal(replica.expire(store, NOW.plus(1 << 20)))?;
-    ignore_refusal(replica.prune_log(store, &[me().node()]))?;
+    ignore_refusal(replica.prune_log(store, &[me().node()], &[]))?;
     ignore_refusal(replica.fit_tree(store, usize::MAX))
 }
 

@@ -2,6 +2,7 @@
 
 mod expiry;
 mod leftovers;
+mod pruning;
 mod retiring;
 pub(crate) mod sealing;
 pub(crate) mod tasks;
@@ -12,9 +13,9 @@ use causality::Instant;
 
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
-use crate::mutation::calls::expiry_time;
 use expiry::Expiry;
 use leftovers::Walk;
+use pruning::Pruning;
 use retiring::Retiring;
 use sealing::SealingRounds;
 use tasks::BackgroundTasks;
@@ -25,6 +26,7 @@ use trimmed::TrimmedStreams;
 #[derive(Debug, Default)]
 pub(crate) struct Maintenance {
     retiring: Retiring,
+    pub(crate) pruning: Pruning,
     pub(crate) sealing: SealingRounds,
     pub(crate) walk: Walk,
     pub(crate) expiry: Expiry,
@@ -44,25 +46,5 @@ impl Maintenance {
         self.sealing.close_fallbacks(cx);
         self.retiring.retire_actors(cx, snapshot_syncs, &mut self.sealing);
         self.walk.remove_leftovers(cx, snapshot_syncs);
-    }
-}
-
-/// Drops expired versions, log entries that every owner has, and obsolete clears.
-pub(crate) fn expire_and_prune(cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
-    let (time, expired_by) = (cx.time(), expiry_time(cx));
-    let may_expire = cx.may_remove_by_time();
-    for (shard, replica) in cx.replicas.iter_mut() {
-        // A snapshot sync depends on the horizon that it was requested with.
-        if may_expire && !snapshot_syncs.has(shard) {
-            let _ = replica.expire(&mut cx.store, expired_by);
-        }
-        if !cx.unstable.contains(shard) {
-            continue;
-        }
-        replica.forget_recent(time);
-        let owners = cx.topology.everyone(shard);
-        if replica.prune_log(&mut cx.store, owners).is_ok() && replica.is_log_pruned() {
-            cx.unstable.remove(shard);
-        }
     }
 }

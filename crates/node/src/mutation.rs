@@ -167,6 +167,8 @@ pub enum Mutation {
     RelayCountsForAll,
     /// The ledger tracks no writes; this also measures the cost of tracking.
     WritesUnwatched,
+    /// After a restart, writes that were truncated from the log count as replicated everywhere.
+    TruncatedMeansReplicated,
     /// A relay applies a write and does not pass it on.
     RelayDoesNotForward,
     /// A write is not resent to the targets of a lost relay.

@@ -46,6 +46,11 @@ pub enum Notice {
         /// The shard.
         shard: u16,
     },
+    /// The log is too large, and is no longer kept for an owner that is down.
+    LogNotKept {
+        /// The owner.
+        owner: NodeId,
+    },
     /// A replica may lack, or is about to forget, this node's own dots. The node begins a new
     /// incarnation, so that it does not mint them again.
     IncarnationRenewed {
@@ -95,6 +100,9 @@ pub enum Notice {
     Clock(ClockNotice),
 }
 
+const OLD: &str = "the data here is an old copy";
+const REFETCH: &str = "A new incarnation begins, and every shard is fetched before it is read here";
+
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -126,11 +134,16 @@ impl fmt::Display for Notice {
             Self::Emptied { shard } => {
                 write!(f, "shard {shard} was emptied and is fetched again from the other owners")
             }
+            Self::LogNotKept { owner } => write!(
+                f,
+                "node {} is down, and the log is larger than `log_size_max` or the free disk \
+                 space: it is no longer kept for that node, which will need a snapshot sync",
+                owner.0
+            ),
             Self::RolledBack { shard, peer, unknown } => write!(
                 f,
                 "node {} has up to {unknown} writes of this node to shard {shard} that are not \
-                 here: its data is an old copy, or its log was truncated. A new incarnation \
-                 begins, and every shard is fetched before it is read here",
+                 here: its data is an old copy, or its log was truncated. {REFETCH}",
                 peer.0
             ),
             Self::Reminted { shard, peer, count } => write!(
@@ -141,23 +154,18 @@ impl fmt::Display for Notice {
             ),
             Self::IncarnationRetired { shard, peer } => write!(
                 f,
-                "node {} has retired this node's incarnation in shard {shard}: the data here is \
-                 an old copy. A new incarnation begins, and every shard is fetched before it is \
-                 read here",
+                "node {} has retired this node's incarnation in shard {shard}: {OLD}. {REFETCH}",
                 peer.0
             ),
             Self::IncarnationOutdated { reported } => write!(
                 f,
-                "the members know incarnation {} of this node, which it does not: the data here \
-                 is an old copy. A new incarnation begins, and every shard is fetched before it \
-                 is read here",
+                "the members know incarnation {} of this node, which it does not: {OLD}. {REFETCH}",
                 reported.0
             ),
             Self::MembershipLost { count } => write!(
                 f,
-                "this node belongs to a cluster with {count} others, which know an \
-                 earlier incarnation of it: its disk was lost. Every shard is fetched before it \
-                 is read here"
+                "this node belongs to a cluster with {count} others, which know an earlier \
+                 incarnation of it: its disk was lost. Every shard is fetched before use"
             ),
             Self::Removed => f.write_str(
                 "this node was removed from the cluster: once `starling node list` shows that it \

@@ -18,6 +18,9 @@ pub(crate) struct DurableState {
     pub(crate) sealed: Sealed,
     /// The log holds every applied dot above its actor's truncation point.
     pub(crate) floors: BTreeMap<Actor, u64>,
+    /// For actors whose log was truncated without waiting for every owner: the counter up to which
+    /// all owners are known to have its operations.
+    pub(crate) unconfirmed: BTreeMap<Actor, u64>,
     /// Versions expired by this time have been dropped. Clock and horizon determine the rows.
     pub(crate) horizon: Millis,
     pub(crate) last_time: HybridTime,

@@ -80,6 +80,8 @@ pub struct Config {
     pub store_memory_max: usize,
     /// Writes are refused below this much free disk space, in bytes.
     pub disk_free_min: u64,
+    /// Above this size in bytes, the log is not kept for owners that are down; 0 for no limit.
+    pub log_size_max: u64,
     /// The size limit of the send queue to one peer, in bytes.
     pub peer_queue_size_max: usize,
     /// How calls are coordinated.

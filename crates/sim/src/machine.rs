@@ -167,6 +167,7 @@ impl Machine {
             segment_bytes: 4 << 10,
             free_bytes_min: 0,
             replay_bytes_max: 32 << 10,
+            log_bytes_max: setup.log_bytes_max,
             ..Options::default()
         }
     }

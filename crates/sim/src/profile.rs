@@ -20,7 +20,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -33,6 +33,7 @@ impl Profile {
         Self { name: "clocks", draw: clocks },
         Self { name: "ordered", draw: ordered },
         Self { name: "applications", draw: applications },
+        Self { name: "truncated", draw: truncated },
     ];
 
     /// Finds a profile by name.
@@ -211,6 +212,18 @@ fn behind(rng: &mut Rng) -> Setup {
     let setup = mixed(rng);
     let ops_given_max = *pick(rng, &[0, 3, 10]);
     Setup { coordination: CoordinationConfig { ops_given_max, ..setup.coordination }, ..setup }
+}
+
+/// Logs are too small to be kept for owners that are down, on top of several other profiles.
+fn truncated(rng: &mut Rng) -> Setup {
+    let setup = match rng.u8(0..16) {
+        0 => members(rng),
+        1 | 2 => applications(rng),
+        3 | 4 => echoes(rng),
+        5..=8 => small(rng),
+        _ => mixed(rng),
+    };
+    Setup { log_bytes_max: *pick(rng, &[0, 0, 16 << 10]), ..setup }
 }
 
 /// Wall clocks drift and are hours off, at one node or all, while keys of every type expire.

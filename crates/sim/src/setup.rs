@@ -71,6 +71,8 @@ pub struct Setup {
     pub drift_ppm: u32,
     /// When disks flush.
     pub flush: FlushPolicy,
+    /// Above this size, logs are not kept for owners that are down.
+    pub log_bytes_max: u64,
     /// How long a request waits for enough answers before it fails.
     pub request_timeout_ms: u64,
     /// The interval of the anti-entropy exchange with each peer.
@@ -220,6 +222,7 @@ impl Default for Setup {
             skew_ms: 0,
             drift_ppm: 0,
             flush: FlushPolicy::Always,
+            log_bytes_max: u64::MAX,
             request_timeout_ms: 400,
             exchange_interval_ms: 1_000,
             faults: DEFAULT_FAULTS.into(),

@@ -363,6 +363,10 @@ impl Store for DurableStore {
         self.disk_free_bytes >= self.options.free_bytes_min / 2
     }
 
+    fn is_log_too_large(&self) -> bool {
+        self.log.bytes() > self.options.log_bytes_max.min(self.disk_free_bytes)
+    }
+
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
         self.log.append(&mut *self.disk, shard, id, record)
     }

@@ -12,6 +12,7 @@ type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 pub struct MemoryStore {
     shards: BTreeMap<u16, Shard>,
     do_reads_fail: bool,
+    is_log_too_large: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -31,6 +32,11 @@ impl MemoryStore {
     /// Makes reads of single rows fail, as on a bad sector, or succeed again.
     pub const fn fail_reads(&mut self, do_reads_fail: bool) {
         self.do_reads_fail = do_reads_fail;
+    }
+
+    /// Makes the log count as too large from now on.
+    pub const fn limit_log(&mut self) {
+        self.is_log_too_large = true;
     }
 
     /// Counts the entries that the log of a shard holds.
@@ -135,6 +141,10 @@ impl Store for MemoryStore {
             }
         }
         Ok(())
+    }
+
+    fn is_log_too_large(&self) -> bool {
+        self.is_log_too_large
     }
 
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {

@@ -33,6 +33,8 @@ pub struct Options {
     pub free_bytes_min: u64,
     /// A checkpoint is due when this much log would have to be replayed.
     pub replay_bytes_max: u64,
+    /// Above this size the log is too large: see [`crate::Store::is_log_too_large`].
+    pub log_bytes_max: u64,
 }
 
 impl Default for Options {
@@ -45,6 +47,7 @@ impl Default for Options {
             memory_bytes: 256 << 20,
             free_bytes_min: 256 << 20,
             replay_bytes_max: 256 << 20,
+            log_bytes_max: u64::MAX,
         }
     }
 }

@@ -169,6 +169,12 @@ pub trait Store: fmt::Debug {
         true
     }
 
+    /// Returns whether the log exceeds its limit or the free disk space. Entries should then be
+    /// forgotten even if a peer may still ask for them.
+    fn is_log_too_large(&self) -> bool {
+        false
+    }
+
     /// Returns how far the log is written and synced. A store without a disk has nothing to sync.
     fn log_position(&self) -> LogPosition {
         LogPosition::default()

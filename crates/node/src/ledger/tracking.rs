@@ -37,11 +37,11 @@ pub(crate) fn track_after_restart(cx: &mut Context) {
     for (shard, replica) in cx.replicas.iter() {
         let mine = replica.clock().iter().filter(|(actor, _)| actor.node() == cx.config.me);
         for (actor, counters) in mine {
-            let floor = replica.floor(actor);
-            for run in counters.spans().filter(|run| run.last > floor) {
-                let (first, last) = (run.first.max(floor + 1), run.last);
+            let confirmed = replica.confirmed_through(actor);
+            for run in counters.spans().filter(|run| run.last > confirmed) {
+                let (first, last) = (run.first.max(confirmed + 1), run.last);
                 let dot = Dot::new(actor, first);
-                // An unreadable log is reported elsewhere; here only the write's time is lost.
+                // If the log is truncated or unreadable, only the write's time is lost.
                 let time = replica.time_of(&mut cx.store, dot).ok().flatten();
                 let age_ms = time.map_or(0, |time| cx.time().minus(time.millis().0).0);
                 let at = Micros::from_millis(cx.now.minus(age_ms));

@@ -6,7 +6,6 @@ use storage::Store;
 use super::Node;
 use crate::cluster::{clock_sync, gossiping, shard_reports, views};
 use crate::ledger::tracking;
-use crate::maintenance;
 use crate::maintenance::tasks::TaskKind;
 
 type Task = fn(&mut Node<dyn Store>);
@@ -26,7 +25,9 @@ const EACH_ROUND: &[Task] = &[
     },
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
-    |Node { anti_entropy, cx, .. }| maintenance::expire_and_prune(cx, &anti_entropy.snapshot_syncs),
+    |Node { maintenance, anti_entropy, cx, .. }| {
+        maintenance.pruning.expire_and_prune(cx, &anti_entropy.snapshot_syncs);
+    },
     Node::update_task_progress,
     |Node { cx, .. }| views::advance_view(cx),
     |Node { cx, .. }| shard_reports::move_shards(cx),

@@ -229,3 +229,40 @@ fn a_restarted_node_resumes_tracking_unconverged_writes() {
     assert_eq!((ledger.open(), ledger.converged), (0, 20));
     check(&net, 8);
 }
+
+/// Node 1 writes while some nodes are cut off and all logs are too large, and then restarts.
+fn with_logs_too_large(absent: &[u32], mutation: Option<Mutation>) -> Net {
+    let mut net = Net::start(&[3], 1);
+    net.mutate(mutation);
+    net.nodes.values_mut().for_each(|node| node.store_mut().limit_log());
+    absent.iter().for_each(|node| net.isolate(id(*node)));
+    (0..5).for_each(|_| write(&mut net, 1, "k"));
+    net.run(5_000);
+    net.restart(id(1));
+    net.run(5_000);
+    net
+}
+
+fn logged_count(net: &mut Net) -> usize {
+    let shard = net.shard_of("k");
+    net.nodes.get_mut(&id(1)).unwrap().store_mut().entry_count(shard)
+}
+
+#[test]
+fn writes_truncated_from_the_log_stay_open_until_every_owner_has_them() {
+    let mut net = with_logs_too_large(&[3], None);
+    assert_eq!(logged_count(&mut net), 0);
+    assert_eq!(net.nodes[&id(1)].writes_behind(id(3)), 5);
+    net.heal();
+    net.run(5_000);
+    assert!(net.is_converged());
+    assert_eq!(net.nodes[&id(1)].open_writes(), 0);
+
+    let net = with_logs_too_large(&[3], Some(Mutation::TruncatedMeansReplicated));
+    assert_eq!(net.nodes[&id(1)].writes_behind(id(3)), 0, "the mutation forgets them");
+}
+
+#[test]
+fn a_minority_keeps_a_log_that_is_too_large() {
+    assert_eq!(logged_count(&mut with_logs_too_large(&[2, 3], None)), 5);
+}

@@ -34,8 +34,15 @@ impl Replica {
         theirs.min().map_or(mine, |least| least.min(mine))
     }
 
-    /// Forgets the log entries that every owner has applied (`owners`: those of the old and the
-    /// new placement, and joiners).
+    /// Returns the counter up to which every owner had an actor's operations when the log was last
+    /// pruned. Unlike [`Replica::stable_base`], it survives a restart.
+    #[must_use]
+    pub fn confirmed_through(&self, actor: Actor) -> u64 {
+        self.state.unconfirmed.get(&actor).copied().unwrap_or_else(|| self.state.floor(actor))
+    }
+
+    /// Forgets the log entries that the `awaited` owners have applied. These are some or all of
+    /// `owners`: those of the old and the new placement, and joiners.
     ///
     /// # Errors
     /// The store failed; truncations already done remain.
@@ -43,21 +50,30 @@ impl Replica {
         &mut self,
         store: &mut dyn Store,
         owners: &[NodeId],
+        awaited: &[NodeId],
     ) -> Result<(), ReplicaError> {
         let actors: Vec<Actor> = self.state.applied.iter().map(|(actor, _)| actor).collect();
+        self.state.unconfirmed.retain(|actor, _| actors.contains(actor));
         for actor in actors {
-            let through = self.stable_base(actor, owners);
+            let confirmed = self.stable_base(actor, owners).max(self.confirmed_through(actor));
+            let through = self.stable_base(actor, awaited);
+            if confirmed < through.max(self.state.floor(actor)) {
+                self.state.unconfirmed.insert(actor, confirmed);
+            } else {
+                self.state.unconfirmed.remove(&actor);
+            }
             self.truncate_log(store, actor, through)?;
         }
         self.retire_clears();
         Ok(())
     }
 
-    /// Returns whether every applied operation has been truncated from the log.
+    /// Returns whether every owner has every applied operation, and the log holds none of them.
     #[must_use]
     pub fn is_log_pruned(&self) -> bool {
-        let is_pruned =
-            |(actor, counters): (Actor, &Counters)| counters.highest() <= self.state.floor(actor);
+        let is_pruned = |(actor, counters): (Actor, &Counters)| {
+            counters.highest() <= self.confirmed_through(actor)
+        };
         self.state.applied.iter().all(is_pruned)
     }
 

@@ -6,7 +6,9 @@
 //!   | clear count varint, count x (keyspace varint, key, dot, clock)
 //!   | freeze count varint, count x (actor 8 B, ballot varint,
 //!     limit: 0, or 1 (2: sealed elsewhere) + counters)
-//!   | element count varint, digest 16 B, gone digest 16 B | has losses 1 B
+//!   | element count varint, digest 16 B, gone digest 16 B
+//!   | flags 1 B (1: has losses, 2: more follows)
+//!   | [unconfirmed count varint, count x (actor 8 B, counter)]
 //! ```
 
 use causality::{Counters, HybridTime};
@@ -17,6 +19,8 @@ use crate::state::DurableState;
 use crate::write::pending_clears::Clear;
 
 const FORMAT: u8 = 1;
+const HAS_LOSSES: u8 = 1;
+const HAS_UNCONFIRMED: u8 = 2;
 
 coded_struct!(Clear { keyspace, key, dot, covered });
 
@@ -33,14 +37,20 @@ impl Coded for DurableState {
         self.element_count.put(out);
         out.extend_from_slice(&self.digest.to_le_bytes());
         out.extend_from_slice(&self.gone_digest.to_le_bytes());
-        self.has_losses.put(out);
+        let flags = if self.has_losses { HAS_LOSSES } else { 0 };
+        if self.unconfirmed.is_empty() {
+            out.push(flags);
+        } else {
+            out.push(flags | HAS_UNCONFIRMED);
+            self.unconfirmed.put(out);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         if reader.byte()? != FORMAT {
             return Err(DecodeError::Unknown("state format"));
         }
-        Ok(Self {
+        let mut state = Self {
             applied: Coded::read(reader)?,
             sealed: Coded::read(reader)?,
             floors: Coded::read(reader)?,
@@ -51,8 +61,17 @@ impl Coded for DurableState {
             element_count: Coded::read(reader)?,
             digest: reader.u128()?,
             gone_digest: reader.u128()?,
-            has_losses: Coded::read(reader)?,
-        })
+            ..Self::default()
+        };
+        let flags = reader.byte()?;
+        if flags & !(HAS_LOSSES | HAS_UNCONFIRMED) != 0 {
+            return Err(DecodeError::Unknown("state flag"));
+        }
+        state.has_losses = flags & HAS_LOSSES != 0;
+        if flags & HAS_UNCONFIRMED != 0 {
+            state.unconfirmed = Coded::read(reader)?;
+        }
+        Ok(state)
     }
 }
 

@@ -62,6 +62,7 @@ impl Settings {
             request_size_max: required(settings.request_size_max, "request_size_max")?,
             store_memory_max: required(settings.store_memory_max, "store_memory_max")?,
             disk_free_min: required(settings.disk_free_min, "disk_free_min")?,
+            log_size_max: required(settings.log_size_max, "log_size_max")?,
             peer_queue_size_max: required(settings.peer_queue_size_max, "peer_queue_size_max")?,
             simulated_latency_ms: required(settings.simulated_latency_ms, "simulated_latency_ms")?,
             simulated_cuts: settings.simulated_cuts,

@@ -133,6 +133,8 @@ settings! {
     store_memory_max: usize, "BYTES", "STARLING_STORE_MEMORY_MAX";
     /// Refuse writes below this much free disk space, in bytes
     disk_free_min: u64, "BYTES", "STARLING_DISK_FREE_MIN";
+    /// Stop keeping the log for owners that are down above this size, in bytes; 0 for no limit
+    log_size_max: u64, "BYTES", "STARLING_LOG_SIZE_MAX";
     /// A parameter of Redis with its value, as CONFIG SET takes it; several, or joined by ';'
     #[arg(value_delimiter = ';')]
     redis_parameters: Vec<String>, "NAME VALUE", "STARLING_REDIS_PARAMETERS";

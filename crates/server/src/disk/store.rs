@@ -55,6 +55,7 @@ fn options(config: &Config) -> Options {
         },
         memory_bytes: config.store_memory_max,
         free_bytes_min: config.disk_free_min,
+        log_bytes_max: if config.log_size_max == 0 { u64::MAX } else { config.log_size_max },
         ..Options::default()
     }
 }

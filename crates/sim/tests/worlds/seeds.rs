@@ -117,6 +117,11 @@ fn echoes() {
 }
 
 #[test]
+fn truncated() {
+    check("truncated", 40, 40);
+}
+
+#[test]
 fn behind() {
     check("behind", 40, 40);
 }

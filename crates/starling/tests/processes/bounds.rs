@@ -109,3 +109,28 @@ fn read_late(mut client: Client) {
         assert_eq!(size, Some(LARGE_SIZE), "reply {number}");
     }
 }
+
+#[test]
+fn a_log_over_its_limit_is_not_kept_for_an_owner_that_is_down() {
+    let mut cluster = Cluster::start_with("log_size_max = 100000");
+    let mut client = cluster.client(1);
+    assert!(client.set("deleted", "v"));
+    assert_eq!(client.call(&["WAIT", "2", "10000"]).unwrap(), Reply::Integer(2));
+    cluster.kill(3);
+    assert_eq!(client.call(&["DEL", "deleted"]).unwrap(), Reply::Integer(1));
+    let value = |round: usize| round.to_string().repeat(10_000);
+    (0..50).for_each(|round| assert!(client.set("kept", &value(round))));
+    for node in [1, 2] {
+        cluster.wait_for_log(node, "node 3 is down, and the log is larger");
+    }
+
+    cluster.start_node(3);
+    until("node 3 has caught up", TIMEOUT, || {
+        (client.call(&["STARLING", "AWAIT", "CONVERGED", "100"]).unwrap() == Reply::Integer(1))
+            .then_some(())
+    });
+    let mut returned = cluster.client(3);
+    returned.call(&["STARLING", "ORDER", "near"]).unwrap();
+    returned.call(&["STARLING", "LEVEL", "READ", "ONE"]).unwrap();
+    assert_eq!((returned.get("kept"), returned.get("deleted")), (Some(value(49)), None));
+}

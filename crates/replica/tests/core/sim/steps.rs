@@ -426,7 +426,7 @@ impl Sim {
         }
         let owners: Vec<_> = alive.iter().map(|at| self.nodes[*at].id).collect();
         let node = &mut self.nodes[at];
-        let done = node.replica.prune_log(&mut node.store, &owners);
+        let done = node.replica.prune_log(&mut node.store, &owners, &owners);
         done.map_err(|error| format!("prune: {error}"))
     }
 

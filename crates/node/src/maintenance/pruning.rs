@@ -1,0 +1,72 @@
+//! Drops expired versions, log entries that no owner needs, and obsolete clears.
+//!
+//! The log keeps an operation until every owner has it. An owner that stays down would so fill the
+//! disks of the others. When the log is too large it is therefore no longer kept for a minority of
+//! owners that are down; they catch up by snapshot sync.
+
+use std::collections::BTreeSet;
+
+use causality::NodeId;
+
+use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
+use crate::cluster::levels::Nodes;
+use crate::cluster::liveness::Liveness;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::mutation::calls::expiry_time;
+use crate::notice::Notice;
+
+/// The state of log pruning.
+#[derive(Debug, Default)]
+pub(crate) struct Pruning {
+    /// The owners that were skipped since they went down; the operator is told once.
+    skipped: BTreeSet<NodeId>,
+}
+
+impl Pruning {
+    pub(crate) fn expire_and_prune(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+        let (time, expired_by) = (cx.time(), expiry_time(cx));
+        let (may_expire, is_too_large) = (cx.may_remove_by_time(), cx.store.is_log_too_large());
+        let is_mutated = cx.is_mutated(Mutation::TruncatedMeansReplicated);
+        self.skipped.retain(|owner| cx.liveness(*owner) == Liveness::Down);
+        for shard in cx.replicas.shards().collect::<Vec<_>>() {
+            let is_unstable = cx.unstable.contains(shard);
+            let awaited = (is_too_large && is_unstable).then(|| self.awaited_owners(cx, shard));
+            let Some(replica) = cx.replicas.get_mut(shard) else { continue };
+            // A snapshot sync depends on the horizon that it was requested with.
+            if may_expire && !snapshot_syncs.has(shard) {
+                let _ = replica.expire(&mut cx.store, expired_by);
+            }
+            if !is_unstable {
+                continue;
+            }
+            replica.forget_recent(time);
+            let owners = cx.topology.everyone(shard);
+            let awaited = awaited.as_deref().unwrap_or(owners);
+            let owners = if is_mutated { awaited } else { owners };
+            let pruned = replica.prune_log(&mut cx.store, owners, awaited);
+            if pruned.is_ok() && replica.is_log_pruned() {
+                cx.unstable.remove(shard);
+            }
+        }
+    }
+
+    /// The owners for which a log that is too large is still kept.
+    fn awaited_owners(&mut self, cx: &mut Context, shard: u16) -> Nodes {
+        let owners = cx.topology.everyone(shard);
+        let (down, up): (Nodes, Nodes) = owners
+            .iter()
+            .copied()
+            .filter(|owner| *owner != cx.config.me)
+            .partition(|owner| cx.liveness(*owner) == Liveness::Down);
+        // A damaged replica, or a minority that the others may remove, needs its log to hand its
+        // writes over. And if both sides of a partition truncated, all would sync at once.
+        let is_majority = up.len() + 1 > down.len();
+        if !is_majority || !cx.serves(shard) {
+            return Nodes::from_slice(owners);
+        }
+        let newly = down.into_iter().filter(|owner| self.skipped.insert(*owner));
+        cx.out.notices.extend(newly.map(|owner| Notice::LogNotKept { owner }));
+        up
+    }
+}
