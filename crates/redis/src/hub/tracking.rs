@@ -126,10 +126,15 @@ impl ClientHub {
         let is_notified =
             |one: &&Tracker| !one.options.skips_own_writes || Some(one.info.id) != writer;
         for (_, key) in keys {
-            tracking
-                .take(key)
-                .filter(is_notified)
-                .for_each(|one| self.send_invalidation(one, Some(vec![key.clone()])));
+            // A writer that is not notified stays registered: it may have read the key since.
+            let mut skipped = None;
+            for tracker in tracking.take(key) {
+                match is_notified(&tracker) {
+                    true => self.send_invalidation(tracker, Some(vec![key.clone()])),
+                    false => skipped = Some(tracker.info.id),
+                }
+            }
+            tracking.keys.extend(skipped.map(|client| (key.clone(), BTreeSet::from([client]))));
         }
         let trackers = tracking.broadcast.iter().filter_map(|client| tracking.trackers.get(client));
         for tracker in trackers.filter(is_notified) {

@@ -28,6 +28,9 @@ fn cached_keys_are_invalidated_by_writes_expiry_and_a_lost_primary() {
     ask(&mut client, "MGET own other");
     assert!(client.set("own", "1") && writer.set("unread", "1") && writer.set("other", "1"));
     assert_eq!(told(), "other");
+    ask(&mut client, "EVAL redis.call('SET','both','1');redis.call('GET','both') 0");
+    assert!(writer.set("both", "2"));
+    assert_eq!(told(), "both", "its own write does not end the tracking of its later read");
     ask(&mut client, "EVAL redis.call('GET','undeclared') 0");
     assert!(writer.set("undeclared", "1"));
     assert_eq!(told(), "undeclared");
