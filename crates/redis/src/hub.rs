@@ -222,12 +222,16 @@ impl ClientHub {
         }
     }
 
+    /// Returns the local client that has waited longest for a key.
+    pub fn first_waiter(&self, key: &BlockedKey) -> Option<ClientId> {
+        self.waiters.borrow().local(key).next().map(|(client, _)| client)
+    }
+
     /// Handles a wake-up from another node. A local waiter goes first: an older remote one may have
     /// left, and the wake-up would not come back. Returns the start time of the next local waiter,
     /// which must be registered with the sender again.
     pub fn feed_from_peer(&self, me: NodeId, ready: &ReadyKey, now: Instant) -> Option<Millis> {
-        let first = self.waiters.borrow().local(&ready.0).next();
-        let (Some((client, _)), Wakes::First) = (first, ready.1) else {
+        let (Some(client), Wakes::First) = (self.first_waiter(&ready.0), ready.1) else {
             self.feed(me, ready, now);
             return None;
         };

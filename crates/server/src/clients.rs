@@ -28,7 +28,7 @@ use std::time::Duration;
 use api::{Call, Outcome};
 use causality::NodeId;
 use node::{Event, Micros, Reply, RequestId, WaitProgress};
-use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, ReadyKey};
+use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, ReadyKey, Wakes};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -298,6 +298,11 @@ impl Clients {
                 self.hub.add_remote_waiter(from, key, since, clock::now());
             }
             Some(PeerMessage::ReadyKey(ready)) => {
+                let woken = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
+                if let Some(client) = woken.and_then(|id| self.connected.borrow().get(&id).cloned())
+                {
+                    client.note_woken_by_peer();
+                }
                 if let Some(since) = self.hub.feed_from_peer(self.view().me, &ready, clock::now()) {
                     self.send_to_peers(Some(from), &PeerMessage::BlockedKey(ready.0, since));
                 }

@@ -51,6 +51,7 @@ pub fn ready_keys_of(call: &Call) -> Vec<ReadyKey> {
 
 fn wakes(operation: &Operation) -> Option<Wakes> {
     match operation {
+        Operation::List(ListOperation::Push { values, .. }) if values.is_empty() => None,
         Operation::List(
             ListOperation::Push { .. }
             | ListOperation::Insert { .. }

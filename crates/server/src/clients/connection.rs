@@ -221,6 +221,13 @@ impl Client {
         state.replies.retry()
     }
 
+    /// Has the client announced again if its next retry finds nothing.
+    pub(super) fn note_woken_by_peer(&self) {
+        if let Some(waiting) = &mut self.state.borrow_mut().waiting {
+            waiting.needs_announcement = true;
+        }
+    }
+
     pub(crate) fn unblock(&self, how: UnblockReason) {
         self.state.borrow_mut().replies.unblock(how);
     }
@@ -230,14 +237,17 @@ impl Client {
         let state = &mut *self.state.borrow_mut();
         match (state.replies.blocked(), &mut state.waiting) {
             (Some(blocked), None) => {
-                state.waiting =
-                    Some(Waiting { retry_at: Instant::now() + RETRY_FIRST, needs_retry: false });
+                state.waiting = Some(first_wait());
                 clients.hub.wait(self.id, blocked.keys(), blocked.since());
                 clients.announce(self);
             }
             (Some(_), Some(waiting)) if waiting.needs_retry => {
                 waiting.needs_retry = false;
                 clients.hub.retry(self.id);
+            }
+            (Some(_), Some(waiting)) if waiting.needs_announcement => {
+                *waiting = first_wait();
+                clients.announce(self);
             }
             // While a retry is in flight, the client keeps its place in the hub.
             (None, Some(_)) if !state.replies.is_in_rounds() => {
@@ -356,4 +366,10 @@ impl Client {
             client.flush();
         });
     }
+}
+
+/// The state of a blocked client that is being announced to the other nodes.
+fn first_wait() -> Waiting {
+    let retry_at = Instant::now() + RETRY_FIRST;
+    Waiting { retry_at, needs_retry: false, needs_announcement: false }
 }

@@ -63,6 +63,8 @@ pub(super) struct Waiting {
     pub(super) retry_at: Instant,
     /// A wake-up arrived during a check of the keys, so another check must follow.
     pub(super) needs_retry: bool,
+    /// A peer has woken the client, and no longer knows that it waits.
+    pub(super) needs_announcement: bool,
 }
 
 /// A parsed command, about to be started.

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use resp::Reply;
 
 use crate::client::Client;
-use crate::cluster::TIMEOUT;
+use crate::cluster::{Cluster, TIMEOUT};
 use crate::local_cluster::Up;
+use crate::races::{ask, show};
 use crate::waiting::until;
 
 pub(crate) fn number(client: &mut Client, args: &[&str]) -> i64 {
@@ -192,4 +193,25 @@ fn events_of_a_transaction_follow_its_own_node_and_wait_for_its_level() {
     up.order(&["resume", "3"]);
     assert_eq!(heard(), "end");
     up.stop();
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
+fn a_waiter_that_was_woken_in_vain_is_woken_again_from_the_same_node() {
+    let cluster = Cluster::start();
+    let (mut waiter, mut writer) = (cluster.client(2), cluster.client(3));
+    let pause = || std::thread::sleep(Duration::from_millis(100));
+    let waits = (0..5).map(|_| {
+        waiter.send(&["BLPOP", "jobs", "0"]).unwrap();
+        pause();
+        assert_eq!(ask(&mut writer, "LPUSHX jobs nothing"), "0");
+        pause();
+        assert_eq!(ask(&mut writer, "RPUSH jobs job"), "1");
+        let pushed = Instant::now();
+        assert_eq!(show(&waiter.receive().unwrap()), "jobs job");
+        pushed.elapsed()
+    });
+    // Without a wake-up it takes 900 ms, until the periodic retry.
+    let shortest = waits.min().unwrap();
+    assert!(shortest < Duration::from_millis(300), "{shortest:?}");
 }
