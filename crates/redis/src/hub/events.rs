@@ -7,7 +7,7 @@
 use api::streams::{StreamOperation, StreamOutcome};
 use api::{
     Call, FieldAction, KEYSPACE_COUNT, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome,
-    Part, Score, StringOperation, ZsetOperation,
+    Part, Score, SetCondition, StringOperation, ZsetOperation,
 };
 use cells::Keyspace;
 
@@ -37,6 +37,8 @@ pub struct KeyEvent {
     part: Option<usize>,
     /// The operation has a condition, whose result is in the outcome.
     is_conditional: bool,
+    /// The call returns the previous value, and writes only if there is none.
+    needs_absent: bool,
 }
 
 /// The bit of a class character; 0 if it is unknown.
@@ -118,9 +120,18 @@ pub fn events_of(call: &Call) -> Vec<KeyEvent> {
         let is_conditional = matches!(
             operation,
             Operation::String(StringOperation::IfEqual { .. })
+                | Operation::String(StringOperation::Exchange {
+                    condition: SetCondition::IfPresent,
+                    ..
+                })
+                | Operation::Zset(ZsetOperation::Replace { .. })
                 | Operation::Fields(_)
                 | Operation::MapSetAbsent { .. }
                 | Operation::List(ListOperation::Push { .. } | ListOperation::Insert { .. })
+        );
+        let needs_absent = matches!(
+            operation,
+            Operation::String(StringOperation::Exchange { condition: SetCondition::IfAbsent, .. })
         );
         let event = |(class, name)| KeyEvent {
             keyspace,
@@ -129,6 +140,7 @@ pub fn events_of(call: &Call) -> Vec<KeyEvent> {
             name,
             part,
             is_conditional,
+            needs_absent,
         };
         names(operation).into_iter().map(event).collect::<Vec<_>>()
     };
@@ -146,14 +158,22 @@ pub fn events_of(call: &Call) -> Vec<KeyEvent> {
 impl KeyEvent {
     /// A key has expired.
     #[must_use]
-    pub fn expired((keyspace, key): (Keyspace, Vec<u8>)) -> Self {
-        Self { keyspace, key, class: 'x', name: "expired", part: None, is_conditional: false }
+    pub fn expired(key: (Keyspace, Vec<u8>)) -> Self {
+        Self::unconditional(key, 'x', "expired")
     }
 
     /// A key was evicted.
     #[must_use]
-    pub fn evicted((keyspace, key): (Keyspace, Vec<u8>)) -> Self {
-        Self { keyspace, key, class: 'e', name: "evicted", part: None, is_conditional: false }
+    pub fn evicted(key: (Keyspace, Vec<u8>)) -> Self {
+        Self::unconditional(key, 'e', "evicted")
+    }
+
+    fn unconditional(
+        (keyspace, key): (Keyspace, Vec<u8>),
+        class: char,
+        name: &'static str,
+    ) -> Self {
+        Self { keyspace, key, class, name, part: None, is_conditional: false, needs_absent: false }
     }
 
     /// Whether the call's outcome shows that the event occurred.
@@ -180,6 +200,7 @@ impl KeyEvent {
             Outcome::Integers(each) if self.name == "hdel" => each.contains(&2),
             Outcome::Integers(each) => each.contains(&1),
             Outcome::Optionals(each) if self.is_conditional => each.iter().any(Option::is_some),
+            Outcome::Optionals(each) if self.needs_absent => each.iter().all(Option::is_none),
             Outcome::Integer(count) => !counts || *count > 0,
             Outcome::Stream(outcome) if self.name == "xtrim" => {
                 matches!(**outcome, StreamOutcome::Added { trimmed_count: 1.., .. })
@@ -223,7 +244,7 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             StringOperation::Touch { lifetime } if expires(lifetime) => one('g', "expire"),
             StringOperation::Touch { lifetime: Lifetime::Forever } => one('g', "persist"),
             StringOperation::Append { .. } => one('$', "append"),
-            StringOperation::Overwrite { .. } => one('$', "setrange"),
+            StringOperation::Overwrite { bytes, .. } if !bytes.is_empty() => one('$', "setrange"),
             StringOperation::IncrementDecimal { .. } => one('$', "incrbyfloat"),
             StringOperation::SetBit { .. } | StringOperation::BitFields { .. } => {
                 one('$', "setbit")
@@ -386,5 +407,18 @@ mod tests {
             assert!(!event.has_happened(&Outcome::Integer(-1)), "{}", event.name);
             assert!(event.has_happened(&Outcome::Integer(1)), "{}", event.name);
         }
+        for (condition, if_absent, if_present) in [
+            (SetCondition::Always, true, true),
+            (SetCondition::IfAbsent, true, false),
+            (SetCondition::IfPresent, false, true),
+        ] {
+            let set =
+                StringOperation::Exchange { value: bytes(), lifetime: Lifetime::Keep, condition };
+            let event = &events_of(&call(Operation::String(set)))[0];
+            assert_eq!(event.has_happened(&Outcome::Optionals(vec![None])), if_absent);
+            assert_eq!(event.has_happened(&Outcome::Optionals(vec![Some(bytes())])), if_present);
+        }
+        let nothing = StringOperation::Overwrite { offset: 0, bytes: Vec::new() };
+        assert!(events_of(&call(Operation::String(nothing))).is_empty());
     }
 }
