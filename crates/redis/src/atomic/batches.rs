@@ -2,10 +2,12 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 
 use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
+use crate::client_info::ClientInfo;
 use crate::continuation::{Caller, Next, Then};
 use crate::refusal::Refusal;
 use crate::reply::{bound_reply, unexpected_outcome};
@@ -105,6 +107,20 @@ impl Batches {
     }
 }
 
+/// A connection's database before `EXEC`. A queued `SELECT` takes effect when it is planned, and is
+/// undone if the transaction does not run.
+pub(crate) struct Selected(Rc<ClientInfo>, u32);
+
+impl Selected {
+    pub(crate) fn of(client: &Rc<ClientInfo>) -> Self {
+        Self(Rc::clone(client), client.database.get())
+    }
+
+    fn restore(self) {
+        self.0.database.set(self.1);
+    }
+}
+
 /// A transaction in progress.
 pub(crate) struct BatchedTransaction {
     remaining: VecDeque<Planned>,
@@ -112,6 +128,7 @@ pub(crate) struct BatchedTransaction {
     checks: Vec<Check>,
     shard_count: u16,
     caller: Caller,
+    selected: Selected,
     /// Replies so far.
     replies: Vec<u8>,
 }
@@ -122,9 +139,18 @@ impl BatchedTransaction {
         checks: Vec<Check>,
         shard_count: u16,
         caller: Caller,
+        selected: Selected,
     ) -> Self {
         let count = planned.len();
-        Self { remaining: planned, count, checks, shard_count, caller, replies: Vec::new() }
+        Self {
+            remaining: planned,
+            count,
+            checks,
+            shard_count,
+            caller,
+            selected,
+            replies: Vec::new(),
+        }
     }
 
     /// Starts execution. Watched keys get their own round unless everything fits one batch.
@@ -136,8 +162,11 @@ impl BatchedTransaction {
         let then = Then::next_any(move |outcomes, writer| {
             for outcome in outcomes {
                 match outcome {
-                    Outcome::Failed(error) => return Err(error.clone().into()),
-                    Outcome::Nothing => return Ok(abort(writer)),
+                    Outcome::Failed(error) => {
+                        self.selected.restore();
+                        return Err(error.clone().into());
+                    }
+                    Outcome::Nothing => return Ok(self.abort(writer)),
                     _ => {}
                 }
             }
@@ -194,7 +223,7 @@ impl BatchedTransaction {
         let calls = batches.into_calls(&self.caller);
         let then = Then::next_any(move |outcomes, writer| {
             if outcomes.contains(&Outcome::Nothing) {
-                return Ok(abort(writer));
+                return Ok(self.abort(writer));
             }
             let protocol = writer.protocol();
             for (reply, called) in batched {
@@ -206,6 +235,13 @@ impl BatchedTransaction {
             self.next(writer)
         });
         Next::Call(calls, then)
+    }
+
+    /// Answers that a watched key has changed.
+    fn abort(self, writer: &mut Writer<'_>) -> Next {
+        self.selected.restore();
+        writer.null_array();
+        Next::Answered
     }
 
     /// Moves the checks of watched keys into one batch per shard.
@@ -245,12 +281,6 @@ fn has_no_calls(planned: &Planned) -> bool {
         Planned::Replied(_) => true,
         Planned::Calls(calls, _) => calls.is_empty(),
     }
-}
-
-/// Answers that a watched key has changed.
-fn abort(writer: &mut Writer<'_>) -> Next {
-    writer.null_array();
-    Next::Answered
 }
 
 /// Extracts the outcomes of one command. They are copied only if they are in several batches.

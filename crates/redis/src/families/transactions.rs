@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use api::{Check, Operation, Outcome};
 
 use crate::args::owned;
-use crate::atomic::batches::{BatchedTransaction, Planned};
+use crate::atomic::batches::{BatchedTransaction, Planned, Selected};
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
@@ -21,6 +21,25 @@ use crate::{Step, atomic};
 
 /// The most keys that one connection may watch.
 const WATCHED_MAX: usize = 1 << 12;
+
+/// Commands that change the connection or the server, by container. They take effect when `EXEC`
+/// plans them, before the watched keys are checked, so a transaction that may abort refuses them.
+const IRREVERSIBLE: [(Option<&str>, &[&str]); 8] = [
+    (None, &["auth", "hello", "monitor", "readonly", "readwrite"]),
+    (
+        None,
+        &["subscribe", "psubscribe", "ssubscribe", "unsubscribe", "punsubscribe", "sunsubscribe"],
+    ),
+    (Some("acl"), &["log"]),
+    (
+        Some("client"),
+        &["kill", "pause", "reply", "setinfo", "setname", "tracking", "unblock", "unpause"],
+    ),
+    (Some("config"), &["resetstat", "set"]),
+    (Some("latency"), &["reset"]),
+    (Some("slowlog"), &["reset"]),
+    (Some("starling"), &["level", "order", "staleness"]),
+];
 
 const FLAGS: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::AllowBusy];
 
@@ -63,9 +82,18 @@ pub(crate) fn queue(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if request.command.flags.contains(&Flag::NoMulti) {
         return Err(Refusal::text("ERR Command not allowed inside a transaction"));
     }
+    if request.session.transaction.is_watching() && is_irreversible(request.command) {
+        return Err(Refusal::text("ERR Command not allowed inside a transaction after WATCH"));
+    }
     request.session.transaction.push(request.command, request.args)?;
     request.writer.simple("QUEUED");
     Ok(Step::Reply)
+}
+
+fn is_irreversible(command: &Command) -> bool {
+    let mut listed = IRREVERSIBLE.iter();
+    listed
+        .any(|(container, names)| *container == command.container && names.contains(&command.name))
 }
 
 fn multi(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -126,6 +154,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Ok(step);
     }
     let caching = request.session.caching;
+    let selected = Selected::of(&request.session.info);
     let mut replies_size = 0;
     let planned = commands.iter().map(|command| {
         // `CLIENT CACHING` before a transaction applies to all its commands.
@@ -142,7 +171,8 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // Each command's calls were checked when it was planned, so `EXEC` needs no check of its own.
     request.permissions = None;
     let shard_count = request.view.shard_count;
-    let run = BatchedTransaction::new(planned, watched.take(), shard_count, request.caller());
+    let run =
+        BatchedTransaction::new(planned, watched.take(), shard_count, request.caller(), selected);
     let next = run.start(request.writer)?;
     request.start(next)
 }

@@ -82,6 +82,10 @@ impl Transaction {
         Rc::clone(&self.watched)
     }
 
+    pub(crate) fn is_watching(&self) -> bool {
+        !self.watched.borrow().is_empty()
+    }
+
     /// Whether the connection is inside `MULTI`.
     pub(crate) const fn is_open(&self) -> bool {
         self.queue.is_some()

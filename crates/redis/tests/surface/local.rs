@@ -501,3 +501,22 @@ fn a_watch_compares_versions() {
         assert_eq!(client.execute("EXEC", &mut node), expected, "{lines}");
     }
 }
+
+#[test]
+fn an_aborted_transaction_leaves_the_connection_as_it_was() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let mut run = |lines: &str| {
+        let replies: Vec<_> =
+            lines.split(';').map(|line| client.execute(line, &mut node)).collect();
+        replies.last().cloned().unwrap()
+    };
+    assert_eq!(run("WATCH k;SET k 1;MULTI;SELECT 1;SET j 2;EXEC"), "*-1\\r\\n");
+    assert_eq!(run("EXISTS k j"), ":1\\r\\n");
+    assert_eq!(run("WATCH k;MULTI;SELECT 1;EXISTS k;EXEC"), "*2\\r\\n+OK\\r\\n:0\\r\\n");
+    assert_eq!(run("EXISTS k"), ":0\\r\\n", "a transaction that ran keeps its database");
+    for line in ["CLIENT SETNAME x", "CONFIG SET maxmemory 1", "HELLO 3", "SUBSCRIBE c"] {
+        assert!(run(&format!("WATCH k;MULTI;{line}")).contains("after WATCH"), "{line}");
+        assert!(run("EXEC").starts_with("-EXECABORT"), "{line}");
+    }
+    assert_eq!(run("MULTI;CLIENT SETNAME x;EXEC"), "*1\\r\\n+OK\\r\\n");
+}
