@@ -1,4 +1,4 @@
-//! One connection: requests out, replies in, in order.
+//! A pipelined RESP connection to one server.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -17,23 +17,23 @@ pub enum LoadError {
     /// A server cannot be reached, or broke a connection.
     #[error("{address}: {source}")]
     Socket {
-        /// Which server.
+        /// The server's address.
         address: String,
-        /// What happened.
+        /// The I/O error.
         source: io::Error,
     },
     /// A server sent invalid RESP.
     #[error("{address} sent an invalid reply: {text}")]
     NoReply {
-        /// Which server.
+        /// The server's address.
         address: String,
-        /// What is wrong with it.
+        /// The parse error.
         text: String,
     },
     /// A server refused a setup command.
     #[error("{address} refuses: {text}")]
     Refused {
-        /// Which server.
+        /// The server's address.
         address: String,
         /// The error reply.
         text: String,
@@ -86,7 +86,7 @@ impl Connection {
         self.stream.set_nonblocking(true).map_err(|source| self.io_error(source))
     }
 
-    /// Sends a command and returns its reply; a refusal is an error.
+    /// Sends a command and returns its reply; an error reply becomes `LoadError::Refused`.
     pub(crate) fn call(&mut self, args: &[&[u8]]) -> Result<Reply, LoadError> {
         resp::encode_command(self.unsent(), args);
         self.flush()?;
@@ -104,7 +104,7 @@ impl Connection {
         &mut self.unsent
     }
 
-    /// Whether something is left for the next [`Self::flush`].
+    /// Whether the output buffer has unsent bytes.
     pub(crate) const fn has_unsent(&self) -> bool {
         !self.unsent.is_empty()
     }
@@ -137,7 +137,7 @@ impl Connection {
         }
     }
 
-    /// Reads once.
+    /// Reads from the socket once and buffers the bytes for parsing.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Result<(), LoadError> {
         match self.stream.read(buffer) {
             Ok(0) => Err(self.io_error(io::ErrorKind::UnexpectedEof.into())),

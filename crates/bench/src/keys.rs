@@ -3,11 +3,11 @@
 /// How keys are drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Distribution {
-    /// Each as often as any other.
+    /// All keys are equally likely.
     Uniform,
-    /// A few very often, most seldom (Zipf's law with exponent 0.99), spread over all keys.
+    /// Zipfian with exponent 0.99; the popular keys are scattered over the key range.
     Zipfian,
-    /// By the same law, the newest key most often.
+    /// Zipfian by age: the newest key is the most popular.
     Latest,
 }
 
@@ -20,7 +20,7 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Draws from `count` keys, of which there is at least one.
+    /// Creates a range of `count` keys; 0 is treated as 1.
     #[must_use]
     pub fn new(choice: Distribution, count: u64) -> Self {
         let count = count.max(1);
@@ -96,7 +96,7 @@ const fn spread(number: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// How often the most popular keys are drawn, of 100,000 times.
+    /// The hit count of each key in 100,000 draws, highest first.
     fn shares(choice: Distribution, count: u64) -> Vec<u64> {
         let keys = Keys::new(choice, count);
         let mut rng = fastrand::Rng::with_seed(7);
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn zipfian_keys_follow_the_law() {
         let shares = shares(Distribution::Zipfian, 1000);
-        // The sum over a thousand ranks is 7.73: the first has an eighth, the second half of that.
+        // The weights of 1,000 ranks sum to 7.73, so rank 1 gets about 13 % and rank 2 half that.
         assert!((12_400..13_500).contains(&shares[0]), "{}", shares[0]);
         assert!((6_000..7_200).contains(&shares[1]), "{}", shares[1]);
     }

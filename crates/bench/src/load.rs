@@ -30,7 +30,7 @@ pub struct Plan {
     pub pipeline: usize,
     /// Requests per second over all connections; `None` for a closed loop.
     pub rate: Option<u64>,
-    /// How long to load before measuring.
+    /// How long to send requests before measuring.
     pub warmup: Duration,
     /// How long to measure.
     pub duration: Duration,
@@ -67,7 +67,7 @@ pub fn run(plan: &Plan) -> Result<Results, LoadError> {
     let mut connections = (0..plan.connections.max(1))
         .map(|number| connect(plan, number))
         .collect::<Result<Vec<_>, _>>()?;
-    // The first connections lead to all servers, one to each.
+    // Connections are assigned round-robin, so the first ones cover each server once.
     let one_each = plan.servers.len().min(connections.len());
     let servers = Servers::find(&mut connections[..one_each]);
     if plan.is_filled {
@@ -154,7 +154,7 @@ impl Shared<'_> {
         self.is_measuring.load(Ordering::Relaxed) && !self.is_over()
     }
 
-    /// Draws the key that an action is about.
+    /// Picks the key for an action; inserts get a new one.
     pub(crate) fn draw_key(&self, action: Action, rng: &mut fastrand::Rng) -> u64 {
         let keys = &self.plan.keys;
         match action {

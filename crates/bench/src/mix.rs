@@ -12,13 +12,13 @@ pub(crate) enum Action {
     Get,
     /// `SET` of a key.
     Set,
-    /// `SET` of a key that was not there.
+    /// `SET` of a new key.
     Insert,
     /// A read-modify-write: `GET`, then `SET`, measured as one request.
     Modify,
     /// A range scan of an index, which is a sorted set.
     Scan,
-    /// A new entry of that index.
+    /// `ZADD` of a new entry to the index that `Scan` reads.
     Index,
     /// `INCR` of a counter.
     Incr,
@@ -32,7 +32,7 @@ pub(crate) enum Action {
     Lpush,
 }
 
-/// How often each kind of request comes.
+/// A workload: the kinds of request and their weights.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mix {
     parts: Vec<(Action, u32)>,

@@ -38,11 +38,11 @@ pub struct Point {
 /// Statistics of one kind of request, or of all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Statistics {
-    /// Which kind; `all` for all.
+    /// The kind of request, or `all` for the total.
     pub what: String,
-    /// How many were answered.
+    /// The number of replies.
     pub count: u64,
-    /// How many of those with an error.
+    /// The number of error replies, included in `count`.
     pub errors: u64,
     /// The first error reply.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,11 +60,11 @@ pub struct Statistics {
 pub struct Results {
     /// A description of the plan.
     pub plan: String,
-    /// Seconds that were measured.
+    /// The duration of the measurement, in seconds.
     pub seconds: f64,
     /// Server CPU time per request in microseconds, if the servers run on this machine.
     pub server_cpu_us: Option<f64>,
-    /// All requests, then each kind when there are several.
+    /// The total first, then one entry per kind of request if there are several.
     pub figures: Vec<Statistics>,
 }
 

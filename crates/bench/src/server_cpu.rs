@@ -7,7 +7,7 @@ use crate::connection::Connection;
 /// Clock ticks per second in `/proc`.
 const TICKS: f64 = 100.0;
 
-/// The processes behind some connections, as far as they run on this machine.
+/// The process ids of the servers that run on this machine.
 pub(crate) struct Servers {
     processes: Vec<u64>,
 }
@@ -38,7 +38,8 @@ impl Servers {
 
 fn seconds(process: u64) -> Option<f64> {
     let text = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
-    // Behind the name, which may hold anything: state, then ten numbers, then user and system.
+    // Skip the process name, which may contain any character. `utime` and `stime` are the 12th and
+    // 13th fields after it.
     let (_, rest) = text.rsplit_once(')')?;
     let mut ticks = rest.split_whitespace().skip(11).map_while(|word| word.parse::<f64>().ok());
     Some((ticks.next()? + ticks.next()?) / TICKS)

@@ -1,4 +1,4 @@
-//! One thread of a load: it serves some of the connections, each whenever it is ready.
+//! A load generator thread, which multiplexes its share of the connections with `poll`.
 //!
 //! One wake-up handles many replies. A thread per connection would wake for every reply, and take
 //! CPU from servers on the same machine.
@@ -27,7 +27,7 @@ struct Sent {
     action: Action,
     key: u64,
     due: Instant,
-    /// It is the write of a read-modify-write.
+    /// Whether this is the write of a read-modify-write.
     is_write_back: bool,
 }
 
@@ -41,7 +41,7 @@ struct Link {
     due: Instant,
 }
 
-/// Some connections under load.
+/// One load thread and its connections.
 pub(crate) struct Worker<'a> {
     shared: &'a Shared<'a>,
     links: Vec<Link>,
@@ -169,7 +169,7 @@ impl<'a> Worker<'a> {
 }
 
 impl Link {
-    /// Adds a request to those that are sent next.
+    /// Draws a request and appends it to the output buffer.
     fn push(&mut self, shared: &Shared<'_>, value: &[u8], due: Instant) {
         let action = shared.plan.mix.draw(&mut self.rng);
         let key = shared.draw_key(action, &mut self.rng);

@@ -9,7 +9,7 @@ use resp::{Limits, Parsed, Parser};
 
 const STALL: Duration = Duration::from_millis(400);
 
-/// Answers every command; each connection is stalled once, after so many of them.
+/// Starts a server that replies `OK` and stalls each connection once, at command `stalled_after`.
 fn serve(stalled_after: usize) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = listener.local_addr().expect("it is bound").to_string();
@@ -34,7 +34,7 @@ fn answer(mut stream: TcpStream, stalled_after: usize) {
             if count == stalled_after {
                 std::thread::sleep(STALL);
             }
-            // The load may be over.
+            // The client may have disconnected.
             _ = stream.write_all(b"+OK\r\n");
         }
     }
@@ -64,7 +64,7 @@ fn a_stalled_server_is_charged_for_every_request_that_was_due() {
     let measured = bench::run(&plan).expect("the server answers");
     let all = &measured.figures[0];
     assert!((500..=1000).contains(&all.count), "{all:?}");
-    // Two requests in five were due while nothing was answered.
+    // 40 % of the requests were due during the stall.
     let worst = all.latency_us(0.9);
     assert!(worst > 200_000.0, "{all:?}");
     assert!(all.latency_us(0.25) < 100_000.0, "{all:?}");
