@@ -1,4 +1,4 @@
-//! A client that asks one node, one command or one pipeline at a time.
+//! A blocking RESP client for one node.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -27,7 +27,7 @@ impl Client {
         Ok(self.pipeline([args])?.remove(0))
     }
 
-    /// Sends all commands, then takes all replies.
+    /// Sends all commands, then reads all replies.
     pub(crate) fn pipeline<Arg: AsRef<[u8]>>(
         &mut self,
         commands: impl IntoIterator<Item = impl AsRef<[Arg]>>,
@@ -41,7 +41,7 @@ impl Client {
         (0..count).map(|_| self.receive()).collect()
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.socket.write_all(bytes)
     }

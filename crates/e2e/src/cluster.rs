@@ -1,6 +1,6 @@
-//! Nodes as processes of their own, and everything that can be done to them from outside.
+//! A cluster of node processes, with operations to start, stop, kill and partition them.
 //!
-//! Whatever runs is killed when the cluster is dropped; its directory goes with it.
+//! Dropping the cluster kills its processes and deletes its directory.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
@@ -32,7 +32,7 @@ const LAG_MS_MAX: u64 = 1_000;
 pub(crate) struct Shape {
     pub(crate) nodes: usize,
     pub(crate) datacenters: usize,
-    /// Nodes of one machine share a rack, so that no two copies are in it.
+    /// Nodes of one machine share a rack, so that no machine holds two replicas of a shard.
     pub(crate) nodes_per_machine: usize,
     pub(crate) world: World,
     /// Extra lines for every node's configuration.
@@ -94,7 +94,7 @@ impl Cluster {
         self.nodes.push(Node { redis, peers, child: None, is_gone: false });
     }
 
-    /// Writes a node's configuration; its members are those that there are now.
+    /// Writes a node's configuration, listing all nodes added so far as members.
     fn configure(&self, node: usize) -> anyhow::Result<()> {
         let (data, cuts) = (self.data(node), self.file(node, "cuts"));
         fs::write(&cuts, "")?;
@@ -159,7 +159,7 @@ impl Cluster {
         Ok(output.status.success())
     }
 
-    /// The nodes that belong to the cluster and run.
+    /// The indexes of the running members.
     fn members(&self) -> impl Iterator<Item = usize> + '_ {
         let is_member = |(_, node): &(usize, &Node)| !node.is_gone && node.child.is_some();
         self.nodes.iter().enumerate().filter(is_member).map(|(at, _)| at)
@@ -181,7 +181,7 @@ impl Cluster {
         self.nodes.len()
     }
 
-    /// Where clients reach the members.
+    /// The Redis addresses of the members.
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().filter(|node| !node.is_gone).map(|node| node.redis).collect()
     }
@@ -190,12 +190,12 @@ impl Cluster {
         self.nodes[node].peers
     }
 
-    /// Leaves the directory behind when the cluster is gone.
+    /// Keeps the directory when the cluster is dropped.
     pub(crate) fn keep(&mut self) {
         self.directory.disable_cleanup(true);
     }
 
-    /// How many bytes of memory a node's process holds.
+    /// The resident memory of a node's process, in bytes.
     pub(crate) fn memory(&self, node: usize) -> anyhow::Result<u64> {
         let child = self.nodes[node].child.as_ref().context("the node is down")?;
         let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
@@ -274,7 +274,7 @@ impl Cluster {
         Ok(Err(self.log(node)))
     }
 
-    /// Whether a node still runs; one that has ended by itself is down from now on.
+    /// Whether a node's process is still running; if it has exited, marks the node as down.
     pub(crate) fn is_running(&mut self, node: usize) -> anyhow::Result<bool> {
         let child = self.nodes[node].child.as_mut().context("the node is down")?;
         if child.try_wait()?.is_some() {
@@ -328,8 +328,8 @@ impl Cluster {
         self.wait_for_each("is linked to all others", |peers| self.has_all_links(peers))
     }
 
-    /// Waits until no node lacks what another one wrote more than a moment ago: then whatever one
-    /// of them loses next, the others have.
+    /// Waits until replication lag is at most `LAG_MS_MAX` everywhere, so that the next fault
+    /// cannot destroy the only copy of an older write.
     pub(crate) fn wait_until_caught_up(&self) -> anyhow::Result<()> {
         let is_behind = |peer: &Value| {
             let is_late = peer["behind_ms"].as_u64().is_none_or(|ms| ms > LAG_MS_MAX);
@@ -340,7 +340,7 @@ impl Cluster {
         self.wait_for_each("has delivered its writes", is_caught_up)
     }
 
-    /// Waits until what each member reports of its peers passes a test.
+    /// Waits until the peer list in each member's status satisfies `holds`.
     fn wait_for_each(&self, what: &str, holds: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
         for node in self.members() {
             let probe = || holds(self.status(node).ok()?["peers"].as_array()?).then_some(());
@@ -366,7 +366,7 @@ impl Cluster {
         self.directory.path().join(format!("n{node}"))
     }
 
-    /// A place for copies, empty.
+    /// Returns a scratch path, after deleting any directory there.
     pub(crate) fn scratch(&self, name: &str) -> anyhow::Result<PathBuf> {
         let place = self.directory.path().join(name);
         if place.exists() {
@@ -396,8 +396,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Unused addresses. They lie below the ports that the system gives to connections, so a node that
-/// is started again finds its own still free.
+/// Returns two free addresses. The ports are below the ephemeral range, so no outgoing connection
+/// takes them while a node restarts.
 fn free_addresses() -> [SocketAddr; 2] {
     static TAKEN_COUNT: AtomicU32 = AtomicU32::new(0);
     let next = || loop {

@@ -11,12 +11,12 @@ use crate::clock;
 use crate::promises::{AttemptResult, Promises};
 
 const WRITERS_COUNT: usize = 4;
-/// How long a writer waits for a reply before it goes elsewhere.
+/// How long a writer waits for a reply before it fails over.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The pause before a failover; long enough for the next write to get a later timestamp.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What the writers did.
+/// The writers' histories and their longest outage.
 pub(crate) struct Load {
     pub(crate) promises: Vec<Promises>,
     /// The longest time that any writer went without a successful write.

@@ -1,8 +1,8 @@
 //! `faults`: fault tests with real processes, sockets and files.
 //!
-//! Each scenario starts a cluster of processes, writes to it while something breaks, and then reads
-//! everything back from every node. What was acknowledged must be there, what was deleted must stay
-//! gone, and all nodes must agree.
+//! Each scenario starts a cluster, injects faults under write load, and then reads everything back
+//! from every node. Acknowledged writes must be present, deleted keys must stay deleted, and all
+//! nodes must agree.
 
 mod client;
 mod clock;

@@ -1,8 +1,8 @@
 //! One writer's history, which bounds the values that a node may return.
 //!
-//! A writer owns its keys, so each has one history: a string that only grows, members that are only
-//! added, keys that are deleted for ever. The counters are shared: their sum must lie between what
-//! was acknowledged and that plus what was left in doubt.
+//! Each key has a single writer, which makes it easy to check: strings hold increasing numbers, set
+//! members are never removed, and deleted keys are never written again. Only counters are shared:
+//! each must lie between its acknowledged and its attempted increments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AttemptResult {
     Acknowledged,
-    /// No answer, or one that leaves the outcome open.
+    /// No reply or an error reply: the write may or may not have been applied.
     InDoubt,
 }
 
@@ -25,7 +25,7 @@ pub(crate) enum Action {
     Count { key: usize },
     /// Writes a key that will be deleted.
     Create { key: usize },
-    /// Deletes it, for ever.
+    /// Deletes the key from `Create`; it is never written again.
     Delete { key: usize },
 }
 
@@ -96,7 +96,7 @@ impl Promises {
                 held.attempted += 1;
                 held.acknowledged += u64::from(is_acknowledged);
             }
-            // A write in doubt may be executed after its deletion: such keys prove nothing.
+            // An in-doubt write may be applied after the delete, so such a key is not checked.
             Action::Create { key } => self.created = is_acknowledged.then_some(*key),
             Action::Delete { key } if is_acknowledged => {
                 self.deleted.insert(*key);

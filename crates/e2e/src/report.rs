@@ -103,7 +103,7 @@ pub(crate) fn list(scenarios: &[&Scenario]) {
     }
 }
 
-/// Prints a report as soon as it is there.
+/// Prints one report and flushes stdout.
 pub(crate) fn show(report: &Report, is_json: bool) {
     let mut out = std::io::stdout().lock();
     let line = if is_json { report.json().to_string() } else { text(report) };

@@ -1,4 +1,4 @@
-//! One scenario: a cluster, something that breaks while writers write, and what may be expected.
+//! Defines and runs a scenario: starts a cluster, injects faults under load, verifies the data.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::cluster::{Cluster, Shape};
 use crate::{clock, load, verify};
 
-// What all scenarios of a run have in common.
+// The command-line options shared by all scenarios.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Settings {
     /// Duration of the write load, in seconds
@@ -26,17 +26,17 @@ pub(crate) struct Settings {
     pub(crate) binary: PathBuf,
 }
 
-/// What is done to a cluster, step by step.
+/// A cluster topology and the faults to inject.
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
-    /// What happens, in a few words.
+    /// A short description for reports.
     pub(crate) what: &'static str,
     pub(crate) shape: Shape,
-    /// Runs while writers write; afterwards everything must be up and healed.
+    /// Injects the faults while the writers run. It must leave all members up and connected.
     pub(crate) during: fn(&mut Stage<'_>) -> anyhow::Result<()>,
 }
 
-/// What a scenario works with.
+/// The context passed to a running scenario.
 pub(crate) struct Stage<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) rng: fastrand::Rng,
@@ -45,17 +45,17 @@ pub(crate) struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// Lets the writers write for a part of the time.
+    /// Sleeps for the fraction `part` of the scenario's duration.
     pub(crate) fn wait(&self, part: f64) {
         clock::sleep(self.span.mul_f64(part));
     }
 
-    /// The same cluster, for a scenario within this one.
+    /// Returns a stage on the same cluster for a nested scenario.
     pub(crate) fn part(&mut self, span: Duration) -> Stage<'_> {
         Stage { cluster: self.cluster, rng: self.rng.fork(), span }
     }
 
-    /// Chooses a node.
+    /// Picks a random node.
     pub(crate) fn any_node(&mut self) -> usize {
         self.rng.usize(..self.cluster.len())
     }

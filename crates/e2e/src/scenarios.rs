@@ -1,4 +1,4 @@
-//! The scenarios, in the order of the table.
+//! All scenarios, in the order of the table in `docs/reliability.md`.
 
 mod clients;
 mod clocks;

@@ -1,4 +1,4 @@
-//! Reading everything back from every node, at level ONE: what this node itself has.
+//! Checks the data after a scenario by reading every key from every node at level ONE.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,14 +13,14 @@ use crate::promises::{AttemptResult, COUNTERS_COUNT, Number, Promises, counter_k
 
 /// How long nodes may take to agree before it is called divergence.
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Keys asked for in one go.
+/// The number of reads per pipeline.
 const BATCH: usize = 500;
 
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) lost: Vec<String>,
     pub(crate) resurrected: Vec<String>,
-    /// Nodes still disagree.
+    /// The keys on which nodes still disagree after the timeout.
     pub(crate) diverged: Vec<String>,
     /// How long it took until all nodes agreed.
     pub(crate) converged_after: Duration,
@@ -57,7 +57,7 @@ pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Resu
     Ok(findings)
 }
 
-/// What to ask, by key.
+/// The read command for each key to check.
 fn commands(promises: &[Promises]) -> Vec<[String; 2]> {
     let mut commands = Vec::new();
     let mut push = |name: &str, key: String| commands.push([name.to_owned(), key]);
@@ -85,7 +85,7 @@ fn ask(node: SocketAddr, commands: &[[String; 2]]) -> anyhow::Result<Values> {
     Ok(values)
 }
 
-/// Members come in any order.
+/// Sorts set members, so that replies can be compared.
 fn sorted(reply: Reply) -> Reply {
     match reply {
         Reply::Array(mut items) => {
@@ -110,8 +110,8 @@ fn check_writer(one: &Promises, values: &Values, findings: &mut Findings) -> any
                 findings.lost.push(format!("{name}: member {member}"));
             }
         }
-        let stranger = held.iter().find(|member| !members.contains_key(member));
-        anyhow::ensure!(stranger.is_none(), "{name} holds {stranger:?}, never added");
+        let unexpected = held.iter().find(|member| !members.contains_key(member));
+        anyhow::ensure!(unexpected.is_none(), "{name} holds {unexpected:?}, never added");
     }
     for key in &one.deleted {
         let name = one.brief_key(*key);
@@ -138,7 +138,7 @@ fn check_counters(
     Ok(())
 }
 
-/// A number that only grows lies between what was acknowledged and what was attempted.
+/// Checks that an increasing number lies between its acknowledged and its attempted value.
 fn check_number(
     key: &str,
     expected: Number,

@@ -16,18 +16,18 @@ pub(crate) use hosts::Hosts;
 /// The environment that a cluster runs in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum World {
-    /// This machine as it is.
+    /// No special setup.
     Plain,
     /// A network namespace for each node.
     Hosts,
     /// A small tmpfs for each node.
     SmallDisks,
-    /// A clock for each node that can be moved.
+    /// An adjustable wall clock for each node.
     Clocks,
 }
 
 impl World {
-    /// What this machine lacks for it.
+    /// The missing prerequisite on this machine, if any.
     pub(crate) fn lacks(self) -> Option<&'static str> {
         let is_root = rustix::process::geteuid().is_root();
         match self {

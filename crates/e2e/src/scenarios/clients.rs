@@ -11,7 +11,7 @@ use crate::clock::seconds;
 use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
 
-/// What such clients may cost a node in memory.
+/// The most that these clients may add to a node's memory, in bytes.
 const MEMORY_MAX: u64 = 250 << 20;
 const IDLE_COUNT: usize = 9_000;
 const NON_READING_COUNT: usize = 20;
@@ -31,7 +31,7 @@ fn hostile(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let idle: Vec<TcpStream> =
         (0..IDLE_COUNT).map(|_| TcpStream::connect(address)).collect::<Result<_, _>>()?;
     let non_reading = non_reading_clients(address)?;
-    refuse_too_much(address)?;
+    check_oversized_requests(address)?;
     for port in [address, stage.cluster.peer_address(victim)] {
         for _ in 0..40 {
             send_garbage(port, &mut stage.rng)?;
@@ -45,7 +45,7 @@ fn hostile(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.cluster.wait_for_links()
 }
 
-/// Clients that ask for a lot, again and again, and never read a reply.
+/// Opens connections that pipeline many `GET`s of a large value and never read a reply.
 fn non_reading_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
     let value = "x".repeat(100_000);
     Client::connect(address, seconds(5))?.call(&["SET", "large", &value])?;
@@ -63,8 +63,8 @@ fn non_reading_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
     Ok((0..NON_READING_COUNT).map(|_| non_reading()).collect::<Result<_, _>>()?)
 }
 
-/// A request far over any limit is refused by its header alone.
-fn refuse_too_much(address: SocketAddr) -> anyhow::Result<()> {
+/// Checks that an oversized request is rejected from its length prefix alone.
+fn check_oversized_requests(address: SocketAddr) -> anyhow::Result<()> {
     for size in ["100000000", "1099511627776"] {
         let mut client = Client::connect(address, seconds(5))?;
         client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n").as_bytes())?;
@@ -80,12 +80,12 @@ fn send_garbage(address: SocketAddr, rng: &mut fastrand::Rng) -> anyhow::Result<
     let mut bytes = vec![0; rng.usize(1..20_000)];
     rng.fill(&mut bytes);
     if rng.bool() {
-        // Half a frame that looks right, then nothing.
+        // Send a truncated but otherwise valid command instead.
         bytes.splice(..0, *b"*2\r\n$3\r\nGET\r\n$5\r\nab");
         bytes.truncate(24);
     }
     match socket.write_all(&bytes) {
-        // The node hangs up as soon as it has seen enough.
+        // The node may close the connection at the first invalid byte.
         Err(error)
             if !matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) =>
         {

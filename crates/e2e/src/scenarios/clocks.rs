@@ -1,4 +1,4 @@
-//! Clocks that are wrong, and clocks that jump.
+//! Wall-clock skew and jumps.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
 use crate::world::World;
 
-/// Ten minutes.
-const FAR_OFF: i64 = 600;
+/// The clock skew, in seconds.
+const SKEW_SECONDS: i64 = 600;
 
 const SHAPE: Shape = Shape { world: World::Clocks, ..Shape::THREE };
 
@@ -23,7 +23,7 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let node = stage.any_node();
-            stage.cluster.clocks().shift(node, FAR_OFF)?;
+            stage.cluster.clocks().shift(node, SKEW_SECONDS)?;
             stage.wait(0.3);
             stage.cluster.clocks().shift(node, 0)?;
             stage.wait(0.5);
@@ -38,7 +38,7 @@ pub(super) const ALL: &[Scenario] = &[
             stage.wait(0.2);
             let node = stage.any_node();
             stage.cluster.kill(node)?;
-            stage.cluster.clocks().shift(node, -FAR_OFF)?;
+            stage.cluster.clocks().shift(node, -SKEW_SECONDS)?;
             stage.cluster.start_one(node)?;
             stage.wait(0.4);
             stage.cluster.clocks().shift(node, 0)?;
@@ -60,8 +60,8 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// A node looks at its clock once a second.
-const NOTICED: Duration = Duration::from_millis(1_500);
+/// How long a clock shift takes to apply; libfaketime rereads the offset once a second.
+const SHIFT_DELAY: Duration = Duration::from_millis(1_500);
 
 fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
     let addresses = stage.cluster.addresses();
@@ -71,7 +71,7 @@ fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
     right.call(&["EXPIRE", "session", "600"])?;
 
     stage.cluster.clocks().shift(node, 5)?;
-    clock::sleep(NOTICED);
+    clock::sleep(SHIFT_DELAY);
     let is_taken = |client: &mut Client| {
         client
             .call(&["SET", "lock", "held", "NX", "PX", "4000"])
@@ -87,7 +87,7 @@ fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
     );
 
     stage.cluster.clocks().shift(node, 3_600)?;
-    clock::sleep(2 * NOTICED);
+    clock::sleep(2 * SHIFT_DELAY);
     for node in 0..addresses.len() {
         let held = client(node)?.call(&["HGET", "session", "user"])?;
         ensure!(held.as_bytes() == Some(b"ann"), "node {node} has lost a session: {held:?}");

@@ -1,4 +1,4 @@
-//! Links that are cut, and restored.
+//! Network partitions, simulated inside the nodes with the `simulated_cuts` setting.
 
 use crate::cluster::Shape;
 use crate::scenario::Scenario;

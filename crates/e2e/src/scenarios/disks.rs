@@ -1,4 +1,4 @@
-//! Directories that are lost, old, damaged, or another node's.
+//! Disk faults: a full disk, and data directories that are wiped, stale, corrupt or misused.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -132,7 +132,7 @@ fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
     run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()])
 }
 
-/// Every file below a directory that holds anything.
+/// Lists the non-empty files under a directory, recursively.
 fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {

@@ -1,4 +1,4 @@
-//! Nodes that join, leave and take the place of lost ones, while writers write.
+//! Membership changes under write load: join, leave and replace.
 
 use std::fs;
 

@@ -10,7 +10,7 @@ use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
 use crate::scenarios::{clients, crashes, cuts, disks};
 
-/// How long each takes.
+/// The duration of each nested scenario.
 const SPAN: Duration = Duration::from_secs(4);
 
 pub(super) const MIXED: Scenario = Scenario {
@@ -57,7 +57,7 @@ const CRASH_BESIDE_A_PAUSE: Scenario = Scenario {
     },
 };
 
-/// The scenarios for this cluster shape that change no members and add no bulk data, plus the
+/// The crash, partition and disk scenarios that fit this topology, plus hostile clients and the
 /// double faults.
 fn episodes() -> Vec<&'static Scenario> {
     let single = [crashes::ALL, cuts::ALL, disks::ALL].into_iter().flatten();

@@ -11,8 +11,8 @@ pub(super) const ALL: &[Scenario] = &[
         name: "far-apart",
         what: "two datacenters 200 ms apart, both written to",
         shape: Shape { settings: "simulated_latency_ms = 200\n", ..Shape::TWO_BY_TWO },
-        // No node is killed: a client that went on in the other datacenter could delete there what
-        // has not arrived yet, and LOCAL_QUORUM promises nothing about that.
+        // No node is killed: a writer that failed over to the other datacenter could delete a key
+        // before its write arrives there, and LOCAL_QUORUM gives no guarantee for that case.
         during: |stage| {
             stage.wait(1.0);
             stage.cluster.wait_for_links()

@@ -12,7 +12,7 @@ use crate::clock::seconds;
 use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
 
-/// What a node may hold in memory however much is asked of it.
+/// The limit on a node's resident memory under overload, in bytes.
 const MEMORY_MAX: u64 = 1 << 30;
 /// The number of closed-loop clients, and their pipeline depth.
 const CLIENTS_COUNT: usize = 48;
@@ -45,7 +45,7 @@ pub(super) const ALL: &[Scenario] = &[
                 anyhow::bail!("the counter is gone")
             };
             let sum: u64 = String::from_utf8_lossy(&text).parse()?;
-            // Requests in flight at the end may be applied but unanswered.
+            // An increment that got an error reply may still have been applied.
             let doubtful = (CLIENTS_COUNT * PIPELINE) as u64;
             ensure!((done..=done + doubtful).contains(&sum), "{sum} after {done} increments");
             Ok(())
@@ -53,8 +53,8 @@ pub(super) const ALL: &[Scenario] = &[
     },
 ];
 
-/// Has many clients ask as fast as they can for most of the time; returns how many were answered
-/// with success. Writers must get through all the while.
+/// Runs closed-loop clients for most of the scenario and checks the nodes' memory. Returns the
+/// number of successful replies.
 fn storm(
     stage: &mut Stage<'_>,
     command: impl Fn(u64) -> [String; 3] + Sync,

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use anyhow::Context as _;
 
-/// How often a node looks at the file, in seconds.
-const LOOKS_EVERY: &str = "1";
+/// How often libfaketime rereads the offset file, in seconds.
+const CACHE_SECONDS: &str = "1";
 
 pub(crate) struct Clocks(PathBuf);
 
@@ -34,13 +34,13 @@ impl Clocks {
         command
             .env("LD_PRELOAD", library)
             .env("FAKETIME_TIMESTAMP_FILE", self.file(node))
-            .env("FAKETIME_CACHE_DURATION", LOOKS_EVERY)
+            .env("FAKETIME_CACHE_DURATION", CACHE_SECONDS)
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         Ok(())
     }
 }
 
-/// The library that moves clocks, if it is installed.
+/// The path of libfaketime, if it is installed.
 pub(super) fn library() -> Option<PathBuf> {
     let places = fs::read_dir("/usr/lib").ok()?.filter_map(Result::ok).map(|entry| entry.path());
     let mut files = places.map(|place| place.join("faketime/libfaketime.so.1"));

@@ -12,7 +12,7 @@ const BLOCK: usize = 64 * 1024;
 pub(crate) struct Disk(PathBuf);
 
 impl Disk {
-    /// Puts a small disk where a directory will be.
+    /// Creates the directory and mounts a tmpfs on it.
     pub(crate) fn mount(place: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(place)?;
         run("mount", &["-t", "tmpfs", "-o", SIZE, "tmpfs", &place.to_string_lossy()])?;
@@ -34,7 +34,7 @@ impl Disk {
         }
     }
 
-    /// Frees that space again.
+    /// Frees the space taken by `fill`.
     pub(crate) fn clear(&self) -> anyhow::Result<()> {
         Ok(fs::remove_file(self.filler())?)
     }
@@ -42,7 +42,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // A disk that is still in use stays until the machine's next start.
+        // Best effort: a leftover mount disappears at the next reboot.
         let _ = run("umount", &["--lazy", &self.0.to_string_lossy()]);
     }
 }

@@ -17,10 +17,10 @@ pub(crate) struct Hosts {
 }
 
 impl Hosts {
-    /// Makes so many hosts that reach each other and this one.
+    /// Creates `count` namespaces that can reach each other and the root namespace.
     pub(crate) fn make(count: usize) -> anyhow::Result<Self> {
         let id = std::process::id();
-        // Another run beside this one has another network.
+        // Derive the subnet from the process id, so that concurrent runs rarely collide.
         let net = u8::try_from(20 + id % 200).expect("it is below 220");
         let mut hosts = Self { bridge: format!("sl{id}"), names: Vec::new(), net };
         let (bridge, here) = (hosts.bridge.clone(), format!("{}/24", hosts.ip(253)));
@@ -56,7 +56,7 @@ impl Hosts {
         (self.ip(node), port).into()
     }
 
-    /// A program that will run on a host.
+    /// Builds a command that runs `program` in a node's namespace.
     pub(crate) fn command(&self, node: usize, program: &Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.names[node]]).arg(program);
@@ -64,8 +64,8 @@ impl Hosts {
     }
 
     /// Drops all packets that `node` receives from these hosts.
-    pub(crate) fn drop_incoming(&self, node: usize, to: &[usize]) -> anyhow::Result<()> {
-        self.drop_from(node, to, &[])
+    pub(crate) fn drop_incoming(&self, node: usize, from: &[usize]) -> anyhow::Result<()> {
+        self.drop_from(node, from, &[])
     }
 
     /// Drops a percentage of the packets that `node` receives from these hosts.
@@ -106,8 +106,8 @@ impl Drop for Hosts {
     fn drop(&mut self) {
         // Best effort: leftovers disappear at the next reboot.
         for name in &self.names {
-            // Deleting the namespace frees the link only later, and the next cluster needs its
-            // name.
+            // Delete the link first: deleting the namespace frees it asynchronously, and the next
+            // cluster reuses its name.
             let _ = run("ip", &["link", "delete", name]);
             let _ = run("ip", &["netns", "delete", name]);
         }
