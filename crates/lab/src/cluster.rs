@@ -1,4 +1,4 @@
-//! Many production gossip machines over one simulated network, in virtual time.
+//! Simulates many production gossip state machines on one network, in virtual time.
 //!
 //! Scales to thousands of nodes: the cost is per event, and all liveness states are one byte
 //! matrix. The same seed gives the same run.
@@ -20,7 +20,7 @@ pub(crate) use traffic::Traffic;
 const CLUSTER: ClusterHash = ClusterHash(7);
 const START_MS: u64 = 1_000_000;
 
-/// How long a message takes.
+/// The one-way message delay.
 const DELAY_MS: std::ops::RangeInclusive<u64> = 1..=20;
 
 /// One node.
@@ -28,13 +28,13 @@ const DELAY_MS: std::ops::RangeInclusive<u64> = 1..=20;
 struct SimNode {
     gossip: Gossip,
     is_up: bool,
-    /// The end of its pause.
+    /// When its pause ends.
     asleep_until: u64,
-    /// What has arrived meanwhile.
+    /// The messages that arrived during the pause.
     inbox: Vec<Message>,
     /// Extra latency for all its messages.
     slow_ms: u64,
-    /// Its earliest wake-up on the agenda.
+    /// Its earliest scheduled wake-up.
     wakes_at: u64,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
     pub(crate) rng: fastrand::Rng,
     pub(crate) lost_percent: f64,
     nodes: Vec<SimNode>,
-    /// Events by the millisecond: one entry for each would cost more than the nodes do.
+    /// Pending events, bucketed by millisecond; a map entry per event would dominate the run time.
     agenda: BTreeMap<u64, Vec<Due>>,
     pub(crate) opinions: Opinions,
     pub(crate) traffic: Traffic,
@@ -103,8 +103,8 @@ impl Cluster {
         let first = (0..self.nodes.len()).filter(is_first);
         let then = (0..self.nodes.len()).filter(|other| !is_first(other));
         for other in first.chain(then).filter(|other| *other != at) {
-            let sim_node = &mut self.nodes[at].gossip;
-            sim_node.handle(Millis(START_MS), Event::PeerAdded(node(other)), &mut self.outbox);
+            let gossip = &mut self.nodes[at].gossip;
+            gossip.handle(Millis(START_MS), Event::PeerAdded(node(other)), &mut self.outbox);
             for heartbeat in [0, 1] {
                 let message = Message {
                     cluster: CLUSTER,
@@ -115,11 +115,11 @@ impl Cluster {
                     body: Body::Notice,
                 };
                 let event = Event::Received(message);
-                sim_node.handle(Millis(START_MS), event, &mut self.outbox);
+                gossip.handle(Millis(START_MS), event, &mut self.outbox);
             }
             self.outbox.clear();
             assert_eq!(
-                sim_node.liveness(node(other)),
+                gossip.liveness(node(other)),
                 Liveness::Alive,
                 "two signs of life are enough"
             );
@@ -164,7 +164,7 @@ impl Cluster {
         }
         if sim_node.asleep_until <= now {
             let inbox = std::mem::take(&mut sim_node.inbox);
-            // As a driver does: deadlines are looked at before sockets are.
+            // Like the real driver, handle timers before messages.
             if sim_node.gossip.next_deadline().0 <= now {
                 self.handle(at, Event::Woken);
             }
@@ -234,13 +234,13 @@ impl Cluster {
         self.agenda.entry(at).or_default().push(Due::Arrive(to, Box::new(message)));
     }
 
-    /// Lets a node write, and watches which nodes learn of it.
+    /// Sets a gossip value at a node and starts recording when the others receive it.
     pub(crate) fn write(&mut self, at: usize, value: &[u8]) {
         self.nodes[at].gossip.set("key", value).expect("it fits");
         self.watched = Some((node(at), Vec::new()));
     }
 
-    /// When each node learned of what was written last, the earliest first.
+    /// When each other node received the last write, earliest first.
     pub(crate) fn learned(&self) -> &[u64] {
         self.watched.as_ref().map_or(&[], |(_, learned)| learned)
     }
@@ -266,7 +266,7 @@ impl Cluster {
         self.now
     }
 
-    /// How many nodes run.
+    /// The number of nodes that have not been killed.
     pub(crate) fn up_count(&self) -> usize {
         self.nodes.iter().filter(|sim_node| sim_node.is_up).count()
     }

@@ -1,4 +1,4 @@
-//! Convergence time by factor, cluster size and latency, compared with `starling predict`.
+//! Convergence time by load, loss, cluster size and latency, compared with `starling predict`.
 
 pub(crate) mod levels;
 mod model;
@@ -11,11 +11,11 @@ use crate::section::{Row, Section, number, percent, whole};
 
 const SEED: u64 = 61;
 
-/// How long a run goes on after the last command.
+/// How long a run continues after the last command.
 const DRAIN_MS: u64 = 1_000;
 
 /// The percentiles in the tables: name, thousandths.
-const SHARES: [(&str, u32); 3] = [("p50", 500), ("p95", 950), ("p99", 990)];
+const PERCENTILES: [(&str, u32); 3] = [("p50", 500), ("p95", 950), ("p99", 990)];
 
 /// A setup that differs from the baseline in one factor.
 struct Case {
@@ -33,7 +33,7 @@ struct Found {
 
 pub(crate) fn run(size: Size, section: &mut Section) {
     by_factor(size, section);
-    by_extent(size, section);
+    by_size_and_distance(size, section);
 }
 
 fn by_factor(size: Size, section: &mut Section) {
@@ -73,7 +73,7 @@ fn by_factor(size: Size, section: &mut Section) {
     );
 }
 
-fn by_extent(size: Size, section: &mut Section) {
+fn by_size_and_distance(size: Size, section: &mut Section) {
     let counts: &[u32] = if size == Size::Full { &[3, 30, 300] } else { &[3, 12] };
     let places: [(&str, u32, Delay); 3] = [
         ("one datacenter", 1, Delay::between(30, 40)),
@@ -86,7 +86,7 @@ fn by_extent(size: Size, section: &mut Section) {
             // Hundreds of nodes are slow to simulate, and a few seconds are enough.
             let mut setup = baseline(Size::Small);
             setup.datacenters = vec![count / datacenters; datacenters as usize];
-            // Enough that every node owns some.
+            // Use enough shards that every node owns some.
             setup.shards = if *count > 30 { 512 } else { setup.shards };
             setup.far = far;
             let case = Case { factor: place, setup, outages: Vec::new(), crashes: Vec::new() };
@@ -181,11 +181,11 @@ impl Case {
 }
 
 impl Found {
-    /// How many writes there were and how long they took, each beside what was predicted.
+    /// Table cells: the write count, and the measured and predicted convergence percentiles.
     fn times(&self) -> Row {
         let sorted = &self.measures.converged_ms;
         let mut cells = vec![("writes", whole(sorted.len() as u64))];
-        for (name, permille) in SHARES {
+        for (name, permille) in PERCENTILES {
             cells.push((name, whole(percentile(sorted, permille).unwrap_or(0))));
             cells.push(("predicted", number(self.predicted_ms(permille))));
         }

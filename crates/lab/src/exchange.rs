@@ -1,7 +1,7 @@
-//! What it costs to make two replicas equal: by their clocks, by their hash trees, by a full copy.
+//! The traffic needed to repair a replica: by clock comparison, by Merkle tree, or by full copy.
 //!
-//! The limit is what no protocol can go below when the receiver has the old values: the new values,
-//! and which keys they belong to, log2 of (n over d) bits.
+//! The lower bound for any protocol is the new values plus log2(n choose d) bits to identify which
+//! d of the n keys changed.
 
 mod pair;
 
@@ -11,14 +11,14 @@ use crate::Size;
 use crate::section::{Section, bytes, number, whole};
 use pair::{Pair, VALUE_SIZE};
 
-/// What one repair took, both ways.
+/// The traffic of one repair, in both directions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Cost {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
 }
 
-/// The ways to repair so many differences, and what each took.
+/// The cost of each repair method for a given number of differing keys.
 struct Repair {
     differences: u64,
     by_clock: Cost,

@@ -1,9 +1,8 @@
-//! The laboratory: experiments with the production code at scale, in virtual time.
+//! Experiments with the production code at scale, in virtual time.
 //!
-//! Each experiment is a file that measures and fills a [`Section`] with what it found: tables and
-//! plots, and whether each target was met. `cargo run --release -p lab -- all` runs them all and
-//! writes the figures into `docs/scale.md`, between marks that name the experiment; the prose
-//! around them is written by hand.
+//! Each experiment fills a [`Section`] with tables, plots and whether each target was met. `cargo
+//! run --release -p lab -- all` runs them all and writes the results into `docs/scale.md`, between
+//! markers that name the experiment. The rest of that page is written by hand.
 //!
 //! Each experiment has a fixed seed. Only CPU times and memory vary between runs.
 
@@ -20,7 +19,7 @@ mod section;
 pub use page::replace;
 pub use section::{Section, Target};
 
-/// How large an experiment is run.
+/// The scale at which an experiment runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
     /// As published: seconds to minutes each.
@@ -32,14 +31,14 @@ pub enum Size {
 /// One experiment.
 #[derive(Clone, Copy, Debug)]
 pub struct Experiment {
-    /// What it is called on the command line, on the page, and in the names of its plots.
+    /// Its name on the command line and in the markers of `docs/scale.md`.
     pub name: &'static str,
-    /// What it asks.
+    /// The question that it answers.
     pub question: &'static str,
     run: fn(Size, &mut Section),
 }
 
-/// Every experiment, in the order of the page.
+/// Every experiment, in the order of `docs/scale.md`.
 pub const EXPERIMENTS: &[Experiment] = &[
     Experiment {
         name: "gossip-spread",
@@ -84,13 +83,13 @@ pub const EXPERIMENTS: &[Experiment] = &[
 ];
 
 impl Experiment {
-    /// The experiment of that name.
+    /// Looks up an experiment by name.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         EXPERIMENTS.iter().find(|one| one.name == name)
     }
 
-    /// Runs it.
+    /// Runs the experiment and returns its results.
     #[must_use]
     pub fn run(&self, size: Size) -> Section {
         let mut section = Section::default();

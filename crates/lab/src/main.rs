@@ -1,4 +1,4 @@
-//! Runs experiments and writes what they found: `lab all`, or the names of some.
+//! Runs experiments and writes their results to `docs/scale.md`: `lab all` or `lab NAME...`.
 #![allow(clippy::print_stdout, reason = "a developer tool prints its progress")]
 
 use std::fs;
@@ -40,17 +40,17 @@ fn run(arguments: Vec<String>) -> anyhow::Result<bool> {
     }
     let size = if flags.iter().any(|flag| flag == "--small") { Size::Small } else { Size::Full };
     let is_written = flags.is_empty();
-    let mut is_kept = true;
+    let mut is_met = true;
     for experiment in wanted(&names)? {
         println!("{}: {}", experiment.name, experiment.question);
         let section = experiment.run(size);
         println!("\n{}\n", section.markdown());
-        is_kept &= section.targets.iter().all(|target| target.is_met);
+        is_met &= section.targets.iter().all(|target| target.is_met);
         if is_written {
             write(experiment, &section)?;
         }
     }
-    Ok(is_kept)
+    Ok(is_met)
 }
 
 fn wanted(names: &[String]) -> anyhow::Result<Vec<&'static Experiment>> {

@@ -11,7 +11,7 @@ use crate::section::{Row, Section, bytes, number, whole};
 const START: Millis = Millis(1_700_000_000_000);
 const DATACENTERS: u32 = 3;
 const RACKS: u32 = 4;
-/// How long the node is left with a link to every peer and nothing to do.
+/// How long the node idles while linked to every peer.
 const IDLE_SECONDS: u64 = 9;
 
 pub(crate) fn run(size: Size, section: &mut Section) {

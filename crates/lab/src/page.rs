@@ -1,4 +1,4 @@
-//! The page that holds the figures: each experiment owns what stands between its two marks.
+//! Updates `docs/scale.md`, where each experiment owns the text between its two markers.
 //!
 //! ```text
 //! <!-- lab NAME: written by the experiment -->
@@ -8,11 +8,11 @@
 
 use anyhow::Context as _;
 
-/// Puts text between the marks of an experiment, in place of what stands there.
+/// Replaces the text between the markers of an experiment.
 ///
 /// # Errors
 ///
-/// The page has no such marks.
+/// A marker is missing, or the two are in the wrong order.
 pub fn replace(page: &str, name: &str, text: &str) -> anyhow::Result<String> {
     let (open, close) = marks(name);
     let missing = |mark: &str| format!("the marker `{mark}` is missing or misplaced");

@@ -1,4 +1,4 @@
-//! Placement: how even the load is, and how much moves when members come and go.
+//! Placement: how evenly shards are spread, and how many move on a membership change.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::section::{Row, Section, number, whole};
 
 const SEED: u64 = 53;
 const COPIES: u8 = 3;
-/// The most that the fullest member may own, in hundredths of the mean of its datacenter.
+/// The limit on a member's shard count, as a multiple of the mean of its datacenter.
 const BOUND: f64 = 1.12;
 
 /// A cluster to place shards on.
@@ -18,7 +18,7 @@ const BOUND: f64 = 1.12;
 struct Case {
     nodes: usize,
     datacenters: usize,
-    /// What part of each datacenter stands in each rack, in percent.
+    /// The percentage of each datacenter's nodes in each rack.
     racks: &'static [usize],
     shards: u32,
 }
@@ -46,7 +46,7 @@ const SMALL: &[Case] = &[
     Case { nodes: 200, datacenters: 2, racks: UNEVEN, shards: 1_024 },
 ];
 
-/// How much one kind of change moves, relative to the least that it has to.
+/// The shards moved by one kind of membership change, compared with the minimum.
 #[derive(Default)]
 struct Movement {
     moved: u64,
@@ -101,7 +101,7 @@ impl Case {
         view
     }
 
-    /// The member at a place of a datacenter, in the rack to which that place belongs.
+    /// Builds the member with index `place` in a datacenter; the index determines its rack.
     fn member(&self, id: u32, datacenter: usize, place: usize) -> Member {
         let percent = place * 100 / (self.nodes / self.datacenters);
         let ends = self.racks.iter().scan(0, |end, part| {
@@ -124,7 +124,7 @@ impl Case {
         Placement::compute(view, COPIES, shards).expect("the first version is known")
     }
 
-    /// A join, a leave and a replacement: what each moved, and the least.
+    /// Returns (shards moved, minimum) for a join, a leave and a replacement.
     fn changes(&self, rng: &mut fastrand::Rng, view: &View, now: &Placement) -> [(u64, u64); 3] {
         let in_each = self.nodes / self.datacenters;
         let mut joined = view.clone();
@@ -143,7 +143,7 @@ impl Case {
         let load = |placement: &Placement, id| u64::from(placement.loads()[&id]);
         let moved = |then: &Placement| Plan::between(now, then).fetch_count();
         let [joined, left, replaced] = [joined, left, replaced].map(|view| self.place(&view));
-        // With no more members than copies no node is left to take the lost one's shards.
+        // If every member already owns every shard, a leave moves nothing.
         let is_full = in_each <= usize::from(COPIES);
         let left_least = if is_full { 0 } else { load(now, gone.id) };
         [
@@ -187,7 +187,7 @@ impl Movement {
     }
 }
 
-/// What the emptiest and the fullest member own, relative to the mean of their datacenters.
+/// The lowest and highest shard count of any member, relative to the mean of its datacenter.
 fn spread(view: &View, placement: &Placement) -> (f64, f64) {
     let loads = placement.loads();
     let mut by_datacenter: BTreeMap<&str, Vec<u32>> = BTreeMap::new();

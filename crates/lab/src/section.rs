@@ -5,7 +5,7 @@ use sim::Plot;
 /// One row of a table: each cell with the title of its column.
 pub(crate) type Row = Vec<(&'static str, String)>;
 
-/// What an experiment found.
+/// The results of one experiment.
 #[derive(Debug, Default)]
 pub struct Section {
     text: String,
@@ -18,7 +18,7 @@ pub struct Section {
 /// A target for a measurement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// The target.
+    /// A description of the target.
     pub promise: String,
     /// What was measured.
     pub measured: String,
@@ -68,7 +68,7 @@ impl Section {
     }
 }
 
-/// A whole number with commas between its thousands.
+/// Formats an integer with thousands separators.
 pub(crate) fn whole(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -93,12 +93,12 @@ pub(crate) fn number(value: f64) -> String {
     }
 }
 
-/// A share in percent.
+/// Formats `part / of` as a percentage.
 pub(crate) fn percent(part: f64, of: f64) -> String {
     format!("{} %", number(part * 100.0 / of))
 }
 
-/// An amount of memory or of traffic.
+/// Formats a byte count in B, kB, MB or GB.
 pub(crate) fn bytes(count: f64) -> String {
     match count {
         ..1e3 => format!("{} B", number(count)),

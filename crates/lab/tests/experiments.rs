@@ -1,4 +1,4 @@
-//! Every experiment runs at a small size, meets its targets, and appears on the page.
+//! Every experiment runs at a small size, meets its targets, and appears in `docs/scale.md`.
 
 use std::collections::BTreeSet;
 use std::fs;

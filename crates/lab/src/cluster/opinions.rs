@@ -1,6 +1,6 @@
 //! The matrix of each node's liveness as seen by every other node.
 //!
-//! Invariant: `suspects` and `downs` are the column sums of the table over the observers that run.
+//! Invariant: `suspects` and `downs` count, per subject, the running observers with that opinion.
 
 use gossip::Liveness;
 
@@ -11,9 +11,9 @@ pub(crate) struct Opinions {
     table: Vec<Liveness>,
     suspects: Vec<u32>,
     downs: Vec<u32>,
-    /// When a node was first suspected, and which node.
+    /// (time, node) for each time that a node went from alive everywhere to suspected.
     pub(crate) suspected: Vec<(u64, usize)>,
-    /// When a node was first declared down.
+    /// (time, node) for each time that a first observer declared a node down.
     pub(crate) declared_down: Vec<(u64, usize)>,
 }
 

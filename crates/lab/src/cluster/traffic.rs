@@ -1,4 +1,4 @@
-//! What is sent, in the bytes that the wire would carry: the encoded message and its frame.
+//! Counts gossip traffic in wire bytes: the encoded message plus its frame header.
 
 use gossip::{Body, Message};
 use wire::{ControlMessage, HEADER_SIZE};
@@ -8,9 +8,9 @@ use wire::{ControlMessage, HEADER_SIZE};
 pub(crate) struct Traffic {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
-    /// The part that is piggybacked rumours.
+    /// The bytes of piggybacked rumours.
     pub(crate) rumor_bytes: u64,
-    /// The part that is digests and deltas, excluding their rumours.
+    /// The messages with digests or deltas; their bytes exclude rumours.
     pub(crate) exchange_messages: u64,
     pub(crate) exchange_bytes: u64,
 }

@@ -1,5 +1,5 @@
-//! What each level costs and buys while something is down: availability, latency and staleness of
-//! reads, with strict and with sloppy quorums.
+//! Availability, latency and read staleness of each consistency level during an outage, with strict
+//! and sloppy quorums.
 
 use api::Level;
 use node::QuorumMode;
@@ -15,7 +15,7 @@ const LEVELS: [Level; 6] =
 /// How many nodes each of the two datacenters has.
 const NODES: u32 = 5;
 
-/// The failure that lasts for the whole run.
+/// A failure that lasts from the first command to the end of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
     OneDown,
@@ -94,7 +94,7 @@ fn writes_answered(measures: &Measures) -> f64 {
     share(measures.write_ms.len(), failed)
 }
 
-/// Which part of the commands of a kind was answered.
+/// The fraction of commands that succeeded.
 fn share(answered: usize, failed: u64) -> f64 {
     answered as f64 / (answered as f64 + failed as f64).max(1.0)
 }

@@ -16,7 +16,7 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
     let peers: Vec<Peer<'_>> = (0..)
         .zip(setup.owner_counts())
         .flat_map(|(at, copies)| {
-            // The writer is an owner of the first.
+            // The writer is one of the owners in the first datacenter.
             let (others, trips) = if at == 0 { (copies - 1, &near) } else { (copies, &far) };
             std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips }, others as usize)
         })

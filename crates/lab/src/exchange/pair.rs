@@ -12,12 +12,12 @@ use super::Cost;
 
 pub(super) const VALUE_SIZE: usize = 100;
 const KEY_SIZE: usize = 16;
-/// A key, the family of its column, and its value.
+/// The bytes of one key, its column family tag and its value.
 pub(super) const DATA_SIZE: u64 = (KEY_SIZE + 1 + VALUE_SIZE) as u64;
 const NOW: Millis = Millis(1_700_000_000_000);
 const SHARD: ShardId = ShardId(3);
 const REQUEST: RequestId = RequestId(77);
-/// What nodes ask for at a time.
+/// The byte budget of one response.
 const BUDGET: u32 = 1 << 20;
 
 /// A replica with its store and encoder.
@@ -28,7 +28,7 @@ struct Side {
     sent: Cost,
 }
 
-/// A replica that writes, and one that is to become equal to it.
+/// A source replica that takes writes, and a receiver that is repaired from it.
 pub(super) struct Pair {
     source: Side,
     receiver: Side,
@@ -38,7 +38,7 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    /// Two equal replicas of so many keys.
+    /// Creates two identical replicas with `keys` keys.
     pub(super) fn new(keys: u64) -> Self {
         let mut pair =
             Self { source: Side::new(1), receiver: Side::new(2), dots: Vec::new(), writes: 0 };
@@ -53,7 +53,7 @@ impl Pair {
         pair
     }
 
-    /// Gives so many keys, evenly chosen, a new value at one side.
+    /// Overwrites `count` evenly spaced keys at the source only.
     pub(super) fn differ(&mut self, count: u64) {
         let keys = self.dots.len() as u64;
         for index in 0..count {
@@ -93,8 +93,8 @@ impl Pair {
         self.take_cost()
     }
 
-    /// Finds by the hash trees where the replicas differ and fetches those cells, as a snapshot
-    /// sync does; the receiver is left unchanged.
+    /// Finds the differing ranges by Merkle tree and fetches their cells, as a snapshot sync does.
+    /// The receiver is left unchanged.
     pub(super) fn compare_trees(&mut self) -> Cost {
         let mut staged = self.open();
         let ranges = self.walk(&staged);

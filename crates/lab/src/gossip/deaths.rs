@@ -1,4 +1,4 @@
-//! How long it takes until all nodes know that one has died, at default settings.
+//! The time until all nodes detect a crashed node, at default settings.
 
 use sim::{Line, Plot, percentile};
 
@@ -12,7 +12,8 @@ const BOUND_MS: u64 = 15_000;
 
 /// The detection times in one cluster.
 struct Deaths {
-    /// Milliseconds until the first node knew, and until all did; sorted.
+    /// Milliseconds until the first node (`first`) and all nodes (`all`) detected each crash;
+    /// sorted.
     first: Vec<u64>,
     all: Vec<u64>,
     /// The number of live nodes wrongly declared down.
@@ -29,7 +30,7 @@ pub(crate) fn run(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     let mut lines = Vec::new();
     for &(count, loss, deaths) in cases {
-        let found = die(count, loss, deaths);
+        let found = measure(count, loss, deaths);
         rows.push(row(count, loss, &found));
         let is_judged = loss == 0.0 && count == if size == Size::Full { 1_000 } else { 40 };
         if is_judged {
@@ -82,8 +83,8 @@ fn row(count: usize, loss: f64, found: &Deaths) -> Row {
     ]
 }
 
-/// Lets nodes die one after the other.
-fn die(count: usize, loss: f64, deaths: usize) -> Deaths {
+/// Kills `deaths` nodes one at a time and measures the detection times.
+fn measure(count: usize, loss: f64, deaths: usize) -> Deaths {
     let mut cluster = Cluster::warm(SEED, count, &defaults());
     cluster.lost_percent = loss;
     cluster.run(5_000);

@@ -1,10 +1,9 @@
-//! How many rounds and bytes it takes until all nodes know what one has written.
+//! The gossip rounds and bytes needed to spread one node's change to all nodes.
 //!
-//! The model is push and pull as one process: informed nodes meet uninformed ones by opening
-//! exchanges and by accepting them, f times a round each. If the informed node opens, the change
-//! needs three messages to arrive; otherwise four. So the share k that knows follows dk/dt = f
-//! (p^3 + p^4) k (1 - k), with p the chance of a message to arrive: logistic growth, and a time of
-//! ln(N^2) / (f (p^3 + p^4)) rounds for all N.
+//! The model is a push-pull epidemic. Per round, each node starts f exchanges and accepts f on
+//! average. A change needs three messages if the informed node starts the exchange, otherwise four.
+//! If each message arrives with probability p, the informed fraction k grows logistically: `dk/dt =
+//! f (p^3 + p^4) k (1 - k)`. Reaching all N nodes takes about `ln(N^2) / (f (p^3 + p^4))` rounds.
 
 use sim::{Line, Plot, Scale};
 
@@ -14,15 +13,14 @@ use crate::section::{Row, Section, bytes, number, whole};
 
 const SEED: u64 = 41;
 const CHANGES: u32 = 10;
-/// The default fanout.
-const USUAL: usize = 3;
+const DEFAULT_FANOUT: usize = 3;
 const ROUND_MS: u64 = 1_000;
 /// How long a change may take before it counts as lost.
 const TIMEOUT_MS: u64 = 120_000;
 
 /// The dissemination results in one cluster.
 struct Spread {
-    /// Rounds until 99.9 % of the nodes knew, and until all did, per change.
+    /// Per change, the rounds to reach 99.9 % of the nodes (`nearly`) and all of them (`all`).
     nearly: Vec<f64>,
     all: Vec<f64>,
     /// Bytes of digests and deltas, per node and change.
@@ -46,23 +44,23 @@ fn by_count(size: Size, section: &mut Section) {
     let mut lines = Vec::new();
     for fanout in 1..=4_usize {
         let mut points = Vec::new();
-        for &count in counts.iter().filter(|count| fanout == USUAL || **count <= 1_000) {
+        for &count in counts.iter().filter(|count| fanout == DEFAULT_FANOUT || **count <= 1_000) {
             let mut cluster = start(count, fanout);
             let spread = spread(&mut cluster, count, CHANGES);
             points.push((count as f64, mean(&spread.all)));
-            if fanout == USUAL {
+            if fanout == DEFAULT_FANOUT {
                 rows.push(row(count, &spread));
                 judge(size, count, &spread, section);
             }
         }
         lines.push(Line::new(format!("fanout {fanout}"), points));
     }
-    let modelled = |count: &usize| (*count as f64, model(*count, USUAL, 0.0));
+    let modelled = |count: &usize| (*count as f64, model(*count, DEFAULT_FANOUT, 0.0));
     let points = counts.iter().map(modelled).collect();
     lines.push(Line { name: "model, fanout 3".into(), points, is_dashed: true });
     section.paragraph(&format!(
-        "One node makes {CHANGES} changes in sequence; fanout {USUAL}, no loss. Exchange is the \
-         traffic caused by a change; idle traffic flows regardless. Seed {SEED}."
+        "One node makes {CHANGES} changes in sequence; fanout {DEFAULT_FANOUT}, no loss. \
+         Exchange is the traffic caused by a change; idle traffic flows regardless. Seed {SEED}."
     ));
     section.table(&rows);
     section.plot(
@@ -85,7 +83,7 @@ fn row(count: usize, spread: &Spread) -> Row {
         ("max", number(worst(&spread.nearly))),
         ("to all", number(mean(&spread.all))),
         ("max", number(worst(&spread.all))),
-        ("model", number(model(count, USUAL, 0.0))),
+        ("model", number(model(count, DEFAULT_FANOUT, 0.0))),
         ("log2 N", number((count as f64).log2())),
         ("exchange per node", bytes(spread.exchange)),
         ("idle per node and second", bytes(spread.idle)),
@@ -146,7 +144,7 @@ fn all_at_once(size: Size, section: &mut Section) {
     let counts: &[usize] = if size == Size::Full { &[10, 100, 1_000] } else { &[10, 40] };
     let mut rows = Vec::new();
     for &count in counts {
-        let mut cluster = start(count, USUAL);
+        let mut cluster = start(count, DEFAULT_FANOUT);
         cluster.traffic = Traffic::default();
         (0..count).for_each(|at| cluster.write(at, b"all at once"));
         let began = cluster.now();
@@ -176,23 +174,23 @@ fn start(count: usize, fanout: usize) -> Cluster {
     cluster
 }
 
-/// Lets one node after the other write.
+/// Writes `changes` values at random nodes, one at a time, and measures how each spreads.
 fn spread(cluster: &mut Cluster, count: usize, changes: u32) -> Spread {
     let mut spread = Spread { nearly: Vec::new(), all: Vec::new(), exchange: 0.0, idle: 0.0 };
     cluster.traffic = Traffic::default();
     let began = cluster.now();
     for _ in 0..changes {
         let origin = cluster.rng.usize(..count);
-        // The moment within a round is another one each time.
+        // Write at a random offset within the round.
         let pause = cluster.rng.u64(..ROUND_MS);
         cluster.run(pause);
         let written = cluster.now();
-        // The time makes every value a new one.
+        // Use the time as the value, so that every write is a change.
         cluster.write(origin, &written.to_be_bytes());
         let is_known = cluster.run_until(written + TIMEOUT_MS, |f| f.learned().len() == count - 1);
         assert!(is_known, "a change is known to {} of {count} nodes", cluster.learned().len() + 1);
         let learned = cluster.learned();
-        // The writer knows from the beginning.
+        // `learned` excludes the writer and is indexed from 0, hence the `- 2`.
         let nearly = (count * 999).div_ceil(1_000).max(2) - 2;
         let rounds = |at: u64| (at - written) as f64 / ROUND_MS as f64;
         spread.nearly.push(rounds(learned[nearly]));
@@ -205,7 +203,7 @@ fn spread(cluster: &mut Cluster, count: usize, changes: u32) -> Spread {
     spread
 }
 
-/// Rounds until less than half a node is left that does not know.
+/// The model's number of rounds until fewer than 0.5 nodes are expected to be uninformed.
 fn model(count: usize, fanout: usize, loss: f64) -> f64 {
     let left = 0.5 / count as f64;
     let arrives = 1.0 - loss;

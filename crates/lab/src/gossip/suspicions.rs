@@ -91,19 +91,20 @@ fn judge_cost(size: Size, took: Duration, section: &mut Section) {
 
 fn when_slow(size: Size, section: &mut Section) {
     let (count, slow_count, minutes) = if size == Size::Full { (100, 5, 5) } else { (30, 2, 1) };
-    let ways: &[u64] = if size == Size::Full { &[100, 200, 400, 800, 1_600] } else { &[100, 800] };
+    let delays: &[u64] =
+        if size == Size::Full { &[100, 200, 400, 800, 1_600] } else { &[100, 800] };
     let hours = |nodes: usize| nodes as f64 * minutes as f64 / 60.0;
     let mut rows = Vec::new();
-    for &way in ways {
+    for &delay_ms in delays {
         let mut cluster = Cluster::warm(SEED, count, &defaults());
-        (0..slow_count).for_each(|at| cluster.slow_down(at, way));
+        (0..slow_count).for_each(|at| cluster.slow_down(at, delay_ms));
         cluster.run(minutes * 60_000);
         let of_slow =
             |list: &[(u64, usize)]| list.iter().filter(|(_, at)| *at < slow_count).count();
         let (suspected, declared) = (&cluster.opinions.suspected, &cluster.opinions.declared_down);
         let slow = of_slow(suspected);
         rows.push(vec![
-            ("added delay", format!("{} ms", whole(way))),
+            ("added delay", format!("{} ms", whole(delay_ms))),
             ("suspicions per node-hour, slow nodes", number(slow as f64 / hours(slow_count))),
             ("declared down", whole(of_slow(declared) as u64)),
             ("other nodes", number((suspected.len() - slow) as f64 / hours(count - slow_count))),
