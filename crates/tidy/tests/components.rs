@@ -1,10 +1,10 @@
-//! Rule: the components of crate `node` use only those below them, and never the router.
+//! Rule: the components of crate `node` use only those below them in the table.
 
 use crate::finding::{Finding, verdict};
 use crate::tree::TREE;
 
-/// Each component, and the others that it may name. All may name the modules that are not listed,
-/// which hold the shared state and name no component.
+/// Each component and the components that it may use. Unlisted modules hold shared state: any
+/// component may use them, and they may use no component.
 const COMPONENTS: &[(&str, &[&str])] = &[
     (
         "node",

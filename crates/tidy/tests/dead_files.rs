@@ -27,7 +27,7 @@ fn check(files: &Files<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// Whether cargo compiles `path`, from the package's folder, as the root of a target.
+/// Whether cargo compiles `path`, relative to the package, as the root of a target.
 fn is_target(manifest: &str, path: &str) -> bool {
     let rows = manifest::rows(manifest);
     let quoted = format!("\"{path}\"");
@@ -79,7 +79,7 @@ fn folder_of(path: &str) -> &str {
     path.rfind('/').map_or("", |at| &path[..=at])
 }
 
-/// Name and given path of every `mod name;` in `text`.
+/// The name and `#[path]` attribute, if any, of every `mod name;` in `text`.
 fn modules(text: &str) -> Vec<(String, Option<String>)> {
     let code = lexer::code(text);
     let mut found = Vec::new();
@@ -93,7 +93,7 @@ fn modules(text: &str) -> Vec<(String, Option<String>)> {
     found
 }
 
-/// The path of a `#[path = "..."]` that ends `before` the `mod` and its visibility.
+/// The value of a `#[path = "..."]` at the end of `before`, ignoring a trailing visibility.
 fn given_path(before: &str) -> Option<String> {
     let (_, attribute) = before.rsplit_once("#[path = \"")?;
     let (path, rest) = attribute.split_once("\"]")?;

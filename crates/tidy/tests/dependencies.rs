@@ -1,13 +1,13 @@
 //! Rule: crates depend on each other only as the table allows.
 //!
-//! An edge that is missing here is left out on purpose ("`gossip` knows no keys"). A new one needs
-//! a decision record in `docs/decisions` and a line in `ARCHITECTURE.md`.
+//! Missing edges are deliberate: for example, `gossip` must not know about keys. A new edge needs a
+//! decision record in `docs/decisions` and a line in `ARCHITECTURE.md`.
 
 use crate::finding::{Finding, verdict};
 use crate::manifest;
 use crate::tree::TREE;
 
-/// What a crate may use of ours.
+/// The workspace crates that a crate may depend on.
 enum May {
     Use(&'static [&'static str]),
     AllBut(&'static str),
@@ -17,9 +17,9 @@ enum May {
 use May::{All, AllBut, Use};
 
 /// Leaf crates that any crate may use.
-const FLOOR: &[&str] = &["codec"];
+const LEAF_CRATES: &[&str] = &["codec"];
 
-/// Every crate, bottom up. The dependencies of its tests are exempt.
+/// Every crate, bottom up. Dev-dependencies are exempt.
 const TABLE: &[(&str, May)] = &[
     ("codec", Use(&[])),
     // Pure data.
@@ -48,7 +48,7 @@ const TABLE: &[(&str, May)] = &[
             "replica",
         ]),
     ),
-    // Surfaces: translation only. Values are causality's and cells' own types.
+    // Client protocols: translation only. They use the value types of `causality` and `cells`.
     ("resp", Use(&[])),
     ("lua", Use(&["resp"])),
     ("redis", Use(&["api", "resp", "causality", "cells", "placement", "lua"])),
@@ -60,12 +60,12 @@ const TABLE: &[(&str, May)] = &[
     ("bench", Use(&["api", "resp"])),
     ("e2e", Use(&["api", "resp"])),
     ("lab", AllBut("server")),
-    // For tests only: a body for arbitrary bytes per decoder, whichever crate owns the format.
+    // For tests only. `decoders` has the fuzz entry points for the decoders of all crates.
     ("decoders", All),
     ("tidy", Use(&[])),
 ];
 
-/// Checks the manifest of the crate `name`; `crates` are the names of all of ours.
+/// Checks the manifest of the crate `name`; `crates` lists all workspace crates.
 fn check(name: &str, text: &str, crates: &[&str]) -> Vec<Finding> {
     let path = format!("crates/{name}/Cargo.toml");
     let Some((_, may)) = TABLE.iter().find(|(known, _)| *known == name) else {
@@ -73,7 +73,7 @@ fn check(name: &str, text: &str, crates: &[&str]) -> Vec<Finding> {
         return vec![Finding::new(&path, 1, advice)];
     };
     let is_allowed = |used: &str| match may {
-        Use(list) => list.contains(&used) || FLOOR.contains(&used),
+        Use(list) => list.contains(&used) || LEAF_CRATES.contains(&used),
         AllBut(one) => *one != used,
         All => true,
     };

@@ -1,6 +1,6 @@
-//! Every exception to every rule, visible to all, each with its reason.
+//! The files that are exempt from a rule, each with a reason.
 //!
-//! Invariant: an exception that excuses nothing any more fails the rule it belongs to.
+//! An exception that no longer matches a finding fails its rule.
 
 /// One file that may break one rule.
 pub(crate) struct Exception {
@@ -8,11 +8,11 @@ pub(crate) struct Exception {
     pub(crate) rule: &'static str,
     /// Path from the repository root.
     pub(crate) path: &'static str,
-    /// Why the rule makes this file worse, as a sentence.
+    /// Why the file is exempt, as a sentence.
     pub(crate) reason: &'static str,
 }
 
-/// The table. Prefer fixing the file; then changing the rule for all; then a row here.
+/// All exceptions. Add one only if neither the file nor the rule can reasonably be changed.
 pub(crate) const EXCEPTIONS: &[Exception] = &[Exception {
     rule: "words",
     path: "crates/tidy/tests/words.rs",

@@ -32,7 +32,7 @@ impl fmt::Display for Finding {
 /// Fails the running test, naming every finding of `rule` that no exception excuses.
 ///
 /// # Panics
-/// When a finding is left over, or an exception excuses nothing any more.
+/// If a finding has no exception, or an exception has no finding.
 pub(crate) fn verdict(rule: &str, findings: &[Finding]) {
     let left = judge(rule, findings, EXCEPTIONS);
     assert!(left.is_empty(), "\n{rule}: {} to fix\n{}\n", left.len(), left.join("\n"));

@@ -1,9 +1,9 @@
-//! Which paths git does not keep, read from the `.gitignore` files themselves.
+//! Parses `.gitignore` files and matches paths against them.
 //!
-//! Only simple patterns are understood, on purpose: `name`, `/name`, `name/`, `*.suffix`. A
-//! pattern beyond these is refused, so that no file is skipped by a misreading.
+//! Only simple patterns are supported: `name`, `/name`, `name/` and `*.suffix`. Any other is an
+//! error, so that a misread pattern cannot hide files from the rules.
 
-/// One understood line of a `.gitignore`.
+/// One pattern of a `.gitignore`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pattern {
     /// Folder of the `.gitignore`, from the root, empty or ending in `/`.
@@ -17,7 +17,7 @@ impl Pattern {
     /// Reads a `.gitignore` in `folder`.
     ///
     /// # Errors
-    /// The first line that is more than a simple pattern.
+    /// A line is not a supported pattern.
     pub(crate) fn parse_file(folder: &str, text: &str) -> Result<Vec<Self>, String> {
         let lines = text.lines().map(str::trim);
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));

@@ -1,4 +1,4 @@
-//! Rule: shipped files stop at 500 lines and shipped functions at 70; tests are exempt.
+//! Rule: files have at most 500 lines and functions at most 70; test files are exempt.
 
 use crate::finding::{Finding, verdict};
 use crate::lexer;

@@ -1,7 +1,7 @@
 //! Just enough of Rust's lexical grammar to tell code from comments, strings and characters.
 //!
-//! Invariant: what comes out has the bytes and lines of what went in; all that is not code is
-//! blanked, so an offset in one is an offset in the other. Knows nothing of grammar beyond braces.
+//! Everything that is not code is replaced with spaces, so byte offsets and line numbers stay
+//! valid. There is no parsing beyond matching brackets.
 
 /// Blanks comments, strings and character literals of `text`; keeps code, lifetimes and lines.
 pub(crate) fn code(text: &str) -> String {
@@ -104,17 +104,17 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
 
-/// Offsets in `code` where `word` stands as a whole word.
+/// The offsets in `code` where `word` occurs as a whole word.
 pub(crate) fn words<'a>(code: &'a str, word: &'a str) -> impl Iterator<Item = usize> + 'a {
     let bytes = code.as_bytes();
     code.match_indices(word).map(|(at, _)| at).filter(move |at| {
-        let is_open = *at == 0 || !is_word(bytes[at - 1]);
-        let is_shut = bytes.get(at + word.len()).is_none_or(|byte| !is_word(*byte));
-        is_open && is_shut
+        let starts_word = *at == 0 || !is_word(bytes[at - 1]);
+        let ends_word = bytes.get(at + word.len()).is_none_or(|byte| !is_word(*byte));
+        starts_word && ends_word
     })
 }
 
-/// The identifier at `at` after white space, or nothing.
+/// The identifier at `at`, skipping white space; empty if there is none.
 pub(crate) fn identifier(code: &str, at: usize) -> &str {
     let rest = code[at..].trim_start();
     let length = rest.bytes().take_while(|byte| is_word(*byte)).count();

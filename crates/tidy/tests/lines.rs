@@ -5,10 +5,10 @@ use crate::tree::TREE;
 
 const CHARACTER_COUNT_MAX: usize = 100;
 
-/// Kinds of files this rule binds. Manifests may be wider: a string of theirs cannot be split.
+/// The file types with a width limit. TOML and YAML are exempt: long strings are hard to split.
 const WIDTH_SUFFIXES: &[&str] = &[".rs", ".js", ".css", ".html", ".sh", ".py", ".ci/run"];
 
-/// Kinds of files that hold nothing but ASCII; other characters are written as escapes.
+/// The file types that must be ASCII; other characters are written as escapes.
 const ASCII_SUFFIXES: &[&str] =
     &[".rs", ".js", ".css", ".html", ".sh", ".py", ".ci/run", ".toml", ".yml", ".yaml"];
 

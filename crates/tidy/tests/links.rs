@@ -4,7 +4,7 @@ use crate::finding::{Finding, verdict};
 use crate::markdown;
 use crate::tree::TREE;
 
-/// What a link can lead to: whether a path exists, and the text of a document.
+/// Lookups for link targets: whether a path exists, and the text of a document.
 struct Places<'a> {
     has: &'a dyn Fn(&str) -> bool,
     text: &'a dyn Fn(&str) -> Option<String>,
@@ -41,7 +41,7 @@ fn resolve(from: &str, target: &str, places: &Places<'_>) -> Result<(), String> 
     is_there.then_some(()).ok_or(format!("`{target}`: {place} has no such heading"))
 }
 
-/// The path of `target` as seen from the document `from`; `None` outside of the repository.
+/// Resolves `target` relative to the document `from`; `None` if it leaves the repository.
 fn join(from: &str, target: &str) -> Option<String> {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();

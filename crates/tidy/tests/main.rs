@@ -1,8 +1,8 @@
-//! The repository checks itself: what `docs/style.md` asks for and a program can see.
+//! Checks the repository against the rules of `docs/style.md` that can be automated.
 //!
-//! One module per rule. Each rule is a function over text that returns findings; beside it stand
-//! a test that runs it over the repository and a test that feeds it a bad input it must catch.
-//! A finding reads `file:line: what to do`. Exceptions are a table with reasons (`exceptions`).
+//! One module per rule. Each has a function from text to findings, a test that runs it over the
+//! repository, and tests with bad input that it must catch. Findings are printed as `file:line:
+//! advice`. Exempt files are listed in `exceptions`.
 //!
 //! Left to others: formatting (`cargo fmt`), lints (`cargo clippy`), licences (`cargo deny`).
 

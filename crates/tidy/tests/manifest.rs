@@ -5,7 +5,7 @@
 /// One `key = value` line of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Row<'a> {
-    /// The section it stands in, without brackets.
+    /// The enclosing section, without brackets.
     pub(crate) section: &'a str,
     pub(crate) key: &'a str,
     pub(crate) value: &'a str,
@@ -40,8 +40,7 @@ pub(crate) fn rows(text: &str) -> Vec<Row<'_>> {
     rows
 }
 
-/// What the crate is built from: dependencies and build-dependencies of every target, not those
-/// of its tests.
+/// The dependencies and build-dependencies for all targets, excluding dev-dependencies.
 pub(crate) fn dependencies(text: &str) -> Vec<Dependency<'_>> {
     let mut found: Vec<Dependency<'_>> = Vec::new();
     for row in rows(text) {
@@ -55,7 +54,7 @@ pub(crate) fn dependencies(text: &str) -> Vec<Dependency<'_>> {
     found
 }
 
-/// The dependency a row speaks of and the setting it gives, if it stands in such a section.
+/// The dependency name and setting of a row; `None` outside the dependency sections.
 fn dependency_name<'a>(row: &Row<'a>) -> Option<(&'a str, &'a str)> {
     const SECTION: &str = "dependencies";
     if row.section.starts_with("workspace") || row.section.contains("dev-dependencies") {

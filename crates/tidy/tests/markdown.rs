@@ -37,7 +37,7 @@ pub(crate) fn targets(line: &str) -> Vec<String> {
     found
 }
 
-/// The anchor a heading gets: lower case, spaces to dashes, other marks dropped.
+/// The anchor of a heading: lower case, spaces to dashes, other punctuation dropped.
 pub(crate) fn anchor(heading: &str) -> String {
     let kept = heading.trim_start_matches('#').trim().chars().filter_map(|one| match one {
         ' ' => Some('-'),
@@ -47,10 +47,10 @@ pub(crate) fn anchor(heading: &str) -> String {
     kept.collect::<String>().to_lowercase()
 }
 
-/// Drops every `code` span, whose brackets are no links.
+/// Removes inline code spans, so that brackets in them are not taken for links.
 fn without_code(line: &str) -> String {
     let parts: Vec<&str> = line.split('`').collect();
-    // An odd number of marks leaves the last one open: what follows it is prose.
+    // After an unmatched backtick, the rest of the line is prose.
     let last = parts.len() - 1;
     let is_prose = |index: usize| index.is_multiple_of(2) || index == last;
     let kept = parts.iter().enumerate().filter(|(index, _)| is_prose(*index));

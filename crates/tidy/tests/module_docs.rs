@@ -3,7 +3,7 @@
 use crate::finding::{Finding, verdict};
 use crate::tree::TREE;
 
-/// Shorter than this says nothing.
+/// The minimum length of the first line's text.
 const PURPOSE_CHARACTER_COUNT_MIN: usize = 12;
 
 fn check(path: &str, text: &str) -> Option<Finding> {

@@ -4,18 +4,18 @@ use crate::finding::{Finding, verdict};
 use crate::lexer;
 use crate::tree::TREE;
 
-const DRAWERS: &[&str] =
+const CATCH_ALL_NAMES: &[&str] =
     &["utils", "util", "common", "helpers", "helper", "misc", "manager", "managers"];
 
 fn check(path: &str, text: &str) -> Vec<Finding> {
     let advice = |name: &str| format!("name `{name}` by the one concept it holds");
     let stem = path.strip_suffix(".rs").unwrap_or(path);
-    let parts = stem.split('/').filter(|part| DRAWERS.contains(part));
+    let parts = stem.split('/').filter(|part| CATCH_ALL_NAMES.contains(part));
     let mut found: Vec<_> = parts.map(|part| Finding::new(path, 1, advice(part))).collect();
     let code = lexer::code(text);
     for at in lexer::words(&code, "mod") {
         let name = lexer::identifier(&code, at + 3);
-        if DRAWERS.contains(&name) {
+        if CATCH_ALL_NAMES.contains(&name) {
             found.push(Finding::new(path, lexer::line_of(&code, at), advice(name)));
         }
     }

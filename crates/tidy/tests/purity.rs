@@ -1,7 +1,7 @@
-//! Rule: the pure crates know no clock, thread, socket, file, process or environment.
+//! Rule: the pure crates use no clock, thread, socket, file, process or environment.
 //!
-//! They get `now`, events and a seeded generator as arguments, which is what lets the simulator
-//! run the very code that users run.
+//! They get `now`, events and a seeded generator as arguments, so the simulator can run the
+//! production code deterministically.
 
 use crate::finding::{Finding, verdict};
 use crate::lexer::line_of;
@@ -27,8 +27,8 @@ const PURE_CRATES: &[&str] = &[
     "wire",
 ];
 
-/// What no pure crate names below `std::`, and what it does instead.
-const WORLD: &[(&str, &str)] = &[
+/// The `std::` paths that pure crates must not use, each with the alternative.
+const IMPURE_STD: &[(&str, &str)] = &[
     ("time::Instant", "take `now` as an argument"),
     ("time::SystemTime", "take `now` as an argument"),
     ("time::UNIX_EPOCH", "take `now` as an argument"),
@@ -40,17 +40,17 @@ const WORLD: &[(&str, &str)] = &[
     ("env", "take the setting as an argument"),
 ];
 
-/// Impure APIs that a crate exists to wrap.
-const PURPOSES: &[(&str, &str)] = &[
+/// Exemptions: (crate, impure API that the crate exists to wrap).
+const EXEMPTIONS: &[(&str, &str)] = &[
     // The store's files, and positioned reads. Clocks and threads still belong to the driver.
     ("storage", "fs"),
     ("storage", "os"),
-    // How much space is left, which the standard library does not report.
+    // Free disk space, which the standard library does not report.
     ("storage", "rustix"),
 ];
 
 /// Dependencies that are impure themselves.
-const DOORS: &[&str] =
+const IMPURE_CRATES: &[&str] =
     &["anyhow", "clap", "getrandom", "mimalloc", "rand", "rustix", "socket2", "tokio"];
 
 fn check_source(name: &str, path: &str, text: &str) -> Vec<Finding> {
@@ -58,9 +58,9 @@ fn check_source(name: &str, path: &str, text: &str) -> Vec<Finding> {
     let mut found = Vec::new();
     for (at, used) in std_paths(&code) {
         let is_below = |part: &str| used == part || used.starts_with(&format!("{part}::"));
-        let refused = WORLD.iter().find(|(part, _)| is_below(part));
+        let refused = IMPURE_STD.iter().find(|(part, _)| is_below(part));
         if let Some((part, advice)) = refused
-            && !PURPOSES.contains(&(name, part))
+            && !EXEMPTIONS.contains(&(name, part))
         {
             let advice = format!("`{name}` is pure, `std::{used}` is not: {advice}");
             found.push(Finding::new(path, line_of(&code, at), advice));
@@ -71,9 +71,9 @@ fn check_source(name: &str, path: &str, text: &str) -> Vec<Finding> {
 
 fn check_manifest(name: &str, path: &str, text: &str) -> Vec<Finding> {
     let dependencies = manifest::dependencies(text);
-    let is_door = |one: &str| DOORS.contains(&one) && !PURPOSES.contains(&(name, one));
-    let doors = dependencies.iter().filter(|one| is_door(one.name));
-    doors
+    let is_impure = |one: &str| IMPURE_CRATES.contains(&one) && !EXEMPTIONS.contains(&(name, one));
+    let impure = dependencies.iter().filter(|one| is_impure(one.name));
+    impure
         .map(|one| {
             let advice = format!("`{name}` is pure: leave `{}` to the drivers", one.name);
             Finding::new(path, one.line, advice)
@@ -98,7 +98,7 @@ fn the_repository() {
 
 #[test]
 fn catches_every_impure_api() {
-    for (part, _) in WORLD {
+    for (part, _) in IMPURE_STD {
         let text = format!("//! A file.\nuse std::{part};\n");
         let found = check_source("cells", "a.rs", &text);
         assert_eq!(found.len(), 1, "{part}");

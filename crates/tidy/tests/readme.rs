@@ -1,5 +1,4 @@
-//! Rule: the README names the two commands a newcomer needs, to run Starling and to test it, and
-//! the command to test is the one that CI runs.
+//! Rule: the README shows how to run and test Starling, and CI runs the same test command.
 
 use crate::finding::{Finding, verdict};
 use crate::markdown;
@@ -29,7 +28,7 @@ fn check(readme: &str, ci: &str) -> Vec<Finding> {
 #[test]
 fn the_repository() {
     let ci = TREE.text(".ci/run").expect("the script of CI exists");
-    // A workspace that is being laid out has no README yet.
+    // A missing README is not reported.
     let found = TREE.text("README.md").map_or(Vec::new(), |readme| check(readme, ci));
     verdict("readme", &found);
 }

@@ -1,5 +1,5 @@
-//! Rule: every dependency is named once, in the root manifest, below the reason for it; every
-//! crate of ours takes dependencies and lints from there.
+//! Rule: every dependency is declared in the root manifest, under a comment with its reason, and
+//! every workspace crate inherits its dependencies and lints from there.
 
 use crate::finding::{Finding, verdict};
 use crate::manifest;
@@ -27,7 +27,7 @@ fn check_root(path: &str, text: &str) -> Vec<Finding> {
     found
 }
 
-/// Checks that a crate of ours inherits its dependencies and its lints.
+/// Checks that a workspace crate inherits its dependencies and its lints.
 fn check_member(path: &str, text: &str) -> Vec<Finding> {
     let used = manifest::dependencies(text).into_iter().filter(|one| !one.is_inherited);
     let mut found: Vec<_> = used

@@ -1,4 +1,4 @@
-//! Rule: no file is larger than one megabyte; history keeps every one of them for ever.
+//! Rule: no file is larger than one megabyte, because git history keeps it forever.
 
 use crate::finding::{Finding, verdict};
 use crate::tree::TREE;

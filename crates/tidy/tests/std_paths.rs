@@ -1,10 +1,10 @@
-//! Every path into `std` that code names, with `use` groups spread out.
+//! Finds the `std` paths used in code, expanding `use` groups.
 //!
 //! `use std::{fs, io::{self, Read}}` names `fs`, `io` and `io::Read`.
 
 use crate::lexer;
 
-/// Offset and path below `std::` of everything `code` names there; comments must be blanked.
+/// The offset and path, without `std::`, of each use of `std` in `code`; comments must be blanked.
 pub(crate) fn std_paths(code: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     for at in lexer::words(code, "std") {
@@ -19,7 +19,7 @@ pub(crate) fn std_paths(code: &str) -> Vec<(usize, String)> {
 /// The paths of the use tree, or the one path, that `text` starts with.
 fn spread(text: &str) -> Vec<String> {
     let mut paths = Vec::new();
-    // What stands before each brace that is open, and the path being read.
+    // The prefix of each open brace, and the path being read.
     let mut open: Vec<String> = Vec::new();
     let mut path = String::new();
     for one in text.chars() {

@@ -1,4 +1,4 @@
-//! Rule: each document has exactly one title, at its top.
+//! Rule: each document has exactly one top-level heading.
 
 use crate::finding::{Finding, verdict};
 use crate::markdown;

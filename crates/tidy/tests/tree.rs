@@ -1,7 +1,6 @@
-//! The repository as rules see it: every file git would keep, read once, in path order.
+//! The input of the rules: every file that git does not ignore, read once.
 //!
-//! Invariants: paths run from the repository root with `/` between the parts and are sorted;
-//! links are not followed.
+//! Paths are relative to the repository root, use `/`, and are sorted. Symlinks are skipped.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -100,7 +99,7 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(listing.filter_map(|entry| Some(entry.ok()?.path())).collect())
 }
 
-/// Whether the file at `path` serves tests only, so that length and purity do not bind it.
+/// Whether `path` is test code, which is exempt from the length and purity rules.
 pub(crate) fn is_test(path: &str) -> bool {
     let mut parts = path.split('/').rev();
     let is_tests_file = parts.next() == Some("tests.rs");

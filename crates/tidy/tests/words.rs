@@ -3,10 +3,10 @@
 use crate::finding::{Finding, verdict};
 use crate::tree::TREE;
 
-/// One refused text.
+/// One banned word.
 struct Word {
     text: &'static str,
-    /// Endings of the files it is refused in; the empty ending is every file.
+    /// The suffixes of the files that it is banned in.
     suffixes: &'static [&'static str],
     advice: &'static str,
 }
@@ -25,7 +25,7 @@ const WORDS: &[Word] = &[
     Word { text: "XXX", suffixes: WRITTEN, advice: "fix it now, or explain the problem" },
     Word { text: "#[ignore", suffixes: RUST, advice: "fix the test or delete it" },
     Word { text: "dbg!(", suffixes: RUST, advice: "delete the debugging aid" },
-    // Words of our own that the field has better ones for.
+    // Retired project jargon; use the standard term.
     Word { text: "beat", suffixes: TEXTS, advice: "say exchange round" },
     Word { text: "deed", suffixes: TEXTS, advice: "say operation, or action" },
     Word { text: "errand", suffixes: TEXTS, advice: "say client action" },
@@ -60,7 +60,7 @@ const WORDS: &[Word] = &[
     Word { text: "/Users/", suffixes: DOCUMENTS, advice: "write a path any reader has" },
 ];
 
-/// Refused in comments, where they hide whether a client, a node or a caller is meant.
+/// Banned in comments, where they hide whether a client, a node or a caller is meant.
 const VAGUE: [&str; 5] = ["whoever", "somebody", "nobody", "everybody", "anybody"];
 
 fn check(path: &str, text: &str) -> Vec<Finding> {
@@ -85,10 +85,10 @@ fn check(path: &str, text: &str) -> Vec<Finding> {
     found
 }
 
-/// Whether `word` stands in `line` and is not a part of a longer word or path.
+/// Whether `word` occurs in `line`, other than as part of a longer word or path.
 fn has(line: &str, word: &str) -> bool {
     let is_letter = |one: char| one.is_alphanumeric() || one == '_';
-    // `see /tmp/x` is a path of a machine; `a/tmp/x` and `../tmp/x` are paths of ours.
+    // `see /tmp/x` is an absolute path; `a/tmp/x` and `../tmp/x` are relative and allowed.
     let joins_before = |one: char| match word.starts_with('/') {
         true => is_letter(one) || matches!(one, '.' | '-' | '}'),
         false => word.starts_with(is_letter) && is_letter(one),
