@@ -1,4 +1,4 @@
-//! A cluster on this machine, by `starling up`: two datacenters that can be cut apart.
+//! A local cluster run by `starling up`, with two datacenters that can be partitioned.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -50,31 +50,31 @@ impl Cluster {
         Ok(Self { starling, data, process, redis, http })
     }
 
-    /// Where a node of a datacenter, 0 or 1, is reached; each has two.
+    /// The Redis address of node `which` (0 or 1) in `datacenter` (0 or 1).
     #[must_use]
     pub fn node(&self, datacenter: usize, which: usize) -> &str {
         &self.redis[datacenter * NODES / 2 + which]
     }
 
-    /// Cuts the two datacenters apart.
+    /// Partitions the two datacenters from each other.
     ///
     /// # Errors
-    /// The cluster does not do it.
+    /// The `starling up` command fails.
     pub fn cut(&self) -> anyhow::Result<()> {
         for one in 1..=NODES / 2 {
             for other in NODES / 2 + 1..=NODES {
-                self.order(&["cut", &one.to_string(), &other.to_string()])?;
+                self.control(&["cut", &one.to_string(), &other.to_string()])?;
             }
         }
         Ok(())
     }
 
-    /// Heals every cut.
+    /// Restores all links.
     ///
     /// # Errors
-    /// The cluster does not do it.
+    /// The `starling up` command fails.
     pub fn heal(&self) -> anyhow::Result<()> {
-        self.order(&["heal"])
+        self.control(&["heal"])
     }
 
     /// Traces a key from a node of the first datacenter.
@@ -92,7 +92,7 @@ impl Cluster {
         format!("http://{}", self.http[0])
     }
 
-    fn order(&self, what: &[&str]) -> anyhow::Result<()> {
+    fn control(&self, what: &[&str]) -> anyhow::Result<()> {
         let data = self.data.path();
         run(Command::new(&self.starling).arg("up").args(what).arg("--data").arg(data)).map(drop)
     }
@@ -100,7 +100,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The nodes end with the process that started them.
+        // The nodes exit when their parent process does.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -114,7 +114,7 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The program beside this one, built if it is not there.
+/// The path of the `starling` binary in this build's target folder; builds it if it is missing.
 fn binary() -> anyhow::Result<PathBuf> {
     let me = std::env::current_exe()?;
     let folder = me.ancestors().skip(1).find(|folder| !folder.ends_with("deps"));

@@ -1,4 +1,4 @@
-//! One connection to one node: a command, a reply. Any Redis client would do; this one is short.
+//! A minimal blocking Redis client; any other Redis client would work as well.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -31,7 +31,7 @@ impl Connection {
     /// Sends a command and waits for its reply.
     ///
     /// # Errors
-    /// The node refused it, or does not answer.
+    /// The node replies with an error, or does not reply.
     pub fn call(&mut self, command: &[&str]) -> anyhow::Result<Reply> {
         let mut request = Vec::new();
         resp::encode_command(&mut request, command);
@@ -52,7 +52,7 @@ impl Connection {
     }
 }
 
-/// The texts of a reply that is a list.
+/// The elements of an array or set reply, as strings.
 pub(crate) fn texts(reply: &Reply) -> Vec<String> {
     match reply {
         Reply::Array(items) | Reply::Set(items) => items.iter().map(text).collect(),
@@ -60,7 +60,7 @@ pub(crate) fn texts(reply: &Reply) -> Vec<String> {
     }
 }
 
-/// The text of a reply, empty where there is none.
+/// A string reply as text; empty for a null reply.
 pub(crate) fn text(reply: &Reply) -> String {
     String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
 }

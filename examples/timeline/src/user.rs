@@ -18,7 +18,7 @@ pub struct User {
 /// A post as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Post {
-    /// The time, the author, and the place in the author's session.
+    /// The time, the author, and a sequence number within the author's session.
     pub id: String,
     /// The text.
     pub text: String,
@@ -48,7 +48,7 @@ impl User {
     /// Subscribes to an author's future posts.
     ///
     /// # Errors
-    /// The node refused it.
+    /// The command failed.
     pub fn follow(&mut self, author: &str) -> anyhow::Result<()> {
         self.connection.call(&["SADD", &format!("followers:{author}"), &self.name])?;
         Ok(())
@@ -57,7 +57,7 @@ impl User {
     /// This user's followers, as known in this datacenter.
     ///
     /// # Errors
-    /// The node refused it.
+    /// The command failed.
     pub fn followers(&mut self) -> anyhow::Result<BTreeSet<String>> {
         let followers = self.connection.call(&["SMEMBERS", &format!("followers:{}", self.name)])?;
         Ok(texts(&followers).into_iter().collect())
@@ -67,7 +67,7 @@ impl User {
     /// Returns the id.
     ///
     /// # Errors
-    /// The node refused a part; what comes after it was not written.
+    /// One of the commands failed; the later ones were not sent.
     pub fn post(&mut self, text: &str) -> anyhow::Result<String> {
         let now = now_ms().to_string();
         self.posted += 1;
@@ -81,10 +81,10 @@ impl User {
         Ok(id)
     }
 
-    /// Likes a post; likes of both sides of a cut add up.
+    /// Likes a post. Likes from both sides of a partition are summed after it heals.
     ///
     /// # Errors
-    /// The node refused it.
+    /// The command failed.
     pub fn like(&mut self, id: &str) -> anyhow::Result<()> {
         self.connection.call(&["INCR", &format!("likes:{id}")])?;
         Ok(())
@@ -93,7 +93,7 @@ impl User {
     /// A post's likes, as known in this datacenter.
     ///
     /// # Errors
-    /// The node refused it.
+    /// The command failed.
     pub fn likes(&mut self, id: &str) -> anyhow::Result<u64> {
         Ok(text(&self.connection.call(&["GET", &format!("likes:{id}")])?).parse().unwrap_or(0))
     }
@@ -101,7 +101,7 @@ impl User {
     /// This user's timeline, newest first. Skips posts whose text has not replicated here yet.
     ///
     /// # Errors
-    /// The node refused it, which it does rather than show less than this session has seen.
+    /// A command failed. A node returns an error rather than data older than this session has seen.
     pub fn read(&mut self) -> anyhow::Result<Vec<Post>> {
         let last = (SHOWN - 1).to_string();
         let timeline = format!("timeline:{}", self.name);

@@ -71,7 +71,7 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
     cluster.cut().unwrap();
     for round in 0..10 {
         for (person, reader) in readers.iter_mut().enumerate() {
-            // To the other node of the same datacenter, and back.
+            // Alternate between the two nodes of the user's datacenter.
             reader.user.travel(cluster.node(person % 2, (person / 2 + round) % 2)).unwrap();
             reader.read();
             reader.post(&format!("{} says {round}", NAMES[person]));
