@@ -1,4 +1,4 @@
-"""The page of figures that scripts/benchmarks writes."""
+"""Renders the results of scripts/benchmarks as Markdown."""
 
 import textwrap
 from statistics import median
@@ -31,7 +31,7 @@ CPU_BARS = {
 HALF_LOAD_P99_MS = 5
 # CPU per unpipelined redis-server GET on the machine where the targets were set.
 YARDSTICK_US = 10.2
-# Requests a second that every server can take.
+# An open-loop rate, in requests per second, that every server can sustain.
 STEADY_RATE = 40_000
 MEMORY_BAR = 1.6
 US = "starling"

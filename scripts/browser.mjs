@@ -16,7 +16,7 @@ export async function start(program) {
   const folder = mkdtempSync(join(tmpdir(), "starling-browser-"));
   const child = spawn(program, [...FLAGS, `--user-data-dir=${folder}`, "about:blank"],
     { stdio: ["ignore", "ignore", "ignore", "pipe", "pipe"] });
-  await once(child, "spawn"); // or its error: there is no such program
+  await once(child, "spawn"); // rejects if the program does not exist
   const waiting = new Map();
   const listeners = [];
   let last = 0;
@@ -50,7 +50,7 @@ export async function start(program) {
   return { send, close, listen: (listener) => listeners.push(listener) };
 }
 
-/// Opens a page of a width and height; `complaints` and `requests` grow while it lives.
+/// Opens a page; its errors accumulate in `complaints` and its requested URLs in `requests`.
 export async function open(browser, { width, height, scheme }) {
   const { targetId } = await browser.send("Target.createTarget", { url: "about:blank" });
   const attached = await browser.send("Target.attachToTarget", { targetId, flatten: true });

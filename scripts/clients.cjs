@@ -1,4 +1,4 @@
-// ioredis against a cluster: plain and cluster mode, pipelines, publish and subscribe, waiting.
+// ioredis against a cluster: plain and cluster mode, pipelines, pub/sub, blocking pops.
 //
 // Usage: clients.cjs PORT, where the nodes listen on PORT and the two ports after it.
 

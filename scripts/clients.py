@@ -72,7 +72,7 @@ def everything(client, prefix):
 
 
 def restorable(client, key):
-    """DUMP is bytes whatever the client decodes."""
+    """Returns the DUMP payload through a client that does not decode replies."""
     if isinstance(client, RedisCluster):
         node = client.get_node_from_key(key)
         port = node.port

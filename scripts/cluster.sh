@@ -1,5 +1,5 @@
-# What the shell scripts share; they source it. It gives them the program in $starling, a temporary
-# $folder, and a cluster that is stopped when the script ends.
+# Sourced by the shell scripts. Provides the binary in $starling, a temporary $folder, and a cluster
+# that is stopped when the script exits.
 
 readonly starling=${STARLING:-target/release/starling}
 folder=$(mktemp -d)

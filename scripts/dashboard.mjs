@@ -21,7 +21,7 @@ const pictures = process.env.PICTURES;
 const page8501 = "http://127.0.0.1:8501/";
 const folder = mkdtempSync(join(tmpdir(), "starling-dashboard-"));
 const LARGE_SECONDS = 8;
-// How much of the yardstick an update may take; 0.8 to 1.1 of it were measured on two machines.
+// The time limit for an update, as a multiple of `yardstick()`; two machines measured 0.8 to 1.1.
 const LARGE_UPDATE_MAX = 1.25;
 
 function order(...words) {

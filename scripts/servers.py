@@ -1,4 +1,4 @@
-"""What the Python scripts share: servers to start, and clients that ask and load them."""
+"""Shared by the Python scripts: starts servers, queries them and runs load against them."""
 
 import json
 import os
@@ -22,7 +22,7 @@ INSERTS_AT_ONCE = 10_000
 
 
 class Figures(NamedTuple):
-    """One round."""
+    """The results of one benchmark round."""
 
     per_second: float
     p50_ms: float
@@ -80,7 +80,7 @@ class Server:
 
 
 class Starling(Server):
-    """Starling nodes that all own everything."""
+    """A Starling cluster in which every node holds all data."""
 
     def __init__(self, binary, folder, node_count, flush, **settings):
         super().__init__(folder)
@@ -107,8 +107,8 @@ class Starling(Server):
 
 
 class Redis(Server):
-    """redis-server, or what behaves like it, with its append-only log. It never rewrites the log:
-    a child does that now and then, for seconds, and would fall into one round and not another."""
+    """redis-server or a compatible server, with AOF on. AOF rewriting is off: it takes seconds and
+    would distort some rounds but not others."""
 
     def __init__(self, binary, folder, flush):
         super().__init__(folder)
@@ -180,7 +180,7 @@ def free_ports(count):
 
 
 def ask(port, line):
-    """The first line of a reply; nothing if the server does not answer."""
+    """Sends an inline command; returns the raw reply, or None if the server is not ready."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1) as connection:
             connection.sendall(line.encode() + b"\r\n")
@@ -198,7 +198,7 @@ def version(binary):
 
 
 def closed(server, plan, command):
-    """One round of redis-benchmark: (keys, requests, pipeline)."""
+    """One closed-loop round of redis-benchmark; `plan` is (keys, requests, pipeline)."""
     keys, requests, pipeline = plan
     tool = ["redis-benchmark", "-p", str(server.ports[0]), "-c", str(CONNECTIONS)]
     tool += ["-r", str(keys), "-n", str(requests), "-P", str(pipeline), "--csv", *command]

@@ -2,9 +2,9 @@
 
 Usage: check.py PORT STARLING [NAME...], where the nodes listen on PORT and the two ports after it.
 
-Each program has a new cluster. At each of the two nodes that are not the primary it has a
-client, which is fed numbers and makes a job or a request of each, and a worker if it is a queue.
-Nothing is retried here and no process is restarted: one that exits early is a failure.
+Each program gets a new cluster. Each of the two non-primary nodes gets a client, which turns each
+number on its stdin into a job or a request, and for queues also a worker. This script retries
+nothing and restarts no client or worker: one that exits early is a failure.
 """
 
 import contextlib
@@ -26,7 +26,8 @@ PORTS = [PORT, PORT + 1, PORT + 2]
 STARLING = os.path.abspath(sys.argv[2])
 SOURCES = Path(__file__).resolve().parent
 TIMEOUT_SECONDS = 40
-# Of 300 requests. It is reached after the last change of primary, so any lost count shows.
+# The rate limit, out of 300 requests. It is reached after the last change of primary, so a lost
+# increment is detected.
 LIMIT = 275
 
 
@@ -80,7 +81,7 @@ class Run:
 
     @contextlib.contextmanager
     def workers_held(self):
-        """Both workers are in the middle of a job meanwhile, so neither has a write under way."""
+        """Blocks both workers inside a job, so that neither has a write in flight."""
         (self.folder / "hold").touch()
         self.feed(4)
         self.wait("both workers are in a job", lambda: len(self.noted("held")) == 2)
@@ -88,7 +89,7 @@ class Run:
         (self.folder / "hold").unlink()
 
     def kill_primary(self):
-        """It is frozen for a moment first, so that writes are under way in every run."""
+        """Pauses the primary and then kills it, so that writes are always in flight."""
         self.wait_for_first_node()
         self.feed(60)
         self.wait("work is under way", lambda: self.answered_count() >= self.fed_count - 45)
@@ -99,7 +100,8 @@ class Run:
         self.wait_for_answers()
 
     def bring_back_and_finish(self):
-        """Work goes on while the node catches up and takes its role back, and after that."""
+        """Restarts the node; load continues while it catches up, becomes primary, and
+        afterwards."""
         unanswered = self.noted("unanswered")
         require(len(unanswered) <= 2, f"more failed than were in flight: {unanswered}")
         self.control("start")
@@ -179,10 +181,10 @@ def judge_jobs(run):
 
 
 def python_queue(run, source, worker):
-    """The primary dies while jobs run and are enqueued, but not while one is taken or finished.
+    """Kills the primary while jobs run and are enqueued, but not during a pop or a completion.
 
-    When the reply to a pop is lost, also with Redis, Celery loses the job, and RQ calls it failed
-    minutes later without having run it. So what their workers make of an error is not checked.
+    If the reply to a pop is lost, Celery loses the job and RQ marks it failed minutes later without
+    running it. The same happens with Redis, so the workers' error handling is not checked.
     """
     run.begin(["python", SOURCES / source], worker)
     with run.workers_held():
@@ -193,7 +195,7 @@ def python_queue(run, source, worker):
 
 
 def node_queue(run, source):
-    """The primary dies whatever the workers do: these queues promise to lose nothing."""
+    """Kills the primary at any point in the workers' cycle: these queues guarantee no loss."""
     run.begin(["node", SOURCES / source], ["node", SOURCES / source, "worker"])
     run.kill_primary()
     run.bring_back_and_finish()
@@ -210,7 +212,7 @@ def lock(run):
         require(holders_count <= 1, "two clients held the lock at once")
         if event == "read":
             require(int(value) in possible, f"the counter was {value}, not one of {possible}")
-            # Until the SET is answered, it may or may not have been done.
+            # Until the SET is acknowledged, it may or may not have been applied.
             possible = {int(value), int(value) + 1}
         elif event == "wrote":
             possible = {int(value)}

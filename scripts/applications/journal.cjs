@@ -30,7 +30,7 @@ async function double(job) {
   return 2 * job.data.number;
 }
 
-// Waits until nothing is left that could still run; check.py bounds the time.
+// Waits until no job is waiting, active or delayed; check.py enforces the timeout.
 async function drain(queue) {
   while (await queue.getJobCountByTypes('waiting', 'active', 'delayed')) {
     await new Promise((resolve) => setTimeout(resolve, 100));

@@ -9,7 +9,7 @@ UNANSWERED = "the owner that was asked did not answer"
 
 
 def note(event, value=""):
-    """One short write to a file opened for appending: all processes share one order of lines."""
+    """Appends one line in a single write, so that the events of all processes are ordered."""
     with open("journal", "a") as file:
         file.write(f"{event} {value}\n")
 
@@ -28,7 +28,7 @@ def serve(act):
 
 
 def double(number):
-    """The job of the queues. It lasts for as long as there is a file called `hold`."""
+    """The job that the queues run. It blocks while a file named `hold` exists."""
     note("ran", number)
     if os.path.exists("hold"):
         note("held", number)

@@ -1,13 +1,14 @@
-// Bull; every third job is delayed. With the argument `worker` it works, otherwise it enqueues.
+// Bull; every third job is delayed. Runs a worker with the argument `worker`, else a producer.
 const assert = require('node:assert');
 const Queue = require('bull');
 const { address, survive, serve, double, drain } = require('./journal.cjs');
 
-// A job that was taken without an answer is found stalled: here after seconds, not after a minute.
+// A job whose fetch got no reply stalls; detect that in seconds instead of a minute.
 const settings = { lockDuration: 5000, stalledInterval: 1000, retryProcessDelay: 100 };
 const queue = new Queue('jobs', { redis: address, settings });
 queue.on('error', (error) => {
-  // Bull tries to fail a job whose completion was not answered; if it was done, the lock is gone.
+  // If a completion gets no reply, Bull tries to fail the job. If the completion was applied, the
+  // lock is already gone.
   if (/^Missing lock for job \d+ failed/.test(error.message)) console.error(error.message);
   else survive(error);
 });
@@ -21,7 +22,7 @@ async function enqueue() {
   for (const { id, data } of jobs) {
     const job = await queue.getJob(id);
     assert.deepEqual(job.data, data, `the data of id ${id}`);
-    // Bull calls a job failed when it ran and its completion was answered with an error.
+    // Bull marks a job as failed if it ran but its completion got an error reply.
     if (job.failedReason) survive(new Error(job.failedReason));
     else assert.equal(job.returnvalue, 2 * data.number, `the result of id ${id}`);
   }

@@ -1,15 +1,16 @@
-// BullMQ; every third job is delayed. With the argument `worker` it works, otherwise it enqueues
-// and receives the results through QueueEvents, which reads a stream.
+// BullMQ; every third job is delayed. Runs a worker with the argument `worker`, else a producer
+// that receives the results through QueueEvents, which reads a stream.
 const assert = require('node:assert');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, QueueEvents, Worker } = require('bullmq');
 const { address: connection, survive, serve, double, drain } = require('./journal.cjs');
 
 function work() {
-  // A job that was taken without an answer is found stalled: here after seconds, not a minute.
+  // A job whose fetch got no reply stalls; detect that in seconds instead of a minute.
   const options = { connection, lockDuration: 5000, stalledInterval: 1000, runRetryDelay: 100 };
   new Worker('jobs', double, options).on('error', (error) => {
-    // BullMQ tries to fail a job whose completion was not answered; if it was done, it has no lock.
+    // If a completion gets no reply, BullMQ tries to fail the job. If the completion was applied,
+    // the lock is already gone.
     if (/^Missing lock for job \d+\. moveToFinished/.test(error.message)) console.error(error);
     else survive(error);
   });
@@ -28,7 +29,7 @@ async function enqueue() {
   for (const { id, data } of jobs) {
     while (!heard.has(id)) await sleep(10);
     const { failedReason, returnvalue } = heard.get(id);
-    // BullMQ calls a job failed when it ran and its completion was answered with an error.
+    // BullMQ marks a job as failed if it ran but its completion got an error reply.
     if (failedReason) survive(new Error(failedReason));
     else assert.equal(returnvalue, 2 * data.number, `the result of id ${id}`);
   }

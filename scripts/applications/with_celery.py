@@ -7,7 +7,7 @@ import journal
 app = Celery("with_celery", broker=journal.URL, backend=journal.URL)
 # "Reserve one task at a time" of Celery's guide: a worker that is busy pops nothing.
 app.conf.update(task_acks_late=True, worker_prefetch_multiplier=1)
-# Celery would send a job again whose push was not answered, and so make two of it, as with Redis.
+# Retrying a push that got no reply could duplicate the job, as it could with Redis.
 app.conf.update(task_publish_retry=False)
 double = app.task(journal.double, name="double")
 
