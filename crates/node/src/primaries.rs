@@ -151,6 +151,8 @@ pub(crate) struct Primaries {
     confirmed: BTreeMap<NodeId, Instant>,
     /// By node, the shards that it owns but cannot serve, such as damaged ones.
     unserved: BTreeMap<NodeId, ShardSet>,
+    /// By node, when it last reported such shards.
+    degraded_at: BTreeMap<NodeId, Instant>,
     /// By node, when its link last broke.
     unlinked: BTreeMap<NodeId, Instant>,
     /// The followers, by shard, that have caught up with this node as primary.

@@ -29,6 +29,7 @@ impl Primaries {
                 self.on_claims(cx, from, number, &terms, clocks);
             }
             PrimaryMessage::Confirmed { number, lost, unserved } => {
+                self.degraded_at.extend((!unserved.is_empty()).then_some((from, cx.now)));
                 self.unserved.insert(from, unserved);
                 self.on_confirmed(cx, from, number, &lost);
             }

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::effect::Effect;
 use crate::shard_set::ShardSet;
 
-/// How long an owner must have been linked before it gets its shards back.
+/// How long an owner must have been linked and serving before it gets its shards back.
 const FAILBACK_MS: u64 = 10_000;
 
 impl Primaries {
@@ -31,7 +31,7 @@ impl Primaries {
     }
 
     /// The owner that should take over from this node as primary of a shard. It must have been
-    /// linked for [`FAILBACK_MS`] by `now`.
+    /// healthy for [`FAILBACK_MS`] by `now`.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
         let me = cx.config.me;
         let is_eligible = |node: &NodeId| {
@@ -39,7 +39,8 @@ impl Primaries {
                 return !self.is_leaving && cx.serves(shard);
             }
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
-            peer.is_some_and(|peer| peer.linked_since.plus(FAILBACK_MS) <= now)
+            let degraded_at = self.degraded_at.get(node).copied().unwrap_or_default();
+            peer.is_some_and(|peer| peer.linked_since.max(degraded_at).plus(FAILBACK_MS) <= now)
                 && self.in_sync.contains(&(*node, shard))
                 && self.unserved.get(node).is_some_and(|unserved| !unserved.contains(shard))
         };

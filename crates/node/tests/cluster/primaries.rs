@@ -457,6 +457,7 @@ fn a_primary_with_a_damaged_shard_hands_over_until_it_is_rebuilt() {
         (0..16).map(|shard| node.primary_of(net.instant(), shard)).collect()
     };
     race.net.ask(id(1), ordered("{ids}corrupt", Operation::Increment { by: 1 }));
+    race.net.ask(id(1), ordered("queue", push(9_000..40_000)));
     race.net.run(15_000);
     let node = race.net.nodes.get_mut(&id(1)).unwrap();
     let row = node.live_versions(shard).pop().unwrap();
@@ -474,7 +475,9 @@ fn a_primary_with_a_damaged_shard_hands_over_until_it_is_rebuilt() {
     assert_eq!(race.net.nodes[&id(2)].status().primaries.handed_over, 0);
 
     race.net.stalled_fetch = None;
-    race.run(&[1, 2, 3], 15_000);
+    race.run(&[1, 2, 3], 8_000);
+    assert_eq!(primaries(&race.net), [Some(id(2))].into(), "it must stay healthy for a while");
+    race.run(&[1, 2, 3], 17_000);
     race.assert_no_violations();
     assert_eq!(race.failed, 0);
     assert_eq!(primaries(&race.net), [Some(id(1))].into());
