@@ -37,12 +37,19 @@ impl Accounts {
 
     /// Checks a user's password, or returns `None` if too many checks are pending.
     pub(crate) async fn log_in(&self, from: IpAddr, user: &str, password: &[u8]) -> Option<bool> {
-        let found = self.guard.active(user);
-        if found.as_ref().is_some_and(|found| found.needs_no_password()) {
+        if self.guard.active(user).is_some_and(|found| found.needs_no_password()) {
             return Some(true);
         }
-        let hashes = found.map_or_else(Vec::new, |found| found.passwords().to_vec());
-        self.logins.check(from, user, hashes, password).await
+        let hashes =
+            || self.guard.active(user).map_or_else(Vec::new, |one| one.passwords().to_vec());
+        loop {
+            let checked = hashes();
+            let is_right = self.logins.check(from, user, checked.clone(), password).await?;
+            // The password may have been revoked while the check waited.
+            if !is_right || checked == hashes() {
+                return Some(is_right);
+            }
+        }
     }
 
     /// Applies the rules of `ACL SETUSER`, and creates the user if needed.

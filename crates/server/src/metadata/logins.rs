@@ -17,10 +17,10 @@ use super::passwords;
 use crate::net::evictable::network_of;
 use crate::tls::random;
 
-/// The most pending checks, in all and per address; further logins are refused.
-const CHECKS_MAX: usize = 256;
+/// The most pending checks per address; only one once so many are pending in all.
 const CHECKS_OF_ADDRESS_MAX: usize = 8;
-/// No login joins a pending check once this many logins wait.
+const CHECKS_MANY: usize = 256;
+/// The most logins that wait.
 const LOGINS_MAX: usize = 4_096;
 /// The size of the cache of correct credentials.
 const KNOWN_MAX: usize = 1_024;
@@ -64,31 +64,40 @@ impl Logins {
         hashes: Vec<String>,
         password: &[u8],
     ) -> Option<bool> {
+        // Before the cache: otherwise a guess beyond the limit would be tested at no cost.
+        let network = network_of(from);
+        let turn = self.turn_of(network)?;
         let tag = self.tag(user, &hashes, password);
         if self.known.borrow().contains(&tag) {
             return Some(true);
         }
-        let check = self.enqueue(network_of(from), tag)?;
+        let check = self.enqueue(Check { tag, network, turn, is_right: OnceCell::new() })?;
         Some(*check.is_right.get_or_init(|| self.run(&check, hashes, password)).await)
     }
 
-    /// Returns the pending check of some credentials, or a new one.
-    fn enqueue(&self, network: IpAddr, tag: Vec<u8>) -> Option<Rc<Check>> {
+    /// Returns the lock at which a network's checks queue; `None` if it has too many.
+    fn turn_of(&self, network: IpAddr) -> Option<Rc<Mutex<()>>> {
         let mut pending = self.pending.borrow_mut();
         pending.retain(|check| check.strong_count() > 0);
         let checks = pending.iter().filter_map(Weak::upgrade);
-        if let Some(same) = checks.clone().find(|check| check.tag == tag) {
-            let waiting: usize = pending.iter().map(Weak::strong_count).sum();
-            return (waiting <= LOGINS_MAX).then_some(same);
-        }
-        let mut of_network = checks.filter(|check| check.network == network);
-        if pending.len() >= CHECKS_MAX || of_network.clone().count() >= CHECKS_OF_ADDRESS_MAX {
+        let mut own = checks.filter(|check| check.network == network);
+        let count_max = if pending.len() < CHECKS_MANY { CHECKS_OF_ADDRESS_MAX } else { 1 };
+        (own.clone().count() < count_max)
+            .then(|| own.next().map_or_else(Rc::default, |check| Rc::clone(&check.turn)))
+    }
+
+    /// Adds a check, or returns the pending one of the same credentials.
+    fn enqueue(&self, check: Check) -> Option<Rc<Check>> {
+        let mut pending = self.pending.borrow_mut();
+        if pending.iter().map(Weak::strong_count).sum::<usize>() >= LOGINS_MAX {
             return None;
         }
-        let turn = of_network.next().map_or_else(Rc::default, |check| Rc::clone(&check.turn));
-        let check = Rc::new(Check { tag, network, turn, is_right: OnceCell::new() });
-        pending.push(Rc::downgrade(&check));
-        Some(check)
+        let same = pending.iter().filter_map(Weak::upgrade).find(|one| one.tag == check.tag);
+        Some(same.unwrap_or_else(|| {
+            let check = Rc::new(check);
+            pending.push(Rc::downgrade(&check));
+            check
+        }))
     }
 
     async fn run(&self, check: &Check, hashes: Vec<String>, password: &[u8]) -> bool {
@@ -157,6 +166,21 @@ mod tests {
         let results = results_of(guesses.chain([(2, "foobared".into())])).await;
         assert_eq!(results[..4], [None, None, Some(false), Some(true)]);
         assert_eq!(results[4..], [Some(false); CHECKS_OF_ADDRESS_MAX - 1]);
+    }
+
+    #[tokio::test]
+    async fn an_address_over_its_limit_cannot_test_guesses_against_the_cache() {
+        let (logins, from) = (Logins::new(), IpAddr::from([10, 0, 0, 1]));
+        let log_in = || logins.check(from, "default", vec![HASH.into()], b"foobared");
+        assert_eq!(log_in().await, Some(true));
+        let guess = |number: usize| {
+            let (tag, turn) = (number.to_le_bytes().into(), Rc::default());
+            logins.enqueue(Check { tag, network: from, turn, is_right: OnceCell::new() })
+        };
+        let guesses: Vec<_> = (0..CHECKS_OF_ADDRESS_MAX).map(guess).collect();
+        assert_eq!(log_in().await, None);
+        drop(guesses);
+        assert_eq!(log_in().await, Some(true));
     }
 
     #[tokio::test]
