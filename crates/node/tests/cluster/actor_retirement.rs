@@ -98,8 +98,8 @@ fn every_housekeeping_mutation_is_caught() {
     }
 }
 
-/// Reads at a quorum at a node that lacks a write, some time after the writer's last incarnation
-/// has ended.
+/// Does a quorum read at a node that missed a write, `after_ms` after the writer restarted under a
+/// new incarnation.
 fn read_while_retiring((seed, after_ms): (u64, u64), mutation: Option<Mutation>) -> Outcome {
     let mut net = Net::start(&[3], seed);
     net.mutate(mutation);

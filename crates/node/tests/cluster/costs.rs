@@ -214,7 +214,7 @@ fn elements_cost_the_same_in_a_large_collection_as_in_a_small_one() {
     for (kind, write, count) in kinds() {
         let mut single = SingleNode::start();
         let costs: Vec<u64> = (0..LARGE).map(|number| single.cost(write(number))).collect();
-        // The very first elements find nothing, and cost less.
+        // Skip the first writes, which cost less because their lookups find no rows.
         let first: u64 = costs[100..600].iter().sum();
         let last: u64 = costs[costs.len() - 500..].iter().sum();
         assert!(last * 10 <= first * 11, "{kind}: 500 elements cost {first}, later {last}");

@@ -1,4 +1,4 @@
-//! Compares the ledger's reports with the true state of the cluster.
+//! Compares the convergence ledger's reports with the true state of the cluster.
 
 use api::{Level, Lifetime, Operation, Outcome, SetCondition};
 use causality::NodeId;
@@ -160,7 +160,7 @@ fn an_unreachable_peers_lag_is_reported_in_writes_and_time() {
     assert_eq!(lag(&ledger, 2).writes_behind, 0);
     assert_eq!((ledger.open(), ledger.converged), (40, 0));
     net.heal();
-    // Hints up to two seconds old have increased the lag.
+    // Allow time for node 3 to catch up and for node 1 to learn of it.
     net.run(4_000);
     let ledger = introspect(&net, 1).ledger;
     assert_eq!(lag(&ledger, 3).writes_behind, 0);

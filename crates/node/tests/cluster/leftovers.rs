@@ -47,7 +47,7 @@ fn rows(net: &mut Net) -> usize {
     count
 }
 
-/// Rounds are rare, so that days pass quickly.
+/// Starts a cluster with long exchange and gossip intervals, so that days are cheap to simulate.
 fn slow(seed: u64, mutation: Option<Mutation>) -> Net {
     let mut net = Net::start_with(&[3], seed, |config| {
         config.exchange_interval_ms = 30 * SECOND_MS;
@@ -157,7 +157,7 @@ fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> Chec
     net.isolate(id(3));
     let persisted = net.ask(id(3), at(Level::One, "a", Operation::Persist));
     check(persisted == Outcome::Integer(1), || format!("{persisted:?}"))?;
-    // An element that reaches no other node before the key has expired there.
+    // This element reaches no other node before the key has expired there.
     net.ask(id(3), at(Level::One, "b", add(&["late"])));
     net.run(HOUR_MS);
     check(members(&mut net, id(3), "a") == 2, || "the persisted key expired".into())?;

@@ -20,7 +20,7 @@ fn at_one(key: &str, operation: Operation) -> Call {
 
 #[test]
 fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
-    // Rounds are rare, so that a year passes quickly.
+    // Long intervals between background rounds make a year cheap to simulate.
     let mut net = Net::start_with(&[3], 7, |config| {
         config.exchange_interval_ms = 6 * HOUR_MS;
         config.gossip.interval_ms = 6 * HOUR_MS;

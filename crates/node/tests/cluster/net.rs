@@ -44,8 +44,8 @@ pub struct Net {
     last_forward: BTreeMap<(NodeId, NodeId), Millis>,
     mutation: Option<Mutation>,
     sent: u64,
-    /// A hash of every message, with its time, sender and recipient, once a test sets it: it is
-    /// slow.
+    /// A running hash of every message with its time, sender and recipient. Hashing is slow, so it
+    /// is off until a test sets this to `Some`.
     pub trace: Option<u64>,
     asked: u64,
     /// The fraction of replicated writes that are dropped.

@@ -20,7 +20,7 @@ const HAND_OVER: Fault = |net, round| {
     }
 };
 
-/// Claims are confirmed so late that the primary's lease runs out before each renewal.
+/// Delays the followers' replies so much that the primary's lease expires before each renewal.
 const LEASE_GAP: Fault = |net, round| {
     if round == 0 {
         [2, 3].into_iter().for_each(|node| net.slow_down(id(node), 450));
@@ -28,7 +28,7 @@ const LEASE_GAP: Fault = |net, round| {
     }
 };
 
-/// Node 2 reaches the primary through node 3, until that takes the shards over.
+/// Node 2 reaches the primary only through node 3, until the primary resigns in round 30.
 const PROXY: Fault = |net, round| {
     if round == 0 {
         net.cut(id(1), id(2));

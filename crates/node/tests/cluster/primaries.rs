@@ -249,7 +249,7 @@ fn run_with_faults(
                 race.net.isolate(one);
                 others.iter().for_each(|node| race.net.event(*node, Event::Gone(one)));
                 race.net.heal();
-                // Its reads may be as old as its lease.
+                // It may serve stale reads until its lease expires.
                 race.cut_off = Some(one);
                 race.run(&all, 700);
                 race.cut_off = None;
@@ -419,8 +419,8 @@ fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
     assert_eq!(first, Outcome::Value(b"1".to_vec()), "the later write was acknowledged");
 }
 
-/// A node wakes from a pause in which it has missed an id, while the third node has no primary.
-/// Returns the id that it missed, and the one that it issues at once.
+/// A node resumes from a pause during which a peer issued an id, and the only other live node knows
+/// no primary. Returns that id and the reply to an increment sent right after the resume.
 fn ids_around_a_pause(mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.coordination.has_primaries = true;

@@ -196,7 +196,8 @@ fn every_scenario_catches_its_mutation() {
     }
 }
 
-/// Owners took the repeated dots for duplicates, and acknowledged writes were lost.
+/// Regression: a restored fallback node reused dots. Owners discarded those writes as duplicates,
+/// so acknowledged writes were lost.
 #[test]
 fn fallback_writes_survive_repeated_restores_of_one_backup() {
     let mut net = Net::start(&[6], 1);
@@ -221,7 +222,8 @@ fn fallback_writes_survive_repeated_restores_of_one_backup() {
     }
 }
 
-/// The budget saturated, the rest counted as elements read, and that counter overflowed.
+/// Regression: with a limit of `usize::MAX` the read budget saturated, the difference was counted
+/// as elements read, and that counter overflowed.
 #[test]
 fn the_largest_read_limit_is_usable() {
     let mut net =

@@ -72,7 +72,7 @@ fn live(net: &mut Net) -> Result<Vec<LostVersion>, String> {
     }
 }
 
-/// Loses some versions at one node each.
+/// Silently drops `count` versions, each at a single node.
 fn lose(net: &mut Net, count: usize) {
     for at in 0..count {
         let victim = id(u32::try_from(at % 3).unwrap() + 1);
@@ -304,7 +304,7 @@ fn a_manual_repair_scrubs_all_rows_and_reinstates_lost_ones() {
     assert!(repair.damaged > 0 && repair.restored == lost.len() as u64, "{repair:?}");
     assert!(repair.offered >= 1 && repair.is_clean() && repair.equal == 32, "{repair:?}");
     assert_eq!(counts(&net).restored, lost.len() as u64 + 1);
-    // A second one finds nothing.
+    // A second repair finds nothing.
     let now = net.instant();
     let node = net.nodes.get_mut(&id(2)).unwrap();
     node.begin_repair(now, Some(&[lost[0].0].into())).unwrap();

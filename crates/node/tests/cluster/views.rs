@@ -7,7 +7,7 @@ use node::{Loss, MemberChange, Mutation};
 
 use crate::net::{Net, call};
 
-/// The two sides of a cut: one owner on each.
+/// The two sides of a partition, with one owner on each.
 struct Sides {
     net: Net,
     aware: NodeId,
@@ -79,7 +79,8 @@ pub fn partitioned_old_owners_still_count(
     }
 }
 
-/// A member that was removed while it was cut off comes back when its successor fetches the shards.
+/// A member is removed while isolated, and reconnects while the new owner is fetching its shards.
+/// The new owner must not request a snapshot from it.
 pub fn bootstrap_ignores_removed_members(
     seed: u64,
     mutation: Option<Mutation>,

@@ -9,7 +9,7 @@ use placement::MemberState;
 use super::clients::{call, counter_key, members_of, set_key};
 use super::sim::Sim;
 
-/// Checks everything.
+/// Checks membership, shard placement, set contents and counter values.
 pub fn everything(sim: &mut Sim) -> Result<(), String> {
     no_unrequested_removals(sim)?;
     shards_are_only_on_their_owners(sim)?;

@@ -18,7 +18,7 @@ enum Request {
         key: u8,
         member: u32,
     },
-    /// Holds the members acknowledged before the read began.
+    /// Holds the set members that were acknowledged before the read began.
     Read {
         key: u8,
         acked: BTreeSet<u32>,
@@ -32,7 +32,7 @@ pub struct Clients {
     next: u64,
     pub attempted: u64,
     pub acked: u64,
-    /// By key: acknowledged, attempted.
+    /// The numbers of acknowledged and attempted increments, by key.
     pub counters: BTreeMap<u8, (i64, i64)>,
     pub members: BTreeMap<u8, BTreeSet<u32>>,
 }

@@ -10,7 +10,7 @@ use storage::Crash;
 use super::machine::{Machine, Settings};
 use super::sim::{Sim, admission};
 
-/// Three members that own everything.
+/// Starts three members, each of which owns every shard.
 fn three(mutation: Option<Mutation>) -> Sim {
     let mut sims = (0..).map(|seed| Sim::start(seed, mutation));
     let owns_all = |sim: &Sim| {

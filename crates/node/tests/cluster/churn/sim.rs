@@ -226,7 +226,7 @@ impl Sim {
             let (owners, held) = (node.owners(), node.shard_summaries());
             held.iter().any(|(shard, _)| !owners[usize::from(*shard)].contains(&machine.id))
         };
-        // A departed member is still counted among the owners for a while.
+        // A node still holds a shard that it no longer owns.
         if self.machines.iter().any(is_foreign_here) {
             return false;
         }
@@ -285,7 +285,8 @@ impl Sim {
         }
     }
 
-    /// Whether another node may die for good. Losing two of three owners would lose data.
+    /// Whether another node may be killed permanently: there are three copies, and every stopped
+    /// node has been removed. Losing two of three owners would lose data.
     fn are_absent_ones_removed(&self, by: usize) -> bool {
         let members = self.machines[by].process.as_ref().map(|node| node.members());
         let removed: BTreeSet<NodeId> = members
