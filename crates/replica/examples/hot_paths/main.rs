@@ -5,8 +5,8 @@
 //! with COUNT, so the difference between two counts is the cost of the operations alone. Every
 //! scenario is seeded and checks its own outcome, or it would measure refusals.
 //!
-//! What an operation costs apart from its surroundings is found by subtraction, which is left to
-//! the script: `store-fresh` makes exactly the calls to the store that `apply-fresh` makes.
+//! The script isolates the replica's own cost by subtraction: `store-fresh` makes exactly the store
+//! calls that `apply-fresh` makes.
 #![expect(clippy::print_stdout, reason = "a measurement prints its result")]
 #![expect(clippy::disallowed_methods, reason = "a measurement reads the clock")]
 
@@ -32,22 +32,23 @@ const NOW: Millis = Millis(1_760_000_000_000);
 const SHARD: u16 = 3;
 const KEYSPACE: Keyspace = Keyspace(1);
 const PAYLOAD: [u8; 100] = [7; 100];
-/// How many keys are in the store at most: they fit the second-level cache.
+/// The maximum number of keys in the store, chosen so that they fit in the L2 cache.
 const KEY_COUNT: u64 = 1024;
 const WARM_UP_COUNT: u64 = 2 * KEY_COUNT;
-/// The versions of the cell with siblings.
+/// The number of sibling versions in the `apply-siblings` cell.
 const SIBLING_COUNT: u64 = 8;
 const SIBLING_PAYLOAD: [u8; 16] = [7; 16];
 const ACTOR_COUNT: u32 = 9;
 const CHANGE_COUNT: usize = 1 << 14;
-/// How many elements the measured tree is made for.
+/// The number of elements that the Merkle tree is sized for.
 const ELEMENT_COUNT: u64 = 1_000_000;
-/// How long the row of a register is, and the record of a write that supersedes nothing, or one.
+/// Dummy data with the real sizes of a register's row and of the log records of a first write and
+/// an overwrite.
 const ROW: [u8; 123] = [7; 123];
 const FRESH_RECORD: [u8; 130] = [7; 130];
 const OVERWRITE_RECORD: [u8; 142] = [7; 142];
 
-/// One hot path: what is done once, and what is counted.
+/// One hot path. `make` does the setup and returns the closure that is measured.
 struct Scenario {
     name: &'static str,
     make: fn() -> Box<dyn FnMut(u64)>,
@@ -121,7 +122,7 @@ fn key(number: u64) -> [u8; 16] {
     key
 }
 
-/// The name of a row as a replica makes it, without its hashing: 28 bytes.
+/// A 28-byte row group shaped like a replica's, with a cheap multiplication in place of the hash.
 fn group(number: u64) -> [u8; 28] {
     let mut group = [1; 28];
     group[4..12].copy_from_slice(&number.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
@@ -153,7 +154,7 @@ fn write(replica: &mut Replica, store: &mut PlainStore, step: u64, at: u64, remo
     }
 }
 
-/// The calls to the store that one write makes, with a row and a record as long as its own.
+/// Makes the store calls of one write, with a row and a log record of the real sizes.
 fn touch(store: &mut PlainStore, step: u64, at: u64, row: &[u8], record: &[u8]) {
     let group = group(at);
     let at = Row { shard: SHARD, group: &group, column: &[Family::Register as u8] };
@@ -196,7 +197,7 @@ fn apply_overwrite() -> Box<dyn FnMut(u64)> {
     })
 }
 
-/// The same operations again and again, as after a lost acknowledgement: the log is compared.
+/// Reapplies known operations, as after a lost acknowledgement. Each is compared with the log.
 fn apply_duplicate() -> Box<dyn FnMut(u64)> {
     let (mut replica, mut store) = open();
     (0..KEY_COUNT).for_each(|step| write(&mut replica, &mut store, step, step, &[]));
@@ -210,8 +211,8 @@ fn apply_duplicate() -> Box<dyn FnMut(u64)> {
     })
 }
 
-/// One cell of eight versions, each write of which replaces the oldest: reading and writing its
-/// row is most of the work.
+/// Each write replaces the oldest of a cell's eight siblings. Reading and writing the cell's row is
+/// most of the work.
 fn apply_siblings() -> Box<dyn FnMut(u64)> {
     let (mut replica, mut store) = open();
     Box::new(move |step| {
@@ -244,7 +245,7 @@ fn mint_fresh() -> Box<dyn FnMut(u64)> {
     })
 }
 
-/// Two clocks of which each has seen what the other has not, with so many runs for each actor.
+/// Two concurrent clocks, each with `run_count` runs of counters per actor.
 fn two_clocks(run_count: u64) -> (Clock, Clock) {
     let (mut mine, mut theirs) = (Clock::new(), Clock::new());
     for number in 1..=ACTOR_COUNT {
@@ -291,7 +292,7 @@ fn merkle_add() -> Box<dyn FnMut(u64)> {
     })
 }
 
-/// The overwrite of a step, as a message of its own.
+/// A replication message that carries one overwrite.
 fn replicate(step: u64) -> Message {
     let (key, column) = (key(step), [Family::Register as u8]);
     let cell = CellAddress::new(KEYSPACE, &key, &column);

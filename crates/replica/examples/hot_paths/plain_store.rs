@@ -1,9 +1,9 @@
-//! As little as a store can do, so that what a scenario costs is the replica's.
+//! A minimal store, so that a scenario measures the replica and not the storage engine.
 
 use storage::{EntryId, Row, ScanControl, Store, StoreError};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A hash table of rows and a ring of records with all memory taken beforehand.
+/// A hash table of rows and a ring buffer of log records, both preallocated.
 #[derive(Debug)]
 pub(crate) struct PlainStore {
     rows: Vec<PlainRow>,
@@ -18,7 +18,7 @@ struct PlainRow {
     value: Bytes<512>,
 }
 
-/// Bytes in place, up to a size.
+/// An inline buffer of at most `N` bytes.
 #[derive(Clone, Debug)]
 struct Bytes<const N: usize> {
     size: usize,
@@ -39,7 +39,8 @@ impl<const N: usize> Bytes<N> {
 }
 
 impl PlainStore {
-    /// A store for so many rows, and as many of the latest records; a power of two.
+    /// Creates a store for `room` rows and the latest `room` records. `room` must be a power of
+    /// two.
     pub(crate) fn new(room: u64) -> Self {
         let row = PlainRow { hash: 0, name: Bytes::EMPTY, value: Bytes::EMPTY };
         let record = (EntryId { actor: 0, counter: 0 }, Bytes::EMPTY);
@@ -47,7 +48,7 @@ impl PlainStore {
         Self { rows: vec![row; count], records: vec![record; count] }
     }
 
-    /// Forgets the rows, so that keys can be fresh for ever.
+    /// Removes all rows, so that the same keys can be inserted again as new.
     pub(crate) fn clear(&mut self) {
         self.rows.iter_mut().for_each(|row| row.hash = 0);
     }
@@ -60,8 +61,8 @@ impl PlainStore {
         self.record(counter).1.size
     }
 
-    /// The place of a row, or the free one where it belongs. All names of this program differ in
-    /// their groups, which hold hashes that were mixed well.
+    /// Returns the index of a row, or of the free entry where it belongs, and its hash. Only the
+    /// group is hashed: all rows of this program have distinct groups.
     fn place(&self, row: Row<'_>) -> (usize, u64) {
         let hash = xxh3_64(row.group) | 1;
         let mask = self.rows.len() - 1;

@@ -43,8 +43,8 @@ struct Compared {
     shipped: usize,
 }
 
-/// Two replicas write and send each other everything within 190 ms; `lost` of the
-/// operations get lost. Their clocks are compared every second as they were `lag_ms` ago.
+/// Two replicas send each other their writes with delays of up to 190 ms; the fraction `lost` is
+/// dropped. Every second, their clocks are compared as they were `lag_ms` ago.
 fn compare(seed: u64, lag_ms: u64, lost: f64, mutation: Option<Mutation>) -> Compared {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut sides = [Side::open(1, mutation), Side::open(2, mutation)];

@@ -13,6 +13,6 @@ mod mutations;
 mod recording;
 mod sim;
 
-// The server's allocator: these tests spend a fifth of their time in the system's.
+// Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -74,7 +74,7 @@ fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize, usize) {
     }
 }
 
-/// B5: log exchange of m missing writes has at most 100 B + 24 B x m of overhead, and sends no
+/// A log exchange of m missing writes has at most 100 B + 24 B x m of overhead, and sends no
 /// duplicates.
 #[test]
 fn log_exchange_cost_is_proportional_to_the_difference() {
@@ -129,7 +129,7 @@ fn equal_replicas_need_one_small_round_trip() {
     );
 }
 
-/// B9: an empty node syncs a full snapshot for at most 1.02 x the live bytes.
+/// An empty node syncs a full snapshot for at most 1.02 x the live bytes.
 #[test]
 fn a_full_snapshot_sync_has_at_most_two_percent_overhead() {
     let (mut source, mut receiver) = (Side::new(1), Side::new(2));
@@ -205,7 +205,8 @@ fn an_incremental_snapshot_sync_transfers_only_differing_leaves() {
     assert!(cell_count <= 10 * 128, "{cell_count} cells for 10 differences");
 }
 
-/// A tree that never fits is rebuilt from all rows on every access.
+/// A tree that could not grow enough for its elements would be rebuilt from all rows on every
+/// access.
 #[test]
 fn a_tree_grows_beyond_its_initial_size_limit() {
     let mut side = Side::new(1);

@@ -144,7 +144,7 @@ fn frozen_and_sealed_actors_give_distinct_errors() {
     assert_eq!((op.dot, op.time), (Dot::new(actor(1), 1), new.time));
 }
 
-/// Such a dot would stay in the rows without being in any clock.
+/// A dot outside the sealed set would stay in the rows without being in any clock.
 #[test]
 fn snapshot_sync_is_refused_if_either_side_has_a_dot_outside_the_sealed_set() {
     let retired = actor(2);
@@ -334,7 +334,7 @@ fn damaged_rows_records_and_states_are_errors() {
     assert!(matches!(replayed, Err(ReplicaError::Damaged { .. })));
 }
 
-/// The dot of a write that its actor's seal excludes, and the dot that it gets instead.
+/// The dot of a write outside its actor's sealed set, and the new dot that it is re-minted under.
 fn excluded_and_late() -> (Dot, Dot) {
     (Dot::new(actor(2), 1), Dot::new(actor(7), 1))
 }

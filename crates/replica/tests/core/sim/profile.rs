@@ -32,9 +32,9 @@ pub struct Profile {
     pub keys: u8,
     pub members: u8,
     pub nodes_max: usize,
-    /// Does a version carry an expiry now and then?
+    /// Whether some versions have an expiry.
     pub expiring: bool,
-    /// May replicas silently lose rows, so that equal clocks do not mean equal rows?
+    /// Whether replicas may silently lose rows, so that equal clocks do not imply equal rows.
     pub lossy: bool,
     pub is_traced: bool,
 }
