@@ -19,7 +19,7 @@ fn plan(number: u64) -> (Plan, &'static str) {
 }
 
 /// Runs a plan with a mutation; returns how it was caught, if it was.
-fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
+fn how_caught(mut plan: Plan, mutation: Mutation) -> Option<String> {
     plan.setup.mutation = Some(mutation);
     match catch_unwind(AssertUnwindSafe(|| run_plan(&plan))) {
         Ok(outcome) => outcome.err().map(|violation| violation.to_string()),
@@ -31,11 +31,11 @@ fn noticed(mut plan: Plan, mutation: Mutation) -> Option<String> {
 const LIKELY: [u64; 15] = [0, 1, 3, 5, 7, 12, 25, 33, 34, 48, 61, 193, 235, 1639, 2821];
 
 fn check_caught(mutation: Mutation) {
-    // With a budget in the environment, report how many seeds it really takes.
+    // With `STARLING_SEEDS` set, skip the likely seeds to measure how many a search takes.
     let first = if std::env::var("STARLING_SEEDS").is_ok() { &[][..] } else { &LIKELY[..] };
     let caught = first.iter().copied().chain(0..SEEDS_MAX).find_map(|number| {
         let (plan, name) = plan(number);
-        noticed(plan, mutation).map(|how| (number, name, how))
+        how_caught(plan, mutation).map(|how| (number, name, how))
     });
     let (number, name, how) =
         caught.unwrap_or_else(|| panic!("{mutation:?} survived {SEEDS_MAX} seeds"));
@@ -80,12 +80,13 @@ fn membership_mutations_are_caught() {
     }
 }
 
-/// Checks that a profile catches a mutation: with a seed known to, or one of the first `count`.
+/// Checks that a profile catches a mutation with the seed `known` or one of the first `count`
+/// seeds.
 fn check_caught_in(name: &str, mutation: Mutation, known: u64, count: u64) {
     let mut seeds = std::iter::once(known).chain(0..count);
     let profile = Profile::named(name).expect("the profile exists");
     let draw = |seed| Plan::draw(seed, profile.setup(seed));
-    let caught = seeds.find_map(|seed| noticed(draw(seed), mutation).map(|how| (seed, how)));
+    let caught = seeds.find_map(|seed| how_caught(draw(seed), mutation).map(|how| (seed, how)));
     let (seed, how) = caught.unwrap_or_else(|| panic!("{mutation:?} survived all seeds ({name})"));
     println!("{mutation:?}: caught by seed {seed} ({name}): {how}");
     assert_eq!(run_plan(&draw(seed)).err(), None, "seed {seed} fails without the mutation");

@@ -159,8 +159,8 @@ fn tracing_does_not_change_a_run() {
 #[test]
 fn named_seeds() {
     let named = [
-        // Clocks more than a second apart: the state of the node ahead was refused for ever, since
-        // the horizon up to which it had dropped expired versions was always too new.
+        // Clocks were more than a second apart. Snapshots from the node ahead were always refused,
+        // because its expiry horizon was in the receiver's future.
         ("narrow", 270),
         // A store was restored twice: skipped segment numbers were treated as missing segments.
         ("true_clocks", 1),
@@ -169,8 +169,8 @@ fn named_seeds() {
         // A quorum read during a snapshot sync: the other owners' data was refused, but the read
         // succeeded.
         ("narrow", 67),
-        // Rounds every three seconds, and pairs of owners across datacenters that took turns every
-        // second: two thirds of the pairs never compared anything.
+        // Exchanges ran every three seconds, but the pair of owners chosen across datacenters
+        // rotated every second, so two thirds of the pairs never ran one.
         ("narrow", 870),
         // The first seeds to combine batches, limits and fallback nodes.
         ("mixed", 33),
@@ -184,12 +184,12 @@ fn named_seeds() {
         ("mixed", 6290),
         // A hint expired because an owner had its operation, and that owner had lost its disk.
         ("mixed", 4485),
-        // A hint expired because an owner had its operation and seemed to be up; it was dead, and
-        // came back without.
+        // A hint expired because an owner had its operation and seemed to be up. That owner was
+        // dead, and came back without the operation.
         ("mixed", 8_461_888),
         // A removal reached too few owners, found nothing, and was not marked as sloppy.
         ("mixed", 14_334),
-        // An incomplete owner kept an operation for itself, and never applied it.
+        // An incomplete owner stored an operation as a hint for itself, and never applied it.
         ("mixed", 16_538),
         // Snapshot sync: a duplicate reply for one range was matched to the next, which then looked
         // empty and was deleted.
@@ -217,17 +217,18 @@ fn named_seeds() {
         // Checker bug: a fallback node with a full disk stored the first and third version, but not
         // the second. Such a read is marked as a fallback node's.
         ("mixed", 207_458),
-        // Hints to an owner that had been busy were tried again once a minute, and got lost twice.
+        // Hints for an owner that had been busy were retried only once a minute, and two attempts
+        // were lost.
         ("mixed", 201_787),
         ("mixed", 303_689),
         // A bootstrapping node forwarded calls without its sessions' earlier writes.
         ("mixed", 408_149),
         // The same, after a fallback node had answered.
         ("mixed", 466_786),
-        // The only owner of a shard waited for what no other node could have.
+        // The only owner of a shard waited for data that no other node could have.
         ("mixed", 407_965),
-        // A read at ALL: three owners had removed a member and held the same as the reader, which
-        // then got the member from the two others.
+        // A read at ALL: three owners had removed a set member and matched the coordinator, which
+        // then fetched the member from the other two and returned it.
         ("mixed", 446_669),
         // Sealing rounds restarted faster than exchanges ran, and blocked incoming operations.
         ("mixed", 465_950),
@@ -238,8 +239,8 @@ fn named_seeds() {
         ("mixed", 425_585),
         // Checker bug: calls forwarded during a bootstrap counted as local.
         ("mixed", 400_604),
-        // A removal at TWO that writes at LOCAL_QUORUM asked an owner far away, and missed what a
-        // quorum nearby had written.
+        // A removal that read at TWO and wrote at LOCAL_QUORUM read from a remote owner, and missed
+        // a write of the local quorum.
         ("behind", 501_572),
         // Checker bug: it expected local writes to survive a restore of the datacenter's only
         // owner.
@@ -250,8 +251,8 @@ fn named_seeds() {
         // A quorum read refused fetched operations whose actor was being retired, and answered
         // without them.
         ("mixed", 60_008_210),
-        // A member died while another was leaving: no replacement could join, and the one that left
-        // waited for it.
+        // A member died while another was leaving: no replacement could join, and the leaving
+        // member waited for the dead one.
         ("members", 0),
         // A leaving node held operations that the owners refused, having retired their minter: it
         // kept the shard for ever.
@@ -264,7 +265,7 @@ fn named_seeds() {
         // A hint delivered a write before its predecessor, making it a sibling of a superseded
         // version.
         ("mixed", 1_406_750),
-        // One lost message cost a snapshot sync all that it had fetched: it never finished.
+        // One lost message made a snapshot sync discard all its progress, so it never finished.
         ("mixed", 1_453_312),
         // The only owner was restored from a backup that named a fallback node, which had been
         // retired since.
@@ -300,7 +301,8 @@ fn named_seeds() {
         // the node acted as a member.
         ("members", 50_784),
         ("members", 60_274),
-        // A machine was lost before it had replaced another: two members have two copies.
+        // A replacement node was lost before it finished joining, which left two members and so
+        // only two copies.
         ("members", 1308),
         ("members", 51_308),
         // A shard was dropped according to the old view, in the turn that installed a new one.
@@ -320,8 +322,8 @@ fn named_seeds() {
         // Both members were asked to leave at the same time, by different nodes, and did: no owner
         // was left, and no node could join.
         ("members", 921_837),
-        // An owner had synced a snapshot with a write that no longer counted, so that its log had
-        // no record of it: it could not rename the write, and no peer accepted it.
+        // An owner got a write through a snapshot, so it had no log record of it. When sealing
+        // excluded the write, the owner could not re-mint it, and no peer accepted it.
         ("members", 951_714),
         // Checker bug: after a member was lost, an old write acknowledged by one owner counted as
         // acknowledged by two.
@@ -354,15 +356,15 @@ fn named_seeds() {
         ("clocks", 995_000_553),
         // Two wiped nodes with wrong dates agreed on the time before reaching the node that had it.
         ("clocks", 900_000_360),
-        // An incarnation in the future, because of a wrong date, was followed by the same one
-        // twice.
+        // A wrong date gave an incarnation number in the future, and the next two starts both took
+        // the same number.
         ("clocks", 900_005_088),
         // A shard was dropped based on a report from an owner that had since been restored.
         ("wilder", 900_000_239),
         // Operations held for an owner were batched with those of a shard that it had lost: it
         // refused them all, for ever.
         ("wilder", 910_000_203),
-        // Votes took longer to come than a candidate waited, so that no primary was ever elected.
+        // Votes arrived after the candidate's timeout, so no primary was ever elected.
         ("applications", 1),
         ("applications", 30),
         // A node that did not serve every shard began a transaction.
