@@ -154,7 +154,7 @@ fn a_large_collection_after_many_small_keys_stalls_only_briefly() {
     assert!(waited < 20, "{waited} turns without a write: background work is not spread");
 }
 
-/// A large collection is copied in one turn, so that no row of the copy may leave memory.
+/// A large collection is copied in one turn, during which no row of the copy can be evicted.
 #[test]
 fn a_copy_larger_than_memory_does_bounded_work_per_row() {
     const COUNT: u32 = 60_000;

@@ -7,7 +7,7 @@ use storage::{
     SimDisk, Store,
 };
 
-/// How many seeds to try; STARLING_SEEDS asks for more.
+/// The number of seeds to try; `STARLING_SEEDS` overrides the default.
 pub(crate) fn seeds(default: u64) -> u64 {
     std::env::var("STARLING_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }

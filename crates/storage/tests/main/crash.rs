@@ -77,7 +77,8 @@ fn crash_everywhere(seed: u64, crash: Crash) -> u64 {
     let mut dies_at = 1;
     loop {
         let (data, other) = (SimDisk::new(dies_at), SimDisk::new(dies_at));
-        // The identity on the same disk dies with it; on another one it is ahead of the data.
+        // On the data disk, the identity file crashes with the data. On a separate disk it can be
+        // ahead of the data.
         let disks = (&data, if seed.is_multiple_of(2) { &data } else { &other });
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut history = History::new();
@@ -122,7 +123,7 @@ fn a_checkpoint_or_compaction_that_runs_out_of_space_changes_nothing() {
         }
         workload.run(&mut history, &mut rng, 8).unwrap();
         workload.store.flush().unwrap();
-        // Often enough for the table, and not for the manifest.
+        // This often leaves space for the table but not for the manifest.
         data.set_capacity(data.used() + rng.u64(..1_500));
         let _ =
             if seed % 2 == 0 { workload.store.checkpoint() } else { workload.store.compact_all() };

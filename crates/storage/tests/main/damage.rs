@@ -49,7 +49,7 @@ fn of_shard(snapshot: &Snapshot, shard: u16) -> Snapshot {
     part
 }
 
-/// Whether damage was reported to a shard's rows, and to its entries.
+/// Whether the report lists damage to a shard's rows, and whether to its log entries.
 fn reported(report: &Report, shard: u16) -> (bool, bool) {
     let concerns = |affected: &Affected| match affected {
         Affected::All => true,
@@ -93,7 +93,7 @@ fn any_flipped_byte_is_reported_or_harmless() {
         let (disk, history) = populated(seed);
         for name in disk.process().list().unwrap() {
             let len = usize::try_from(disk.process().len(&name).unwrap()).unwrap();
-            // Every byte when more seeds than one were asked for.
+            // Flip every third byte, or every byte if `STARLING_SEEDS` is above 1.
             let stride = if seeds(1) > 1 { 1 } else { 3 };
             for at in (0..len).step_by(stride) {
                 let copy = disk.copy(seed);
@@ -114,7 +114,7 @@ fn any_flipped_byte_is_reported_or_harmless() {
             }
         }
     }
-    // As docs/formats/store.md says, and nothing else.
+    // The outcomes must be exactly those listed in docs/formats/store.md.
     let documented = [
         ("identity", "healed"),
         ("log", "cut"),

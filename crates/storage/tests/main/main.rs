@@ -14,6 +14,6 @@ mod kill;
 mod preallocation;
 mod workload;
 
-// The server's allocator: these tests spend a fifth of their time in the system's.
+// Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

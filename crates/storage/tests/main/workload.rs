@@ -115,8 +115,8 @@ struct Change {
     to: Option<Vec<u8>>,
 }
 
-/// Reads the changes of a record: pairs of a selector and a value length; 255 removes the row, a
-/// little less drops the group, or all groups from it on.
+/// Decodes a record: pairs of a row selector and a value length. Length 255 removes the row, 245 to
+/// 249 drop its group, and 250 to 252 drop its group and all later ones.
 fn changes(record: &[u8]) -> Vec<Change> {
     let change = |pair: &[u8]| Change {
         group: vec![b'g', pair[0] % 5],
