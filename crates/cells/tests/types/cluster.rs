@@ -59,7 +59,7 @@ pub(crate) enum Visibility {
     Stored,
 }
 
-/// A replica, as the types read it.
+/// The read interface that the data types use on a replica.
 pub(crate) struct View<'a> {
     replica: &'a Replica,
     key_expiry: KeyExpiry,
@@ -244,7 +244,7 @@ impl ReadCells for View<'_> {
         Ok(None)
     }
 
-    /// Returns `UNKNOWN` at even times and full information at odd ones, to cover both paths.
+    /// Returns `UNKNOWN` at even times and the stored families at odd ones, to cover both paths.
     fn families(&self) -> Families {
         if self.replica.now.0.is_multiple_of(2) {
             return Families::UNKNOWN;

@@ -90,7 +90,7 @@ enum Extras {
     SweepsAndRemints,
 }
 
-/// The increments, and which of them some reset has seen.
+/// The expected state: all increments, and those that some reset has observed.
 #[derive(Default)]
 struct Truth {
     increments: BTreeMap<Dot, i64>,
@@ -183,7 +183,7 @@ fn settled_entries_and_floors_are_swept() {
     for seed in 0..seed_count(500) {
         let (mut cluster, truth) = run::<Floors>(seed, Extras::SweepsAndRemints);
         for _ in 0..2 {
-            // Entries first, then the floors that hide nothing any more.
+            // Entries are swept first, then the floors that no longer cover any entry.
             cluster
                 .run(0, |view, draft| sweep(view, &[], usize::MAX, |_| Fate::Settled, draft))
                 .unwrap();

@@ -1,4 +1,4 @@
-//! Keys that expire: strings by their versions, everything else by the key's record.
+//! Key expiry: a string's is stored in its versions, any other type's in the key's expiry record.
 
 use causality::Millis;
 use cells::Family;
@@ -12,7 +12,7 @@ fn settle(cluster: &mut Cluster) {
     cluster.settle(&mut fastrand::Rng::with_seed(3));
 }
 
-/// Reaps at a replica, as its maintenance does.
+/// Garbage-collects the expired key at a replica, as background maintenance does.
 fn reap(cluster: &mut Cluster, at: usize, limit: usize) {
     let replica = &cluster.replicas[at];
     let mut draft = Draft::new(replica.next_dot());
@@ -178,7 +178,7 @@ fn reaping_removes_all_expired_cells_and_no_visible_ones() {
     assert_eq!(columns, [Family::SetMember.column(b"new")]);
 }
 
-/// Clocks differ, and the times of versions are ahead of both.
+/// The wall clocks differ, and the versions' timestamps are ahead of both.
 #[test]
 fn a_write_from_a_clock_that_is_ahead_still_expires() {
     for ahead_ms in [1, 20, 499, 5_000, 3_600_000] {

@@ -74,7 +74,7 @@ impl History<'_> {
                     Command::Delete => true,
                     Command::Count { .. } | Command::Edit { .. } => false,
                 };
-                // Seeing a later increment of an actor is seeing its earlier ones.
+                // Observing an actor's increment implies observing its earlier ones.
                 let sees = |later: causality::Dot| {
                     later.actor == dot.actor
                         && later.counter >= dot.counter
