@@ -57,7 +57,7 @@ impl Fuzzer {
         let base = Version(self.number());
         let mut entries = self.list(80, Self::entry);
         if self.rng.u8(..3) > 0 {
-            // Mostly in order, or nothing would ever get past the first check.
+            // Usually sorted, or every message would fail the first validation check.
             entries.sort_by_key(|entry| entry.version);
             entries.dedup_by_key(|entry| entry.version);
         }

@@ -11,11 +11,11 @@ mod liveness;
 mod membership;
 mod sim;
 
-// The server's allocator: these tests spend a fifth of their time in the system's.
+// Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How many seeds a property is tried with: a few by default, more when asked for.
+/// The seeds to run: `default` of them, or `STARLING_SEEDS`, capped at 50 times the default.
 fn seeds(default: u64) -> std::ops::Range<u64> {
     0..asked_seeds().map_or(default, |asked| asked.min(default * 50))
 }

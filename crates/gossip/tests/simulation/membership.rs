@@ -94,7 +94,7 @@ fn a_removed_node_is_never_relearned() {
         assert_eq!(sim.gossip(node).get(NodeId(6), "key"), None);
         assert!(sim.gossip(node).peers().all(|(peer, _)| peer != NodeId(6)));
     }
-    // Not even its own return in a new generation changes that.
+    // It stays removed even if it restarts with a new generation.
     sim.start(6, 2, &peers(6));
     sim.run(Millis(30_000));
     assert_eq!(sim.gossip(1).liveness(NodeId(6)), Liveness::Unknown);

@@ -17,7 +17,7 @@ pub(crate) struct Net {
     pub(crate) delay_max: u64,
     pub(crate) loss_percent: u8,
     pub(crate) duplicate_percent: u8,
-    /// Of all messages, this share comes up to a minute late.
+    /// The percentage of messages that arrive up to a minute late.
     pub(crate) stray_percent: u8,
 }
 
@@ -37,7 +37,7 @@ struct Machine {
     paused_until: Option<Millis>,
     /// Messages that arrived during a pause.
     inbox: Vec<Message>,
-    /// Added to every message to and from it.
+    /// Extra delay of every message to and from this node.
     slowness: u64,
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Sim {
     /// Nodes on different sides cannot reach each other.
     sides: BTreeMap<NodeId, u8>,
     pub(crate) observations: Vec<Observation>,
-    /// Everything but sends and liveness, in order.
+    /// All outputs other than sends and liveness changes, in order.
     pub(crate) others: Vec<(NodeId, Output)>,
     /// Sent messages, if the test captures them.
     pub(crate) tap: Option<Vec<Message>>,
