@@ -14,7 +14,7 @@ fn check(view: &View, placement: &Placement, label: &str) {
     assert!(most * count * 100 <= total * 112, "{label}: {most} of {total} on one of {count}");
 }
 
-/// Whether loads can be even: a rack holds one copy of a shard, if there are racks enough.
+/// Whether an even load is possible, given that a shard's three copies are spread over the racks.
 fn can_be_even(count: usize, rack_count: usize) -> bool {
     let per_rack = if rack_count >= 3 { 1 } else { 3_usize.div_ceil(rack_count) };
     count.div_ceil(rack_count) * 3 <= count * per_rack
@@ -52,8 +52,8 @@ fn hundreds_of_members_are_as_even_with_more_shards() {
     }
 }
 
-/// Each load is capped above and within five standard deviations below (seed 273 has 44 shards for
-/// a share of 64). The members of one weight together own that weight's share.
+/// Each load is at most 12% above its share and at most five standard deviations below it (seed 273
+/// has 44 shards for a share of 64). The members of one weight together own that weight's share.
 #[test]
 fn loads_follow_weights() {
     let mut by_weight = [(0.0, 0.0); 3];
@@ -81,7 +81,7 @@ fn loads_follow_weights() {
     assert!(by_weight.iter().all(is_near), "{by_weight:?}");
 }
 
-/// The one member of a small rack must own everything; the others share what is left.
+/// With three racks, the only member of one rack owns every shard; the other racks are balanced.
 #[test]
 fn a_small_rack_is_full_and_the_others_are_even() {
     let mut view = View::default();

@@ -52,7 +52,7 @@ pub(crate) fn any(rng: &mut fastrand::Rng) -> View {
     view
 }
 
-/// Three copies in each datacenter, of the usual number of shards.
+/// Places the default number of shards with three copies in each datacenter.
 pub(crate) fn place(view: &View) -> Placement {
     Placement::compute(view, 3, ShardCount::default()).unwrap()
 }

@@ -42,7 +42,7 @@ fn fixed_view() -> View {
     view
 }
 
-/// Hashes the owners in some datacenters, each by a table of its own.
+/// Hashes the owners of every shard, using a separate table for each datacenter.
 fn hash(tables: &[(&str, Placement)]) -> u64 {
     let shards = tables[0].1.shards();
     let mut hasher = Xxh3::new();
@@ -58,8 +58,8 @@ fn hash(tables: &[(&str, Placement)]) -> u64 {
     hasher.digest()
 }
 
-/// These numbers never change: a build that fails here would disagree with running clusters about
-/// ownership. A better function is a new `PlacementVersion`, beside this one.
+/// These hashes must never change: a build that fails here would disagree with running clusters
+/// about ownership. To change the algorithm, add a new `PlacementVersion` and keep this one.
 #[test]
 fn version_1_matches_its_golden_table() {
     let view = fixed_view();
@@ -78,7 +78,7 @@ fn version_1_matches_its_golden_table() {
     assert_eq!(owners(1_023), [144_001, 1, 1_444_001, 441_001, 1_521_001]);
 }
 
-/// Few members in racks that do not fit, so that copies are left over and exchanged.
+/// Six members in four uneven racks, so that some copies can only be placed by swapping owners.
 #[test]
 fn version_1_matches_its_golden_table_with_tight_racks() {
     let mut view = View::default();

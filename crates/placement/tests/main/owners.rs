@@ -19,7 +19,7 @@ fn racks<'a>(members: &[&'a Member]) -> BTreeMap<&'a str, usize> {
     racks
 }
 
-/// How many copies some rack must hold: one, when there are as many racks as copies.
+/// The lowest feasible limit on copies per rack: 1 if there are at least as many racks as copies.
 fn per_rack_min(members: &[&Member], copies: usize) -> usize {
     let racks = racks(members);
     let places = |limit| racks.values().map(|&size| size.min(limit)).sum::<usize>();
@@ -76,7 +76,7 @@ fn all_placement_queries_are_consistent() {
     }
 }
 
-/// With as many copies as members each owns every shard: that shows the whole order.
+/// With as many copies as members, a shard's owner list is its full preference order.
 #[test]
 fn owners_and_successors_are_in_the_order_of_preference() {
     let shards = ShardCount::default();

@@ -32,7 +32,7 @@ fn compute(view: &View, shards: u32) -> (Placement, Duration) {
     timed(|| Placement::compute(view, 3, shards).unwrap())
 }
 
-/// The bounds are far above what is measured, as tests share machines and are hardly optimised.
+/// The bounds are loose because tests run on shared machines with little optimisation.
 #[test]
 fn large_tables_are_compact_and_fast_to_compute() {
     for (count, shards, bytes_max) in
