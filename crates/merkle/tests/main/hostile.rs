@@ -9,7 +9,7 @@ use crate::driver::limit;
 use crate::reference::{Elements, depth};
 use crate::seeds::for_seeds;
 
-/// Any node a decoder could make of a peer's bytes, half of them at levels that trees have.
+/// A random node reference as a peer could send it; half are at valid levels.
 fn any_node(rng: &mut fastrand::Rng) -> NodeRef {
     loop {
         let level = u32::from(rng.u8(0..9));

@@ -48,7 +48,7 @@ impl Elements {
         tree
     }
 
-    /// Builds the tree of another depth in the way an owner does.
+    /// Rebuilds the tree at a new depth by adding every element again, as a replica does.
     pub(crate) fn rebuild(&self, tree: &mut Tree, depth: Depth) {
         *tree = Tree::with_depth(depth);
         self.iter().for_each(|(hash, digest)| tree.add(hash, Digest(digest)));
