@@ -37,7 +37,7 @@ fn complete(bytes: &[u8]) -> Frame<'_> {
     }
 }
 
-/// One test, so that no other allocates meanwhile.
+/// A single test, so that no other test allocates concurrently.
 #[test]
 fn decoding_is_bounded_in_memory() {
     let worst =
@@ -87,7 +87,7 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     ]
 }
 
-/// As many actors as a link keeps, each in two bytes.
+/// A clock with as many actors as a link's actor table holds, at two bytes each.
 fn clock_of_known_actors(prefix: &[u8]) -> Vec<u8> {
     let entries = [&[0xff, 0x3f, 1, 4][..], &[3, 4].repeat(8190)].concat();
     let end: &[u8] = if prefix == [0, 0, 1] { &[0, 0, 0] } else { &[] };

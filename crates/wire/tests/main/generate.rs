@@ -380,7 +380,7 @@ impl Generator {
         let family = families[self.rng.usize(..families.len())];
         let mut column = family.column(&self.short());
         if self.rng.u8(..16) == 0 {
-            // A family of a later release.
+            // A column family that only a later release would know.
             column[0] = self.rng.u8(16..);
         }
         let key = self.key();
@@ -468,7 +468,7 @@ impl Generator {
         SnapshotId(self.number())
     }
 
-    /// Any width of number is as likely as any other.
+    /// A random number with a uniformly distributed bit width.
     fn number(&mut self) -> u64 {
         self.rng.u64(..) >> self.rng.u32(..64)
     }

@@ -1,7 +1,7 @@
-//! One message of each kind, byte by byte: formats change on purpose only.
+//! Golden bytes for one message of each kind, to catch accidental format changes.
 //!
-//! All of them cross one link in order, so first and later uses of an actor are both there. A
-//! difference here is a change of the protocol and needs a new version of it.
+//! The messages are encoded in order on one link, which covers both the first and later uses of an
+//! actor. Any difference is a protocol change and needs a new protocol version.
 
 use std::fmt::Write;
 

@@ -156,7 +156,7 @@ fn invalid_operations_are_refused() {
     check(&op(3, 1, &above, &[0, 1, b'v']), Inconsistent("counter"));
     check(&op(1, 1, &[10], &[0, 1, b'v']), Inconsistent("clear"));
     check(&op(3, 3, &[10], &[0, 0]), Inconsistent("clear"));
-    // One removed dot: the same actor, no distance.
+    // One removed dot with the same actor and a counter delta of 0.
     let itself = Inconsistent("operation that supersedes itself");
     check(&op(3, 1 | 1 << 3, &[10], &[0, 1, 0, 1, b'v']), itself);
     check(&op(3, 4, &[10], &[0, 5]), Inconsistent("expiry"));

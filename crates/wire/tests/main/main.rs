@@ -1,4 +1,4 @@
-//! The codec as peers use it: whole messages over whole links, hostile bytes, and costs.
+//! Tests of the peer codec: round trips over links, invalid input and message sizes.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 

@@ -66,7 +66,7 @@ fn entropy_bound(chance: f64) -> f64 {
 }
 
 #[test]
-fn b1_b2_rounds_are_small() {
+fn rounds_are_small() {
     let mut encoder = encoder();
     let now = HybridTime::from_bits(HybridTime::at(Millis(NOW)).bits() + 70);
     let horizon = Millis(NOW - HOUR_MS);
@@ -89,7 +89,7 @@ fn b1_b2_rounds_are_small() {
 }
 
 #[test]
-fn b3_clock_size_is_linear_in_actors_and_runs() {
+fn clock_size_is_linear_in_actors_and_runs() {
     let mut rng = fastrand::Rng::with_seed(3);
     println!("B3: actors, runs: bytes warm (cold), allowed 16 + 6 x actors + 3.3 x runs");
     for actor_count in [1, 3, 9, 27] {
@@ -98,7 +98,7 @@ fn b3_clock_size_is_linear_in_actors_and_runs() {
         {
             let mut clock = Clock::new();
             for index in 0..actor_count {
-                // Eight thousand million operations by one actor in one shard.
+                // Up to about 8 billion operations by one actor in one shard.
                 let base = rng.u64(1 << 20..1 << 33);
                 clock.insert_all(actor(index), &lossy(&mut rng, base, base + span, chance).0);
             }
@@ -115,7 +115,7 @@ fn b3_clock_size_is_linear_in_actors_and_runs() {
 }
 
 #[test]
-fn b4_random_losses_encode_near_the_entropy_bound() {
+fn random_losses_encode_near_the_entropy_bound() {
     for chance in [0.1, 0.01, 0.001, 0.0001] {
         let mut rng = fastrand::Rng::with_seed(4);
         let (mut clock, mut missing_count) = (Clock::new(), 0);
@@ -137,7 +137,7 @@ fn b4_random_losses_encode_near_the_entropy_bound() {
 }
 
 #[test]
-fn b4_an_outage_costs_one_run_per_actor() {
+fn an_outage_costs_one_run_per_actor() {
     let mut rng = fastrand::Rng::with_seed(5);
     let count = 9;
     for (missed, since) in [(1000, 0), (1000, 100), (1_000_000, 100_000), (2_000_000, 1_000_000)] {
@@ -151,7 +151,7 @@ fn b4_an_outage_costs_one_run_per_actor() {
             }
             clock.insert_all(actor(index), &counters);
         }
-        // Sixteen bytes are fixed overhead, as in B3.
+        // Sixteen bytes are the message's fixed overhead.
         let size = encoded(&mut warm_encoder(count), &acknowledged(clock)).len() - 16;
         let each = size as f64 / count as f64;
         println!("B4: {missed} missed, {since} since: {each:.2} bytes per actor, 12 allowed");
@@ -204,8 +204,8 @@ fn an_operation_has_at_most_24_bytes_of_overhead() {
     }
 }
 
-/// The answers to a replica that misses `count` writes of three actors, in the order of their
-/// keys, cut where a budget of bytes is spent.
+/// The replies to a replica that lacks `count` writes of three actors, sorted by key and split at
+/// `budget` bytes.
 fn missing_groups(rng: &mut fastrand::Rng, count: usize, budget: usize) -> Vec<Vec<Group>> {
     let mut next = [1 << 29, 1 << 30, 1 << 31];
     let mut groups: Vec<Group> = (0..count)
@@ -247,7 +247,7 @@ fn response(groups: Vec<Group>) -> Message {
 }
 
 #[test]
-fn b5_a_log_exchange_costs_its_data_and_24_bytes_a_write() {
+fn a_log_exchange_costs_its_data_and_24_bytes_a_write() {
     let data_size = 16 + 100;
     for (count, budget) in
         [(1, 1 << 20), (10, 1 << 20), (1000, 1 << 20), (100_000, 1 << 18), (100_000, 15 << 20)]
@@ -276,12 +276,12 @@ fn b5_a_log_exchange_costs_its_data_and_24_bytes_a_write() {
 }
 
 #[test]
-fn b5_a_group_of_one_write_costs_at_most_24_bytes() {
+fn a_group_of_one_write_costs_at_most_24_bytes() {
     let mut rng = fastrand::Rng::with_seed(8);
     let warm = warm_encoder(3);
     let mut worst = 0;
     for _ in 0..1000 {
-        // Alone in its frame, so that nothing before it makes it shorter.
+        // Encoded in its own frame, so that it cannot share bytes with an earlier group.
         let mut encoder = warm.clone();
         let groups = missing_groups(&mut rng, 1, 1).remove(0);
         let empty = encoded(&mut encoder, &response(Vec::new())).len();
