@@ -35,7 +35,7 @@ fn a_clock_with_the_maximum_counter() {
 
 const RECORD: &[u8] = b"\x01\0\0\0\0\0\0\0\0\x01\x03key\x02\x03m\0\0value";
 
-/// An entry of actor 2, named by any counter.
+/// A log entry of actor 2 with the given counter.
 fn entry(counter: u64, record: &[u8]) -> Vec<u8> {
     let mut input = vec![0xf2, 0];
     input.extend_from_slice(&counter.to_le_bytes());
@@ -43,7 +43,7 @@ fn entry(counter: u64, record: &[u8]) -> Vec<u8> {
     input
 }
 
-/// The same from the log: the second entry was compared with the one after the last number.
+/// The same overflow in the log: an entry was compared with the maximum counter plus one.
 #[test]
 fn entries_with_the_maximum_counter() {
     let counters = [u64::MAX, u64::MAX - 1, 5];
@@ -51,13 +51,13 @@ fn entries_with_the_maximum_counter() {
     run("replica_records", &input);
 }
 
-/// Counters start at 1, which was asserted and not checked.
+/// A counter of 0 hit an assertion instead of returning an error.
 #[test]
 fn an_entry_with_counter_zero() {
     run("replica_records", &entry(0, RECORD));
 }
 
-/// That no operation supersedes itself was asserted and not checked.
+/// An operation that superseded itself hit an assertion instead of returning an error.
 #[test]
 fn an_entry_that_supersedes_itself() {
     let mut record = RECORD[..17].to_vec();

@@ -61,7 +61,7 @@ impl Honest {
     }
 }
 
-/// One replica that wrote, and another that wrote less and has some of the first one's.
+/// Two replicas with writes. The second has fewer of its own, and some of the first one's.
 pub(crate) fn pair(rng: &mut Rng) -> (Honest, Honest) {
     let (mut one, mut other) = (Honest::new(1), Honest::new(2));
     for _ in 0..rng.usize(1..12) {
@@ -84,7 +84,7 @@ pub(crate) fn pair(rng: &mut Rng) -> (Honest, Honest) {
     (one, other)
 }
 
-/// Messages of an exchange between the two, in a good order, each as kind and body.
+/// The messages of an exchange between two replicas in a valid order, each as kind and body.
 pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let (one, mut other) = pair(rng);
     let (shard, request, actor) = (ShardId(SHARD), REQUEST, other.replica.actor());

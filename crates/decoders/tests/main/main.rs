@@ -1,7 +1,7 @@
-//! Every body on seeded input: random bytes, and samples whole, cut, changed and spliced.
+//! Runs every fuzz target on random bytes and on intact, truncated, mutated and spliced samples.
 //!
-//! `STARLING_SEEDS` says how many inputs each body gets; a failure names its seed, and
-//! `STARLING_SEED` runs that one alone.
+//! `STARLING_SEEDS` sets the number of inputs per target. A failure prints its seed, and
+//! `STARLING_SEED` runs only that one.
 
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
@@ -19,7 +19,7 @@ use wire::{Decoder, Frame, ProtocolVersion};
 
 const SEEDS_DEFAULT: u64 = 3_000;
 
-/// The seeds to run: few by default.
+/// The seeds to run: `STARLING_SEED`, or else `STARLING_SEEDS` of them or the default number.
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     match number("STARLING_SEED") {
@@ -43,7 +43,7 @@ fn input_of(name: &str, rng: &mut Rng) -> Vec<u8> {
     input
 }
 
-/// Small numbers lead deeper than large ones.
+/// Random bytes, biased towards small values, which get further into a decoder.
 fn random_bytes(rng: &mut Rng) -> Vec<u8> {
     let limit = *rng.choice([1u8, 3, 16, 255].iter()).unwrap();
     (0..rng.usize(..120)).map(|_| rng.u8(..=limit)).collect()
@@ -61,7 +61,7 @@ fn change(name: &str, input: &mut Vec<u8>, rng: &mut Rng) {
             input.splice(at.., other[from..].iter().copied());
         }
         4 => {
-            // The numbers around which arithmetic goes wrong, as a varint or as eight bytes.
+            // Boundary values for arithmetic, as a varint or as eight bytes.
             let number = *rng.choice([0, 1, 1 << 48, u64::MAX - 1, u64::MAX].iter()).unwrap();
             let mut edge = Vec::new();
             codec::put_varint(&mut edge, number);
@@ -85,8 +85,8 @@ fn check((name, body): &Target) {
     }
 }
 
-/// One test each, so that they run side by side and fail by name.
-macro_rules! bodies {
+/// Defines one test per target, so that they run in parallel and a failure names its target.
+macro_rules! target_tests {
     ($($name:ident),* $(,)?) => {
         $(#[test]
         fn $name() {
@@ -95,14 +95,14 @@ macro_rules! bodies {
         })*
 
         #[test]
-        fn every_body_is_run() {
+        fn every_target_is_run() {
             let run = [$(stringify!($name)),*];
             assert!(TARGETS.iter().all(|(name, _)| run.contains(name)));
         }
     };
 }
 
-bodies!(
+target_tests!(
     codec_values,
     client_context,
     resp_requests,
@@ -137,9 +137,9 @@ fn samples_decode_completely() {
     assert!(filled_count > 40, "{filled_count} of 50 states have seen anything");
 }
 
-/// Every fuzz target runs a body, and every body has a fuzz target.
+/// The harnesses under `fuzz/` and the entries of `TARGETS` match one to one.
 #[test]
-fn fuzz_targets_match_the_bodies() {
+fn fuzz_harnesses_match_the_targets() {
     let manifest = include_str!("../../../../fuzz/Cargo.toml");
     for (name, _) in TARGETS {
         let row = format!("name = \"{name}\"\npath = \"targets/{name}.rs\"\n");

@@ -1,4 +1,4 @@
-//! Valid inputs for each body.
+//! Valid inputs for each fuzz target.
 
 use causality::{Context, ContextKey, ContextScope, Dot, Incarnation, NodeId};
 use cells::{Family, OwnedOp};
@@ -15,7 +15,7 @@ use wire::{
 
 use crate::honest::{self, Honest, SHARD};
 
-/// Makes a sample for the body of a name.
+/// Makes a valid input for the named target.
 pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
     match name {
         "codec_values" => codec_values(rng),
@@ -97,7 +97,7 @@ fn wire_stream(rng: &mut Rng) -> Vec<u8> {
     out
 }
 
-/// The byte by which bodies choose a kind.
+/// The input byte that makes a target select this message kind.
 fn choice_of(kind: Kind) -> u8 {
     let at = Kind::ALL.iter().position(|one| *one == kind).unwrap();
     u8::try_from(at).unwrap()
@@ -155,7 +155,8 @@ fn views(rng: &mut Rng) -> Vec<u8> {
         1 => ControlMessage::ReportsRequest { view, shards: vec![shard; rng.usize(..5)] },
         5 => ControlMessage::HistoryRequest { incarnation: Incarnation(rng.u32(..)) },
         6 => {
-            let minted = MintedIn { shard, clock: told(rng).replica.whole_clock() };
+            let minted =
+                MintedIn { shard, clock: replica_with_peer_data(rng).replica.whole_clock() };
             ControlMessage::HistoryResponse {
                 incarnation: Incarnation(rng.u32(..)),
                 minted: vec![minted; rng.usize(..4)],
@@ -167,7 +168,7 @@ fn views(rng: &mut Rng) -> Vec<u8> {
             ControlMessage::TimeResponse { sent_at, time, wall, trust: rng.u32(..3) }
         }
         _ => {
-            let replica = told(rng).replica;
+            let replica = replica_with_peer_data(rng).replica;
             let (clock, element_count) = (replica.whole_clock(), rng.u64(..900));
             let report = ShardReport { shard, status: ReplicaStatus::Ready, clock, element_count };
             ControlMessage::ReportsResponse { view, reports: vec![report; rng.usize(..4)] }
@@ -214,17 +215,17 @@ fn replica_peer(rng: &mut Rng) -> Vec<u8> {
 }
 
 /// A replica that has received data from a peer.
-fn told(rng: &mut Rng) -> Honest {
+fn replica_with_peer_data(rng: &mut Rng) -> Honest {
     honest::pair(rng).1
 }
 
 fn replica_state(rng: &mut Rng) -> Vec<u8> {
-    let mut honest = told(rng);
+    let mut honest = replica_with_peer_data(rng);
     honest.replica.save_state(&mut honest.store).unwrap();
     honest.store.state(SHARD).unwrap().unwrap()
 }
 
-/// The actor is chosen by its node, and all counters are small.
+/// Encodes a dot as two bytes: its node and its counter.
 fn put_dot(out: &mut Vec<u8>, dot: Dot) {
     out.push(u8::try_from(dot.actor.node().0).unwrap());
     out.push(u8::try_from(dot.counter).unwrap());
@@ -246,7 +247,7 @@ fn replica_records(rng: &mut Rng) -> Vec<u8> {
 }
 
 fn replica_rows(rng: &mut Rng) -> Vec<u8> {
-    let mut honest = told(rng);
+    let mut honest = replica_with_peer_data(rng);
     let mut out = Vec::new();
     let mut put_row = |group: &[u8], column: &[u8], value: &[u8]| {
         match group {
