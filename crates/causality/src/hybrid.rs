@@ -164,8 +164,8 @@ mod tests {
                 clock.observe(Millis(wall), seen);
             }
             let minted = clock.mint(Millis(wall), seen);
-            assert!(minted > last, "C2: times of one actor rise");
-            assert!(minted.millis().0 <= wall + BOUND + 200, "C1: near wall time");
+            assert!(minted > last, "times of one actor rise");
+            assert!(minted.millis().0 <= wall + BOUND + 200, "near wall time");
             last = minted;
         }
     }

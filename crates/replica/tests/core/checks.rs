@@ -30,7 +30,7 @@ pub fn check_healed(sim: &mut Sim) -> CheckResult {
             return Err(format!("clocks differ after healing: {:?} {first:?}", summary.clock));
         }
         if summary.digest != first.digest {
-            return Err(format!("I3: node {at} diverges at equal clocks"));
+            return Err(format!("node {at} diverges at equal clocks"));
         }
         check_live(sim, *at)?;
         // A clear may wait for dots that were lost with their only holder, until those are sealed.
@@ -55,7 +55,7 @@ fn check_node(sim: &mut Sim, at: usize) -> CheckResult {
     check_own_dots(sim, at)
 }
 
-/// I2, I3, I5: the live versions are exactly what the history says for this clock and horizon.
+/// The live versions are exactly what the history says for this clock and horizon.
 fn check_live(sim: &mut Sim, at: usize) -> CheckResult {
     let clock = sim.nodes[at].replica.whole_clock();
     let horizon = sim.nodes[at].replica.horizon();
@@ -106,7 +106,7 @@ fn is_cleared(clears: &[&OwnedOp], op: &OwnedOp) -> bool {
         })
 }
 
-/// I4: the gone dots are exactly those that an applied operation removed before they arrived.
+/// The gone dots are exactly those that an applied operation removed before they arrived.
 fn check_gone(sim: &mut Sim, at: usize) -> CheckResult {
     let clock = sim.nodes[at].replica.whole_clock();
     let sealed = sim.nodes[at].replica.sealed();
@@ -128,7 +128,7 @@ fn check_gone(sim: &mut Sim, at: usize) -> CheckResult {
     Err(format!("GONE: node {at} holds {held:?}, history says {expected:?}"))
 }
 
-/// I7: the log holds every applied dot above its actor's floor.
+/// The log holds every applied dot above its actor's floor.
 fn check_log(sim: &mut Sim, at: usize) -> CheckResult {
     let node = &mut sim.nodes[at];
     let clock = node.replica.clock().clone();
@@ -140,42 +140,46 @@ fn check_log(sim: &mut Sim, at: usize) -> CheckResult {
             let shard = node.replica.shard();
             let is_held = node.store.entry(shard, id, &mut record).unwrap();
             if counter > floor && !is_held {
-                return Err(format!("I7: node {at} lacks the log entry {actor}:{counter}"));
+                return Err(format!("node {at} lacks the log entry {actor}:{counter}"));
             }
         }
     }
     Ok(())
 }
 
-/// I8: own dots have no gaps.
+/// Own dots have no gaps.
 fn check_own_dots(sim: &mut Sim, at: usize) -> CheckResult {
     let replica = &sim.nodes[at].replica;
     let own = replica.clock().get(replica.actor());
     match own {
-        Some(own) if !own.runs().is_empty() => Err(format!("I8: node {at} has gaps: {own:?}")),
+        Some(own) if !own.runs().is_empty() => Err(format!("node {at} has gaps: {own:?}")),
         _ => Ok(()),
     }
 }
 
-/// I9: the incremental digest equals the digest of the rows.
+/// The incremental digest equals the digest of the rows.
 fn check_digest(sim: &mut Sim, at: usize) -> CheckResult {
     let kept = sim.nodes[at].replica.summary().digest;
-    if kept == sim.nodes[at].digest() { Ok(()) } else { Err(format!("I9: node {at}")) }
+    if kept == sim.nodes[at].digest() {
+        Ok(())
+    } else {
+        Err(format!("node {at} has a wrong digest"))
+    }
 }
 
-/// C2: the times of one actor rise with its dots.
+/// The times of one actor rise with its dots.
 fn check_times(sim: &Sim) -> CheckResult {
     let ops: Vec<&OwnedOp> = sim.ops.values().collect();
     for pair in ops.windows(2) {
         let is_reminted = pair[1].time <= pair[0].time && sim.reminted.contains(&pair[1].dot);
         if pair[0].dot.actor == pair[1].dot.actor && pair[0].time >= pair[1].time && !is_reminted {
-            return Err(format!("C2: {} is not after {}", pair[1].dot, pair[0].dot));
+            return Err(format!("{} is not after {}", pair[1].dot, pair[0].dot));
         }
     }
     Ok(())
 }
 
-/// A2: no replica has a dot outside its actor's sealed set. A3: open clocks list no sealed actor.
+/// No replica has a dot outside its actor's sealed set. A3: open clocks list no sealed actor.
 fn check_sealed(sim: &mut Sim) -> CheckResult {
     for at in sim.alive() {
         let replica = &sim.nodes[at].replica;
@@ -183,12 +187,12 @@ fn check_sealed(sim: &mut Sim) -> CheckResult {
         for (actor, counters) in &sim.sealed {
             let held = clock.get(*actor).cloned().unwrap_or_default();
             if !counters.covers(&held) {
-                return Err(format!("A2: node {at} has {held:?} of {actor}, sealed {counters:?}"));
+                return Err(format!("node {at} has {held:?} of {actor}, sealed {counters:?}"));
             }
         }
         for (actor, _) in replica.sealed().iter() {
             if replica.clock().get(actor).is_some() {
-                return Err(format!("A3: node {at} keeps an open entry of {actor}"));
+                return Err(format!("node {at} keeps an open entry of {actor}"));
             }
         }
     }

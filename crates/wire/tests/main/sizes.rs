@@ -74,7 +74,7 @@ fn rounds_are_small() {
         &mut encoder,
         &Message::RootDigest { now, handed_over: horizon, root: RootHash(u64::MAX) },
     );
-    println!("B1: a round takes {} bytes, 32 allowed", round.len());
+    println!("a round takes {} bytes, 32 allowed", round.len());
     assert!(round.len() <= 32);
     for (step, count) in [(1usize, 1024usize), (5, 205), (30, 34)] {
         let shards = (0..count).map(|index| ShardHash {
@@ -83,7 +83,7 @@ fn rounds_are_small() {
         });
         let size = encoded(&mut encoder, &Message::ShardDigests { now, shards: shards.collect() });
         let each = size.len() as f64 / count as f64;
-        println!("B2: {count} shared shards take {each:.2} bytes each, 8 allowed");
+        println!("{count} shared shards take {each:.2} bytes each, 8 allowed");
         assert!(size.len() <= 8 * count);
     }
 }
@@ -91,7 +91,7 @@ fn rounds_are_small() {
 #[test]
 fn clock_size_is_linear_in_actors_and_runs() {
     let mut rng = fastrand::Rng::with_seed(3);
-    println!("B3: actors, runs: bytes warm (cold), allowed 16 + 6 x actors + 3.3 x runs");
+    println!("actors, runs: bytes warm (cold), allowed 16 + 6 x actors + 3.3 x runs");
     for actor_count in [1, 3, 9, 27] {
         for (chance, span) in
             [(0.0, 10), (0.0001, 300_000), (0.001, 30_000), (0.01, 10_000), (0.1, 10_000)]
@@ -107,7 +107,7 @@ fn clock_size_is_linear_in_actors_and_runs() {
             let cold = encoded(&mut encoder(), &message).len();
             let warm = encoded(&mut warm_encoder(actor_count), &message).len();
             let allowed = 16.0 + 6.0 * actor_count as f64 + 3.3 * run_count as f64;
-            println!("B3: {actor_count:2} {run_count:6}: {warm:6} ({cold:6}) of {allowed:8.0}");
+            println!("{actor_count:2} {run_count:6}: {warm:6} ({cold:6}) of {allowed:8.0}");
             assert!(warm as f64 <= allowed);
             assert!(cold <= warm + 11 * actor_count, "a new actor costs 11 bytes once");
         }
@@ -128,7 +128,7 @@ fn random_losses_encode_near_the_entropy_bound() {
         let size = encoded(&mut warm_encoder(3), &acknowledged(clock)).len();
         let (each, limit) = (size as f64 / missing_count as f64, entropy_bound(chance));
         println!(
-            "B4: q = {chance}: {missing_count} missing dots, {each:.2} bytes each, 3.3 allowed, \
+            "q = {chance}: {missing_count} missing dots, {each:.2} bytes each, 3.3 allowed, \
              at least {limit:.2}"
         );
         assert!(each <= 3.3);
@@ -154,7 +154,7 @@ fn an_outage_costs_one_run_per_actor() {
         // Sixteen bytes are the message's fixed overhead.
         let size = encoded(&mut warm_encoder(count), &acknowledged(clock)).len() - 16;
         let each = size as f64 / count as f64;
-        println!("B4: {missed} missed, {since} since: {each:.2} bytes per actor, 12 allowed");
+        println!("{missed} missed, {since} since: {each:.2} bytes per actor, 12 allowed");
         assert!(size <= 12 * count);
     }
 }
@@ -265,7 +265,7 @@ fn a_log_exchange_costs_its_data_and_24_bytes_a_write() {
         );
         let [warm, cold] = &mut costs;
         println!(
-            "B5: {count:6} writes, {:3} answers: {warm:7} bytes beside the data ({cold} cold), \
+            "{count:6} writes, {:3} answers: {warm:7} bytes beside the data ({cold} cold), \
              {} allowed, {:.2} a write",
             answers.len(),
             100 + 24 * count,
@@ -287,7 +287,7 @@ fn a_group_of_one_write_costs_at_most_24_bytes() {
         let empty = encoded(&mut encoder, &response(Vec::new())).len();
         worst = worst.max(encoded(&mut encoder, &response(groups)).len() - empty - 116);
     }
-    println!("B5: a group alone in its frame costs {worst} bytes beside its data, 24 allowed");
+    println!("a group alone in its frame costs {worst} bytes beside its data, 24 allowed");
     assert!(worst <= 24);
 }
 

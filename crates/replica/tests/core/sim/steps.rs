@@ -108,7 +108,7 @@ impl Sim {
             }
         }
         match self.ops.insert(dot, op) {
-            Some(_) => Err(format!("I1: {dot} minted twice")),
+            Some(_) => Err(format!("{dot} minted twice")),
             None => Ok(()),
         }
     }
