@@ -90,6 +90,11 @@ impl Connection {
     pub(crate) fn call(&mut self, args: &[&[u8]]) -> Result<Reply, LoadError> {
         resp::encode_command(self.unsent(), args);
         self.flush()?;
+        self.success()
+    }
+
+    /// Waits for the next reply, which must not be an error.
+    pub(crate) fn success(&mut self) -> Result<Reply, LoadError> {
         match self.reply()? {
             Reply::Error(text) => Err(LoadError::Refused {
                 address: self.address.clone(),

@@ -138,7 +138,7 @@ fn fill(plan: &Plan, connection: &mut Connection) -> Result<(), LoadError> {
         }
         connection.flush()?;
         for _ in 0..expected {
-            connection.reply()?;
+            connection.success()?;
         }
     }
     Ok(())

@@ -135,12 +135,12 @@ impl<'a> Worker<'a> {
         }
         let is_ready = |(_, one): &(usize, &PollFd<'_>)| !one.revents().is_empty();
         ready.extend(all.iter().enumerate().filter(is_ready).map(|(at, _)| at));
-        if !ready.is_empty() {
-            return Ok(());
-        }
-        let late = |link: &&Link| !link.sent.is_empty() && link.sent_at.elapsed() > TIMEOUT;
-        match self.links.iter().find(late) {
-            Some(link) => Err(link.connection.io_error(io::ErrorKind::TimedOut.into())),
+        let now = clock::now();
+        let is_late = |(link, polled): &(&Link, &PollFd<'_>)| {
+            polled.revents().is_empty() && !link.sent.is_empty() && now > link.sent_at + TIMEOUT
+        };
+        match self.links.iter().zip(&all).find(is_late) {
+            Some((link, _)) => Err(link.connection.io_error(io::ErrorKind::TimedOut.into())),
             None => Ok(()),
         }
     }
