@@ -90,12 +90,11 @@ def transactions(client, prefix):
         plain(PORTS[0], 2).set(prefix, "other")
         pipe.multi()
         pipe.set(prefix, "mine")
-        if client.connection_pool.connection_kwargs["port"] == PORTS[0]:
-            try:
-                pipe.execute()
-                sys.exit("FAILED: WATCH noticed nothing")
-            except redis.WatchError:
-                pass
+        try:
+            pipe.execute()
+            sys.exit("FAILED: WATCH noticed nothing")
+        except redis.WatchError:
+            pass
 
 
 def publishing(protocol):

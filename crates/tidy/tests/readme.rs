@@ -28,8 +28,7 @@ fn check(readme: &str, ci: &str) -> Vec<Finding> {
 #[test]
 fn the_repository() {
     let ci = TREE.text(".ci/run").expect("the script of CI exists");
-    // A missing README is not reported.
-    let found = TREE.text("README.md").map_or(Vec::new(), |readme| check(readme, ci));
+    let found = check(TREE.text("README.md").expect("the README exists"), ci);
     verdict("readme", &found);
 }
 

@@ -27,7 +27,7 @@ pub(super) const ALL: &[Scenario] = &[
             let value = "x".repeat(1_000);
             let command =
                 |at: u64| ["SET".to_owned(), format!("flood{}", at % 50_000), value.clone()];
-            let sent = storm(stage, command)?;
+            let (sent, _) = storm(stage, command)?;
             ensure!(sent > 0, "no write was accepted");
             Ok(())
         },
@@ -38,7 +38,8 @@ pub(super) const ALL: &[Scenario] = &[
         shape: Shape::THREE,
         during: |stage| {
             let key = format!("hot{}", stage.rng.u64(..));
-            let done = storm(stage, |_| ["INCRBY".to_owned(), key.clone(), "1".to_owned()])?;
+            let (done, doubtful) =
+                storm(stage, |_| ["INCRBY".to_owned(), key.clone(), "1".to_owned()])?;
             let mut client = Client::connect(stage.cluster.addresses()[0], seconds(10))?;
             client.call(&["STARLING", "LEVEL", "READ", "all"])?;
             let Reply::Bulk(text) = client.call(&["GET", &key])? else {
@@ -46,7 +47,6 @@ pub(super) const ALL: &[Scenario] = &[
             };
             let sum: u64 = String::from_utf8_lossy(&text).parse()?;
             // An increment that got an error reply may still have been applied.
-            let doubtful = (CLIENTS_COUNT * PIPELINE) as u64;
             ensure!((done..=done + doubtful).contains(&sum), "{sum} after {done} increments");
             Ok(())
         },
@@ -54,11 +54,11 @@ pub(super) const ALL: &[Scenario] = &[
 ];
 
 /// Runs closed-loop clients for most of the scenario and checks the nodes' memory. Returns the
-/// number of successful replies.
+/// numbers of successful and of failed commands.
 fn storm(
     stage: &mut Stage<'_>,
     command: impl Fn(u64) -> [String; 3] + Sync,
-) -> anyhow::Result<u64> {
+) -> anyhow::Result<(u64, u64)> {
     stage.wait(0.1);
     let (addresses, is_over) = (stage.cluster.addresses(), AtomicBool::new(false));
     let (asked, done) = (AtomicU64::new(0), AtomicU64::new(0));
@@ -88,5 +88,6 @@ fn storm(
     })?;
     stage.wait(0.2);
     stage.cluster.wait_for_links()?;
-    Ok(done.into_inner())
+    let done = done.into_inner();
+    Ok((done, asked.into_inner() - done))
 }
