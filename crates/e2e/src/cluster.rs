@@ -294,8 +294,9 @@ impl Cluster {
     /// Shuts a node down gracefully.
     pub(crate) fn stop(&mut self, node: usize) -> anyhow::Result<()> {
         self.signal(node, Signal::TERM)?;
-        let mut child = self.nodes[node].child.take().context("the node is down already")?;
+        let child = self.nodes[node].child.as_mut().context("the node is down already")?;
         let ended = until("a node stops", TIMEOUT, || child.try_wait().ok().flatten())?;
+        self.nodes[node].child = None;
         ensure!(ended.success(), "node {node} exited with {ended}: {}", self.log(node));
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Rate-limited writers, each of which fails over to the next node on an error.
 
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -39,8 +40,10 @@ pub(crate) fn run<T>(
             scope.spawn(move || Writer::new(writer, nodes, seed).run(pace, is_over))
         };
         let writers: Vec<_> = (0..WRITERS_COUNT).map(start).collect();
-        let done = during();
+        // The writers must stop after a panic too, or the scope never ends.
+        let done = catch_unwind(AssertUnwindSafe(during));
         is_over.store(true, Ordering::Relaxed);
+        let done = done.unwrap_or_else(|panic| resume_unwind(panic));
         let ended = writers.into_iter().map(|writer| writer.join().expect("writers do not panic"));
         let mut load = Load { promises: Vec::new(), unavailable: Duration::ZERO };
         for writer in ended {
