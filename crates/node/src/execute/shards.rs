@@ -15,6 +15,8 @@ use crate::context::Context;
 
 /// The most keys that one call looks at.
 const KEYS_MAX: u32 = 4_096;
+/// A page ends once its keys have so many bytes.
+const PAGE_SIZE_MAX: usize = 256 << 10;
 
 /// Keys with their types, and the next scan position.
 type Walked = (Vec<(Vec<u8>, KeyType)>, Option<Position>);
@@ -90,13 +92,15 @@ fn walk(
     let mut at = None;
     let count_max = count_max.min(KEYS_MAX) as usize;
     let (mut seen, mut next) = (Vec::new(), None);
+    let mut size = 0;
     let scanned = replica.visit_keys(store, keyspace, from.first_hash(), &mut |key, hash| {
         let here = Position::of_hash(hash);
-        if seen.len() >= count_max && at != Some(here) {
+        if (seen.len() >= count_max || size >= PAGE_SIZE_MAX) && at != Some(here) {
             next = Some(here);
             return storage::ScanControl::Stop;
         }
         at = Some(here);
+        size += key.len();
         seen.push(key.to_vec());
         storage::ScanControl::Continue
     });

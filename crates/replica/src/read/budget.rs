@@ -9,6 +9,14 @@ pub(super) const ROW: u64 = 1;
 /// A point lookup costs one `ROW` per this many bytes.
 pub(super) const BYTES_PER_ROW: usize = 128;
 
+/// A scanned element costs at least one `ROW` per this many bytes: it may be copied into the answer.
+const SCANNED_BYTES_PER_ROW: usize = 32;
+
+/// The cost of a scanned element of `size` bytes.
+pub(super) fn cost_of_element(size: usize) -> u64 {
+    ELEMENT.max((size / SCANNED_BYTES_PER_ROW) as u64)
+}
+
 /// The cost that is left; `None` once it was exceeded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budget(Option<u64>);

@@ -10,7 +10,7 @@ use cells::types::{KeyExpiry, key};
 use cells::{Cell, Families, Family, KeyAddress, ReadCells, ReadControl, TypeError, Version};
 use storage::{Row, ScanControl, Store};
 
-use super::budget::{BYTES_PER_ROW, Budget, ELEMENT, ROW};
+use super::budget::{BYTES_PER_ROW, Budget, ROW, cost_of_element};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, is_cell_column, put_group};
@@ -243,7 +243,10 @@ impl<'a> Reader<'a> {
         scan: impl FnOnce(&mut Self, &mut VisitScore<'_>) -> Result<(), ReplicaError>,
     ) -> Result<(), TypeError> {
         let mut budget = self.budget;
-        scan(self, &mut |key| if budget.spend(ELEMENT) { visit(key) } else { ReadControl::Stop })?;
+        scan(self, &mut |key| match budget.spend(cost_of_element(key.len())) {
+            true => visit(key),
+            false => ReadControl::Stop,
+        })?;
         self.budget = budget;
         budget.check()
     }
@@ -270,13 +273,13 @@ impl<'a> Reader<'a> {
         Ok(is_found)
     }
 
-    /// Visits the visible cells whose columns have a prefix, each at a `cost` to the budget.
+    /// Visits the visible cells whose columns have a prefix, each at the `cost` of its size.
     fn visit_visible(
         &mut self,
         prefix: &[u8],
         from: &[u8],
         toward: Toward,
-        cost: u64,
+        cost: fn(usize) -> u64,
         visit: &mut Visit<'_>,
     ) -> Result<(), TypeError> {
         let mut visit_row = |column: &[u8], bytes: &[u8]| {
@@ -289,7 +292,7 @@ impl<'a> Reader<'a> {
             let mut cell = self.replica.decode_row(bytes)?;
             self.expiries.hide(column, &mut cell);
             let is_visible = !cell.live.is_empty();
-            if !self.budget.spend(if is_visible { cost } else { ROW }) {
+            if !self.budget.spend(if is_visible { cost(column.len() + bytes.len()) } else { ROW }) {
                 return Ok(ReadControl::Stop);
             }
             if is_visible { visit(subkey, &cell) } else { Ok(ReadControl::Continue) }
@@ -341,7 +344,7 @@ impl ReadCells for Reader<'_> {
         mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
     ) -> Result<(), TypeError> {
         assert!(from.starts_with(prefix), "a scan starts inside its prefix");
-        self.visit_visible(prefix, from, Toward::Up, ELEMENT, &mut visit)
+        self.visit_visible(prefix, from, Toward::Up, cost_of_element, &mut visit)
     }
 
     fn scan_back(
@@ -349,7 +352,7 @@ impl ReadCells for Reader<'_> {
         from: &[u8],
         mut visit: impl FnMut(&[u8], &Cell<'_>) -> Result<ReadControl, TypeError>,
     ) -> Result<(), TypeError> {
-        self.visit_visible(&[], from, Toward::Down, ELEMENT, &mut visit)
+        self.visit_visible(&[], from, Toward::Down, cost_of_element, &mut visit)
     }
 
     fn count(&mut self, family: Family) -> Result<u64, TypeError> {
@@ -359,7 +362,7 @@ impl ReadCells for Reader<'_> {
         }
         // Some of the cells may have expired: look at each.
         let (mut count, prefix) = (0, [family as u8]);
-        self.visit_visible(&prefix, &prefix, Toward::Up, ROW, &mut |_, _| {
+        self.visit_visible(&prefix, &prefix, Toward::Up, |_| ROW, &mut |_, _| {
             count += 1;
             Ok(ReadControl::Continue)
         })?;
