@@ -3,8 +3,8 @@
 use causality::{Clock, NodeId};
 pub use cells::types::stream::{
     Claim, Claimed, Consumer, ConsumerInfo, Deliveries, Entry, GroupInfo, GroupStart, IdRange,
-    Keep, NewId, Pending, PendingFilter, StreamCopy, StreamError, StreamId, StreamInfo, Trim,
-    Watermark,
+    Keep, NAME_SIZE_MAX, NewId, Pending, PendingFilter, StreamCopy, StreamError, StreamId,
+    StreamInfo, Trim, Watermark,
 };
 use codec::{coded_enum, coded_struct};
 

@@ -40,7 +40,7 @@ use crate::{Cell, Family, ReadCells, ReadControl};
 pub use copying::StreamCopy;
 use entries::Tail;
 pub use entries::{Entry, IdRange};
-pub use groups::{Consumer, GroupStart};
+pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX};
 pub use id::{NewId, StreamId, Writers};
 pub use info::{ConsumerInfo, GroupInfo, StreamInfo};
 pub use pending::{Claim, Claimed, Deliveries, Pending, PendingFilter};

@@ -1,5 +1,6 @@
 //! What the operations of all data types share: their outcomes and errors, and minting a draft.
 
+use api::streams::StreamOperation;
 use api::{Amount, CallError, ListOperation, Operation, Outcome, Pick, ZsetOperation};
 use causality::Millis;
 use cells::TypeError;
@@ -102,12 +103,15 @@ fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaErr
 }
 
 /// How many elements an operation stores, if known without reading the key; otherwise 0.
-pub(super) const fn stored_count(operation: &Operation) -> usize {
+pub(super) fn stored_count(operation: &Operation) -> usize {
     match operation {
         Operation::MapSet { fields } => fields.len(),
         Operation::SetReplace { members } => members.len(),
         Operation::List(ListOperation::Replace { values }) => values.len(),
         Operation::Zset(ZsetOperation::Replace { members }) => members.len(),
-        _ => 0,
+        _ => match operation.on_stream() {
+            Some(StreamOperation::Replace(copy)) => copy.elements_count(),
+            _ => 0,
+        },
     }
 }

@@ -6,7 +6,7 @@ use causality::{Dots, Millis, NodeId};
 use codec::{Coded, coded_struct};
 
 use super::entries::{EntryAddress, insert};
-use super::groups::{Position, below, group_column};
+use super::groups::{NAME_SIZE_MAX, Position, below, group_column};
 use super::pending::{FIRST, column};
 use super::{CONSUMERS, Entry, GROUPS, HEADER, Header, IdRange, Pending, Stream, StreamId};
 use crate::types::zset::Toward;
@@ -48,6 +48,14 @@ impl StreamCopy {
         self.entries().all(is_entry)
             && places.is_sorted_by(|one, next| one < next)
             && self.groups.values().all(is_rising)
+            && self.groups.keys().all(|name| name.len() <= NAME_SIZE_MAX)
+    }
+
+    /// How many entries, consumers and pending entries it has.
+    #[must_use]
+    pub fn elements_count(&self) -> usize {
+        let groups = self.groups.values().map(|one| 1 + one.consumers.len() + one.pending.len());
+        self.entries.len() + groups.sum::<usize>()
     }
 
     /// Writes the stream to a key that the draft has emptied.

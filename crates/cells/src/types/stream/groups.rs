@@ -19,6 +19,9 @@ use crate::types::{Draft, TypeError};
 /// A consumer's last-seen time is updated at most this often, so that polling writes little.
 const SEEN_PRECISION_MS: u64 = 500;
 
+/// The longest name of a group or a consumer, in bytes. Every pending entry holds both.
+pub const NAME_SIZE_MAX: usize = 1024;
+
 /// A consumer of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consumer {
