@@ -134,7 +134,9 @@ impl Link {
     pub(super) fn send(&self, message: &Message, now: Instant) -> Result<(), wire::TooLong> {
         let mut connection = self.connection.borrow_mut();
         let Some(Connection { encoder, send_queue, .. }) = &mut *connection else { return Ok(()) };
-        let queued = send_queue.append(now, |out| encoder.message(message, out));
+        let may_queue = send_queue.has_room_for(bulk_size(message));
+        let append = || send_queue.append(now, |out| encoder.message(message, out));
+        let queued = may_queue.then(append).flatten();
         if !matches!(queued, Some(Ok(()))) {
             self.dropped_count.update(|count| count + 1);
         }
@@ -232,6 +234,15 @@ impl Link {
     fn is_current(&self, socket: &Rc<Socket>) -> bool {
         let connection = self.connection.borrow();
         connection.as_ref().is_some_and(|current| Rc::ptr_eq(&current.socket, socket))
+    }
+}
+
+/// The size of an answer or a publication, of which a client can cause many with little input; 0 for
+/// any other message.
+fn bulk_size(message: &Message) -> usize {
+    match message {
+        Message::Forwarded { bytes, .. } | Message::StatusRequest { bytes, .. } => bytes.len(),
+        _ => 0,
     }
 }
 

@@ -10,6 +10,9 @@ use tokio::time::Instant;
 /// The buffer capacity that an idle link keeps.
 const SPARE_SIZE_MAX: usize = 256 * 1024;
 
+/// Nothing is appended to a chunk of this size.
+const CHUNK_SIZE_MAX: usize = 1 << 20;
+
 /// The queue of one link.
 #[derive(Debug)]
 pub(super) struct SendQueue {
@@ -46,7 +49,9 @@ impl SendQueue {
         }
         let due = now + self.delay;
         let is_joined = |chunk: &mut Chunk| self.delay.is_zero() || chunk.due == due;
-        if !self.chunks.back_mut().is_some_and(is_joined) {
+        // A chunk is freed when all of it is sent, so one that grew for ever would never be.
+        let last = self.chunks.back_mut().filter(|chunk| chunk.bytes.len() < CHUNK_SIZE_MAX);
+        if !last.is_some_and(is_joined) {
             self.chunks.push_back(Chunk { due, bytes: std::mem::take(&mut self.spare) });
         }
         let bytes = &mut self.chunks.back_mut().expect("there is one now").bytes;
@@ -54,6 +59,17 @@ impl SendQueue {
         let written = write(bytes);
         self.size += bytes.len() - before;
         Some(written)
+    }
+
+    /// Whether a client's bytes may be queued. The longer they are, the earlier they are refused, so
+    /// that they crowd out neither heartbeats and writes nor the shorter answers of other clients.
+    pub(super) const fn has_room_for(&self, size: usize) -> bool {
+        let quarters = match size {
+            0..=1_024 => 4,
+            1_025..=65_536 => 3,
+            _ => 2,
+        };
+        self.size < self.size_max / 4 * quarters
     }
 
     /// When the next bytes may be sent; `None` if the queue is empty.
@@ -114,6 +130,29 @@ mod tests {
         assert_eq!(queue.due(now), Some(b"wo".as_slice()));
         queue.sent(2);
         assert_eq!((queue.due(now), queue.next_due()), (None, None));
+    }
+
+    #[test]
+    fn a_queue_that_never_empties_frees_what_it_has_sent() {
+        let (now, text) = (some_instant(), "x".repeat(100_000));
+        let mut queue = SendQueue::new(Duration::ZERO, usize::MAX);
+        put(&mut queue, now, &text);
+        for _ in 0..100 {
+            put(&mut queue, now, &text);
+            queue.sent(text.len());
+            let held: usize = queue.chunks.iter().map(|chunk| chunk.bytes.len()).sum();
+            assert!(held < 2 * CHUNK_SIZE_MAX);
+        }
+    }
+
+    #[test]
+    fn long_answers_leave_room_for_shorter_ones() {
+        let mut queue = SendQueue::new(Duration::ZERO, 8);
+        let rooms = ["123", "4", "56", "78"].map(|text| {
+            put(&mut queue, some_instant(), text);
+            [0, 2_000, 1 << 20].into_iter().filter(|size| queue.has_room_for(*size)).count()
+        });
+        assert_eq!(rooms, [3, 2, 1, 0]);
     }
 
     #[test]
