@@ -111,6 +111,12 @@ impl Parser {
         self.partial.is_some()
     }
 
+    /// Returns the request whose body is being read.
+    #[must_use]
+    pub fn head(&self) -> Option<&Request> {
+        self.partial.as_ref().map(|partial| &*partial.request)
+    }
+
     /// Returns the bytes of memory held for an incomplete request: its head and its chunks so far.
     #[must_use]
     pub fn memory_size(&self) -> usize {

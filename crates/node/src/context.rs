@@ -65,6 +65,8 @@ pub(crate) struct Counts {
     pub(crate) leftovers: LeftoverCounts,
     /// Elements that calls have scanned or written.
     pub(crate) elements: u64,
+    /// Of those, the written ones.
+    pub(crate) written: u64,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub(crate) late_count: u64,
     /// Incarnations begun since startup because peers knew more of the previous one than this node.

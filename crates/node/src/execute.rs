@@ -120,6 +120,7 @@ fn execute_on_key(
     let begun = key::begin(&mut reader, &mut draft);
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
+    cx.counts.written += written as u64;
     if reader.budget_left().is_none() {
         // A deletion reads only the counters that it has to reset.
         let is_deletion = call.operation == Operation::Delete;

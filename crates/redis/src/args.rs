@@ -81,6 +81,25 @@ pub(crate) fn counted_keys<'a>(
     rest.split_at_checked(count.ok_or(too_few)?).ok_or(too_many)
 }
 
+/// The longest channel, pattern or key prefix, in bytes.
+const PATTERN_SIZE_MAX: usize = 4096;
+
+/// Checks the length of the name of a client, a group or a consumer. Each is copied into many
+/// places: log entries, calls, pending entries.
+pub(crate) fn parse_name(text: &[u8]) -> Result<&[u8], Refusal> {
+    at_most(text, api::streams::NAME_SIZE_MAX, "name")
+}
+
+/// Checks the length of a channel, a pattern or a key prefix. Each is compared with many others.
+pub(crate) fn parse_pattern(text: &[u8]) -> Result<&[u8], Refusal> {
+    at_most(text, PATTERN_SIZE_MAX, "channel or pattern")
+}
+
+fn at_most<'a>(text: &'a [u8], size_max: usize, what: &str) -> Result<&'a [u8], Refusal> {
+    let too_long = || Refusal::generic(format_args!("a {what} has at most {size_max} bytes"));
+    Some(text).filter(|text| text.len() <= size_max).ok_or_else(too_long)
+}
+
 /// Whether an argument equals a keyword, ignoring case.
 pub(crate) fn is_keyword(text: &[u8], word: &str) -> bool {
     text.eq_ignore_ascii_case(word.as_bytes())

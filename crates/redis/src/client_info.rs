@@ -6,6 +6,7 @@ use causality::Instant;
 use resp::Protocol;
 
 use crate::command::Command;
+use crate::memory::Account;
 use crate::session::ClientId;
 
 /// Written only by the connection's own session. The session also keeps its own copy of the user
@@ -21,6 +22,7 @@ pub(crate) struct ClientInfo {
     pub(crate) name: RefCell<Vec<u8>>,
     /// The user; `None` until a required login succeeds.
     pub(crate) user: RefCell<Option<String>>,
+    pub(crate) account: RefCell<Account>,
     pub(crate) library_name: RefCell<Vec<u8>>,
     pub(crate) library_version: RefCell<Vec<u8>>,
     pub(crate) database: Cell<u32>,
@@ -41,6 +43,7 @@ impl ClientInfo {
             since,
             name: RefCell::default(),
             user: RefCell::default(),
+            account: RefCell::default(),
             library_name: RefCell::default(),
             library_version: RefCell::default(),
             database: Cell::new(0),

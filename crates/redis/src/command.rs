@@ -184,6 +184,15 @@ impl Command {
         self.key_specs().flat_map(|keys| keys.of(args))
     }
 
+    /// Estimates the memory of the command from its start to its reply, in bytes. An argument is
+    /// copied a few times; a key also becomes a call, an outcome, and perhaps a blocked key.
+    pub(crate) fn memory_size(&self, args: &[&[u8]]) -> usize {
+        const ARG_SIZE: usize = 96;
+        const KEY_SIZE: usize = 640;
+        let keys: usize = self.keys_in(args).map(|key| KEY_SIZE + 2 * key.len()).sum();
+        keys + args.iter().map(|arg| ARG_SIZE + arg.len()).sum::<usize>()
+    }
+
     /// The row itself, then those of its subcommands.
     pub(crate) fn with_subcommands(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.subcommands)

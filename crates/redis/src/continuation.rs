@@ -17,6 +17,7 @@ use crate::Step;
 use crate::command::{Command, Flag};
 use crate::command_timer::CommandRow;
 use crate::hub::{BlockedKey, UnblockReason};
+use crate::memory::Charge;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, check_failures, unexpected_outcome};
 use crate::users::Permissions;
@@ -45,6 +46,8 @@ pub(crate) enum Then {
     Continue(Receives, Continue),
     /// Makes no calls; runs once all earlier commands are answered.
     Act(Act),
+    /// Makes no calls; continues in a later turn what was too much work for this one.
+    Later(Continue),
 }
 
 /// Which outcomes are passed to a continuation.
@@ -199,6 +202,8 @@ pub(crate) struct Caller {
     pub(crate) consistency: Consistency,
     pub(crate) reads_near: bool,
     pub(crate) session: SessionId,
+    /// The memory of a large command.
+    pub(crate) charge: Option<Rc<Charge>>,
 }
 
 impl Then {
@@ -238,7 +243,7 @@ impl Then {
 
     /// Returns whether no other round can follow.
     pub(crate) const fn is_last(&self) -> bool {
-        !matches!(self, Self::Continue(..))
+        !matches!(self, Self::Continue(..) | Self::Later(_))
     }
 
     /// Runs the continuation on a round's outcomes.
@@ -250,6 +255,7 @@ impl Then {
         match self {
             Self::Reply(shape) => shape.write(outcomes, writer)?,
             Self::Act(act) => act(writer),
+            Self::Later(next) => return next(outcomes, writer),
             Self::Write(..) | Self::Continue(..) if outcomes.is_empty() => {
                 return Err(unexpected_outcome());
             }
@@ -291,7 +297,8 @@ impl Caller {
                 (calls.collect::<Result<_, _>>()?, then)
             }
         };
-        assert!(!calls.is_empty() || matches!(then, Then::Act(_)), "only an action makes no call");
+        let needs_none = matches!(then, Then::Act(_) | Then::Later(_));
+        assert!(!calls.is_empty() || needs_none, "a round that needs outcomes makes a call");
         if let Some(permissions) = &self.permissions {
             permissions.admit(&calls)?;
         }

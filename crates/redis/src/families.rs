@@ -24,6 +24,7 @@ mod keys;
 mod keyspace;
 mod lcs;
 mod lists;
+mod matching;
 pub(crate) mod monitoring;
 mod objects;
 pub(crate) mod pubsub;

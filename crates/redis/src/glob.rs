@@ -4,8 +4,12 @@
 //! Invariant: no recursion, and a bounded number of steps for any input. Only the last star
 //! backtracks, and a match that exceeds the step budget counts as a mismatch.
 
+use crate::work::Work;
+
 /// The base step budget; each input byte adds to it.
 const STEPS_COUNT_MAX: usize = 1 << 16;
+/// How many steps count as a unit of work.
+const STEPS_PER_UNIT: u64 = 3;
 
 /// How letters are compared.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -17,21 +21,34 @@ enum Case {
 
 /// Whether all of `text` matches `pattern`, ignoring case.
 pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    matches_as(pattern, text, Case::Insensitive)
+    matches_as(pattern, text, Case::Insensitive, &mut steps_for(pattern, text))
 }
 
 /// Whether all of `text` matches `pattern`, case-sensitively.
 pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
-    matches_as(pattern, text, Case::Sensitive)
+    matches_as(pattern, text, Case::Sensitive, &mut steps_for(pattern, text))
 }
 
-fn matches_as(pattern: &[u8], text: &[u8], case: Case) -> bool {
+/// Like [`matches_exactly`] for a client's pattern, whose steps count as work.
+pub(crate) fn matches_counted(pattern: &[u8], text: &[u8], work: &Work) -> bool {
+    let given = steps_for(pattern, text);
+    let mut left = given;
+    let is_match = matches_as(pattern, text, Case::Sensitive, &mut left);
+    work.spend(2 + (given - left) as u64 / STEPS_PER_UNIT);
+    is_match
+}
+
+const fn steps_for(pattern: &[u8], text: &[u8]) -> usize {
+    STEPS_COUNT_MAX + 4 * (pattern.len() + text.len())
+}
+
+fn matches_as(pattern: &[u8], text: &[u8], case: Case, steps: &mut usize) -> bool {
     let (mut pattern_at, mut text_at) = (0, 0);
     // The backtracking point of the last star.
     let mut retry: Option<(usize, usize)> = None;
-    let mut steps = STEPS_COUNT_MAX + 4 * (pattern.len() + text.len());
     while let Some(&byte) = text.get(text_at) {
         if pattern.get(pattern_at) == Some(&b'*') {
+            *steps = steps.saturating_sub(1);
             pattern_at += 1;
             retry = Some((pattern_at, text_at));
             continue;
@@ -39,8 +56,8 @@ fn matches_as(pattern: &[u8], text: &[u8], case: Case) -> bool {
         let rest = pattern.get(pattern_at..).unwrap_or_default();
         let (size, fits) = match_one(rest, byte, case);
         // A character set costs one step per byte of its pattern.
-        steps = steps.saturating_sub(size.max(1));
-        if steps == 0 {
+        *steps = steps.saturating_sub(size.max(1));
+        if *steps == 0 {
             return false;
         }
         if fits {
@@ -52,7 +69,10 @@ fn matches_as(pattern: &[u8], text: &[u8], case: Case) -> bool {
             return false;
         }
     }
-    pattern.get(pattern_at..).is_some_and(|rest| rest.iter().all(|&byte| byte == b'*'))
+    let rest = pattern.get(pattern_at..).unwrap_or_default();
+    let stars_count = rest.iter().take_while(|&&byte| byte == b'*').count();
+    *steps = steps.saturating_sub(stars_count);
+    stars_count == rest.len()
 }
 
 /// Returns the size of the next pattern item, and whether it matches `byte`.

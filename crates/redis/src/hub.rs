@@ -4,10 +4,12 @@
 //! persisted. Effects on other connections or nodes are queued as [`ClientAction`]s, which the
 //! driver takes after every command.
 
+mod blocking;
 mod channels;
 pub(crate) mod client_list;
 pub(crate) mod command_stats;
 mod cursors;
+mod delivery;
 mod events;
 mod settings;
 pub(crate) mod tracking;
@@ -23,18 +25,19 @@ use causality::{Instant, Millis, NodeId};
 
 use crate::atomic::Scripts;
 use crate::client_info::ClientInfo;
+use crate::memory::MemoryBudget;
 use crate::session::ClientId;
-use channels::Channels;
-pub use channels::{Kind, Publication, Push};
+use crate::work::Work;
+pub(crate) use channels::{Channels, Name};
+pub use channels::{Kind, Message, Publication, Push};
 use command_stats::{Statistics, Thresholds};
-pub(crate) use cursors::{Cursors, cursor_of};
+pub(crate) use cursors::{Cursors, cursor_of, cursors_of};
 pub use events::{EventClasses, KeyEvent, events_of};
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
 pub use usage::{CpuTime, Eviction, ExpirySample};
 use waiters::Waiters;
-use waiters::Wake;
-pub use waiters::{BlockedKey, ReadyKey, Wakes, ready_keys_of};
+pub use waiters::{BlockedKey, KeyHash, ReadyKey, Wakes, ready_keys_of};
 
 /// An effect on other clients or nodes, performed by the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,9 +45,11 @@ pub enum ClientAction {
     /// Send a push message to a local client.
     Push(ClientId, Push),
     /// Send a published message to all other nodes.
-    Publish(Publication),
+    Publish(Rc<Message>),
     /// Retry the command of a blocked client.
     Retry(ClientId),
+    /// Have a blocked client look at its keys soon: it may have missed a wake-up.
+    Recheck(ClientId),
     /// Wake the clients of another node that are blocked on the key.
     RetryAt(NodeId, ReadyKey),
     /// Wake the next waiter: the key may have more elements.
@@ -96,9 +101,14 @@ pub(crate) struct Pause {
 pub struct ClientHub {
     /// The default consistency of each keyspace.
     pub(crate) default_consistency: Rc<KeyspaceConsistency>,
+    /// What the node holds for its connections.
+    pub memory: Rc<MemoryBudget>,
+    /// What the node's thread has done for them.
+    pub work: Work,
     pub(crate) settings: RefCell<Settings>,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
+    delivery: RefCell<delivery::Delivery>,
     pub(crate) waiters: RefCell<Waiters>,
     pub(crate) tracking: RefCell<tracking::Tracking>,
     pub(crate) clients: RefCell<BTreeMap<ClientId, Rc<ClientInfo>>>,
@@ -121,10 +131,10 @@ pub struct ClientHub {
 }
 
 impl ClientHub {
-    /// Creates a hub with the given keyspace defaults.
+    /// Creates a hub with the given keyspace defaults, and the node's budget for clients.
     #[must_use]
-    pub fn new(default_consistency: Rc<KeyspaceConsistency>) -> Self {
-        Self { default_consistency, ..Self::default() }
+    pub fn new(default_consistency: Rc<KeyspaceConsistency>, memory: Rc<MemoryBudget>) -> Self {
+        Self { default_consistency, memory, ..Self::default() }
     }
 
     /// Returns a new random seed for a forwarded command.
@@ -147,98 +157,6 @@ impl ClientHub {
         self.actions.borrow_mut().push(action);
     }
 
-    /// Delivers a message to local subscribers, and returns their number.
-    pub fn deliver_locally(&self, publication: &Publication) -> usize {
-        let recipients = self.channels.borrow().deliver_locally(publication);
-        let count = recipients.len();
-        let pushes = recipients.into_iter().map(|(client, push)| ClientAction::Push(client, push));
-        self.actions.borrow_mut().extend(pushes);
-        count
-    }
-
-    /// Registers a client as blocked on keys.
-    pub fn wait(&self, client: ClientId, keys: &[BlockedKey], since: Millis) {
-        self.waiters.borrow_mut().wait(client, keys, since);
-    }
-
-    /// Returns whether an older waiter has the same pop command and keys. Only that one needs to
-    /// retry: it wakes the next when it succeeds.
-    #[must_use]
-    pub fn is_queued(&self, client: ClientId) -> bool {
-        let clients = self.clients.borrow();
-        let pop = |id| {
-            let command = clients.get(&id)?.command.get()?;
-            (command.group != crate::command::Group::Stream).then_some(command.name)
-        };
-        let ahead = self.waiters.borrow().ahead_of(client).and_then(pop);
-        ahead.is_some() && ahead == pop(client)
-    }
-
-    /// Unregisters a blocked client.
-    pub fn stop_waiting(&self, client: ClientId) {
-        self.waiters.borrow_mut().leave(client);
-    }
-
-    /// Returns the keys that a client is blocked on, each with the time it first blocked.
-    pub fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
-        self.waiters.borrow().awaited_by(client)
-    }
-
-    /// Queues a retry for a blocked client.
-    pub fn retry(&self, client: ClientId) {
-        self.add_action(ClientAction::Retry(client));
-    }
-
-    /// Unblocks a client as if it had timed out.
-    pub fn unblock(&self, client: ClientId) {
-        self.add_action(ClientAction::Unblock(client, UnblockReason::Timeout));
-    }
-
-    /// Returns whether a client on any node is known to be blocked.
-    pub fn has_waiters(&self) -> bool {
-        !self.waiters.borrow().is_empty()
-    }
-
-    /// Records that another node has a client blocked on a key.
-    pub fn add_remote_waiter(&self, node: NodeId, key: BlockedKey, since: Millis, now: Instant) {
-        self.waiters.borrow_mut().add_remote(node, key, since, now);
-    }
-
-    /// Wakes clients blocked on a key that may now have data.
-    pub fn feed(&self, me: NodeId, (key, wakes): &ReadyKey, now: Instant) {
-        let mut waiters = self.waiters.borrow_mut();
-        let (woken, remote_wakes) = match wakes {
-            Wakes::First => (Vec::from_iter(waiters.choose(me, key, now)), Wakes::First),
-            Wakes::All | Wakes::AllHere => (waiters.all(key, now), Wakes::AllHere),
-        };
-        for wake in woken {
-            match wake {
-                Wake::Here(client) => self.retry(client),
-                Wake::At(_) if *wakes == Wakes::AllHere => {}
-                Wake::At(node) => {
-                    self.add_action(ClientAction::RetryAt(node, (key.clone(), remote_wakes)));
-                }
-            }
-        }
-    }
-
-    /// Returns the local client that has waited longest for a key.
-    pub fn first_waiter(&self, key: &BlockedKey) -> Option<ClientId> {
-        self.waiters.borrow().local(key).next().map(|(client, _)| client)
-    }
-
-    /// Handles a wake-up from another node. A local waiter goes first: an older remote one may have
-    /// left, and the wake-up would not come back. Returns the start time of the next local waiter,
-    /// which must be registered with the sender again.
-    pub fn feed_from_peer(&self, me: NodeId, ready: &ReadyKey, now: Instant) -> Option<Millis> {
-        let (Some(client), Wakes::First) = (self.first_waiter(&ready.0), ready.1) else {
-            self.feed(me, ready, now);
-            return None;
-        };
-        self.retry(client);
-        self.waiters.borrow().local(&ready.0).nth(1).map(|(_, since)| since)
-    }
-
     /// Counts a client's subscriptions of all kinds.
     pub(crate) fn subscription_count(&self, client: ClientId) -> usize {
         self.channels.borrow().count(client, &[Kind::Channel, Kind::Pattern, Kind::Shard])
@@ -259,7 +177,7 @@ impl ClientHub {
     }
 
     /// Removes all state of a disconnected client.
-    pub fn leave(&self, client: ClientId) {
+    pub(crate) fn leave(&self, client: ClientId) {
         self.unsubscribe_all(client);
         self.stop_waiting(client);
         self.clients.borrow_mut().remove(&client);
@@ -337,8 +255,7 @@ impl ClientHub {
     /// Publishes the messages of keyspace events, here and at all other nodes.
     pub fn publish_events(&self, messages: impl IntoIterator<Item = Publication>) {
         for publication in messages {
-            self.deliver_locally(&publication);
-            self.add_action(ClientAction::Publish(publication));
+            self.publish(publication);
         }
     }
 

@@ -30,6 +30,7 @@ mod families;
 mod glob;
 mod hub;
 mod keyspec;
+mod memory;
 mod point_commands;
 mod refusal;
 mod reply;
@@ -40,6 +41,7 @@ mod step;
 mod table;
 mod users;
 mod whole_value;
+mod work;
 
 pub use atomic::{Execution, RunningScript, World, script_operation};
 pub use clock::Now;
@@ -50,11 +52,14 @@ pub use dispatch::begin;
 pub use hub::tracking::Origin;
 pub use hub::{
     BlockedKey, BusyScript, ClientAction, ClientHub, CpuTime, EventClasses, Eviction, ExpirySample,
-    KeyEvent, Kind, Publication, Push, ReadyKey, UnblockReason, Wakes, events_of, ready_keys_of,
+    KeyEvent, KeyHash, Kind, Message, Publication, Push, ReadyKey, UnblockReason, Wakes, events_of,
+    ready_keys_of,
 };
+pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 pub use point_commands::{Classified, PointCommand, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
 pub use session::login::finish_login;
 pub use session::{ClientId, Session};
 pub use step::{Query, Secret, Step, UsersChange};
 pub use users::{AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, User, Users};
+pub use work::{Share, Work};

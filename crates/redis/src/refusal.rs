@@ -8,6 +8,7 @@ use resp::Writer;
 
 use crate::Step;
 use crate::command::Command;
+use crate::memory::OverBudget;
 
 /// The error with which a command is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +76,12 @@ impl Refusal {
 impl From<CallError> for Refusal {
     fn from(error: CallError) -> Self {
         Self::Failed(error)
+    }
+}
+
+impl From<OverBudget> for Refusal {
+    fn from(error: OverBudget) -> Self {
+        Self::owned(format!("OOM {error}"))
     }
 }
 

@@ -12,6 +12,10 @@ use crate::refusal::Refusal;
 use crate::users::Permissions;
 use crate::{ClusterView, Session, Step};
 
+/// A command with no more arguments and bytes is not charged: the bound on open calls covers it.
+const SMALL_COUNT_MAX: usize = 16;
+const SMALL_SIZE_MAX: usize = 1024;
+
 /// One command with its arguments, session and reply writer.
 pub(crate) struct Request<'t, 'w> {
     pub(crate) session: &'t mut Session,
@@ -26,10 +30,19 @@ pub(crate) struct Request<'t, 'w> {
 }
 
 impl<'t> Request<'t, '_> {
-    /// Checks the arity and calls the handler.
+    /// Checks the arity, charges the memory that the command will take, and calls the handler.
     pub(crate) fn run(&mut self) -> Result<Step, Refusal> {
         let run = self.command.run.filter(|_| self.command.takes(self.args.len()));
-        run.ok_or(Refusal::Arity)?(self)
+        let run = run.ok_or(Refusal::Arity)?;
+        let is_small = self.args.len() <= SMALL_COUNT_MAX
+            && self.args.iter().map(|arg| arg.len()).sum::<usize>() <= SMALL_SIZE_MAX;
+        // Queued and forwarded commands were charged when they arrived from their client.
+        if is_small || self.session.is_batching || self.session.is_atomic {
+            return run(self);
+        }
+        let mut charge = self.session.account().charge();
+        charge.resize(self.command.memory_size(self.args))?;
+        Ok(run(self)?.holding(charge))
     }
 
     /// Runs one operation, and replies in a common shape or continues.
@@ -63,11 +76,11 @@ impl<'t> Request<'t, '_> {
         self.call(self.first_arg(), probe, then)
     }
 
-    /// Returns the command names after a subcommand. Their number is limited to bound the reply.
+    /// Returns the names after a subcommand. Their number is limited to bound the reply.
     pub(crate) fn command_names(&self) -> Result<&'t [&'t [u8]], Refusal> {
         const COUNT_MAX: usize = 1024;
         let names = Some(self.args_after_name()).filter(|names| names.len() <= COUNT_MAX);
-        names.ok_or(Refusal::text("ERR at most 1024 commands can be named"))
+        names.ok_or(Refusal::text("ERR at most 1024 names can be given"))
     }
 
     /// Runs several operations, and replies in a common shape or continues.
@@ -94,6 +107,7 @@ impl<'t> Request<'t, '_> {
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
             session: self.session.session_id(),
+            charge: None,
         }
     }
 

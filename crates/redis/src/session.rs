@@ -4,6 +4,7 @@ pub(crate) mod login;
 pub(crate) mod tracking;
 mod transaction;
 
+use std::cell::Ref;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -18,6 +19,7 @@ use crate::command::Command;
 use crate::command_timer::CommandTimer;
 use crate::continuation::Blocked;
 use crate::hub::{ClientHub, Push};
+use crate::memory::Account;
 use crate::session::login::Login;
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
@@ -128,6 +130,22 @@ impl Session {
         self.hub = hub;
     }
 
+    /// Ends the session of a client that has disconnected, and frees what was kept for it.
+    pub fn leave(&mut self) {
+        self.transaction.end();
+        self.hub.leave(self.id);
+    }
+
+    /// Charges what is kept for the session to an account, instead of to none.
+    pub fn charge_to(&mut self, account: Account) {
+        self.user().inspect(|user| account.log_in(user));
+        self.info.account.replace(account);
+    }
+
+    pub(crate) fn account(&self) -> Ref<'_, Account> {
+        self.info.account.borrow()
+    }
+
     /// Returns until when `CLIENT PAUSE` delays a command, if it does.
     #[must_use]
     pub fn paused_until(&self, args: &[&[u8]], now: Instant) -> Option<Instant> {
@@ -212,6 +230,7 @@ impl Session {
     }
 
     pub(crate) fn set_user(&mut self, user: Option<String>) {
+        user.as_ref().inspect(|user| self.account().log_in(user));
         self.info.user.replace(user.clone());
         self.user = user;
     }

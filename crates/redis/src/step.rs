@@ -1,12 +1,14 @@
 //! What a command needs from the driver.
 
 use std::fmt;
+use std::rc::Rc;
 
 use api::{Call, Token};
 use cells::Keyspace;
 use resp::Writer;
 
 use crate::continuation::{Blocked, Pending};
+use crate::memory::Charge;
 
 /// What the driver must do next for a command.
 #[derive(Debug)]
@@ -16,7 +18,8 @@ pub enum Step {
     Reply,
     /// Execute the calls and pass their outcomes to [`crate::finish`].
     Calls {
-        /// Empty if the command only waits for earlier commands to complete.
+        /// Empty if the command only waits for earlier commands to complete, or, unless this is
+        /// its last round, for the next turn.
         calls: Vec<Call>,
         /// The state to pass along with the outcomes.
         pending: Pending,
@@ -37,6 +40,16 @@ impl Step {
             Self::Wait(blocked) => blocked.caller.is_silent = true,
             Self::Reply | Self::Query(_) | Self::Close => {}
         }
+    }
+
+    /// Keeps a charge until the command is answered.
+    pub(crate) fn holding(mut self, charge: Charge) -> Self {
+        match &mut self {
+            Self::Calls { pending, .. } => pending.caller.charge = Some(Rc::new(charge)),
+            Self::Wait(blocked) => blocked.caller.charge = Some(Rc::new(charge)),
+            Self::Reply | Self::Query(_) | Self::Close => {}
+        }
+        self
     }
 
     /// Returns the calls of a command in a transaction or script, where it can neither block nor

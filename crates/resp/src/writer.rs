@@ -157,6 +157,14 @@ impl<'a> Writer<'a> {
         self.raw(b"\r\n");
     }
 
+    /// Appends a bulk string of `size` bytes without them; returns the offset where they belong.
+    pub fn bulk_frame(&mut self, size: usize) -> usize {
+        put_header(self.out, b'$', size);
+        let offset = self.out.len();
+        self.raw(b"\r\n");
+        offset
+    }
+
     /// Appends a bulk string, or a null.
     pub fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) {
         match bytes {

@@ -9,6 +9,7 @@ mod held_replies;
 mod info;
 mod invalidations;
 mod open_calls;
+mod output;
 mod parsing;
 mod peer_messages;
 mod queries;
@@ -26,9 +27,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Call, Outcome};
-use causality::NodeId;
+use causality::{Millis, NodeId};
 use node::{Event, Micros, Reply, RequestId, WaitProgress};
-use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, ReadyKey, Wakes};
+use redis::{
+    Blocked, ClientAction, ClientHub, ClientId, ClusterView, KeyHash, Liveness, ReadyKey, Share,
+    Wakes, Work,
+};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -40,6 +44,7 @@ use crate::net;
 use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::shared::Shared;
+use crate::turns::slice::Slice;
 use connection::Client;
 use held_replies::HeldReplies;
 use open_calls::{OpenCall, OpenCalls, Span};
@@ -51,6 +56,14 @@ pub(crate) use peer_messages::{PEER_MESSAGE_TAG, PeerMessage};
 
 /// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The work of writing replies after a flush, which may cover the calls of several turns.
+const ANSWERS_WORK: u64 = 10 * Work::PHASE;
+
+/// The most keys that one message announces.
+const ANNOUNCED_COUNT_MAX: usize = 512;
+/// For how many of a blocked client's recheck intervals its announcement holds.
+const LEASE_INTERVALS: u64 = 3;
 
 /// The clients of one node.
 pub(crate) struct Clients {
@@ -66,6 +79,8 @@ pub(crate) struct Clients {
     /// Clients that have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
     input_arrived: Notify,
+    /// The work that clients may still cause before they must wait for the next turn.
+    between_turns: Cell<Share>,
     transactions: RefCell<TransactionQueue>,
     /// The notifications of transactions that ran here and are not answered yet.
     notifications: RefCell<BTreeMap<node::TransactionId, transactions::Notifications>>,
@@ -79,7 +94,7 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) fn new(shared: Rc<Shared>, view: ClusterView, clients_count_max: usize) -> Self {
-        let hub = ClientHub::new(shared.metadata.default_consistency());
+        let hub = ClientHub::new(shared.metadata.default_consistency(), Rc::clone(&shared.memory));
         for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
@@ -94,6 +109,7 @@ impl Clients {
             left: Notify::new(),
             queue: RefCell::default(),
             input_arrived: Notify::new(),
+            between_turns: Cell::default(),
             transactions: RefCell::default(),
             notifications: RefCell::default(),
             subscriptions: RefCell::default(),
@@ -110,6 +126,11 @@ impl Clients {
                 net::accept(&listener, self.shared.config.log, "a client").await;
             self.admit(socket, address);
         }
+    }
+
+    /// Counts the work of this node's thread.
+    pub(crate) fn work(&self) -> &Work {
+        &self.hub.work
     }
 
     /// Records when the node starts a request, for latency statistics.
@@ -130,6 +151,7 @@ impl Clients {
         outcomes: impl IntoIterator<Item = Reply>,
     ) {
         let mut touched: Vec<Rc<Client>> = Vec::new();
+        let slice = Slice::begin(self.work(), ANSWERS_WORK, clock::steady());
         for Served { turn, clients, .. } in served {
             clients.iter().for_each(|client| client.release(turn));
             touched.extend(clients);
@@ -145,7 +167,7 @@ impl Clients {
                 if !matches!(outcome, Outcome::Failed(_)) {
                     ready_keys.iter().for_each(|key| self.feed(key));
                 }
-                if let Some((ticket, calls)) = client.answer(ticket, call, outcome, work) {
+                if let Some((ticket, calls)) = client.answer(ticket, call, outcome, (work, slice)) {
                     self.ask(&client, ticket, calls, clock::steady());
                 }
                 client.track_blocking(self);
@@ -198,6 +220,9 @@ impl Clients {
         for client in touched.values() {
             client.flush();
         }
+        if self.hub.has_undelivered() {
+            self.input_arrived.notify_one();
+        }
     }
 
     /// Runs an action; returns the client that it touched.
@@ -211,9 +236,13 @@ impl Clients {
             }
             ClientAction::Retry(id) => {
                 let client = client(id)?;
-                if let Some((ticket, calls)) = client.retry() {
+                if let Some((ticket, calls)) = client.retry(self) {
                     self.ask(&client, ticket, calls, clock::steady());
                 }
+                None
+            }
+            ClientAction::Recheck(id) => {
+                client(id)?.recheck_soon();
                 None
             }
             ClientAction::Unblock(id, how) => {
@@ -242,8 +271,8 @@ impl Clients {
                 self.send_to_peers(Some(node), &PeerMessage::ReadyKey(key));
                 None
             }
-            ClientAction::Publish(publication) => {
-                self.send_to_peers(None, &PeerMessage::Publication(publication));
+            ClientAction::Publish(message) => {
+                self.send_to_peers(None, &PeerMessage::Publication(message.publication.clone()));
                 None
             }
         }
@@ -271,8 +300,13 @@ impl Clients {
 
     /// Announces to the other nodes which keys a client is blocked on.
     pub(crate) fn announce(&self, client: &Client) {
-        for (key, since) in self.hub.awaited_by(client.id) {
-            self.send_to_peers(None, &PeerMessage::BlockedKey(key, since));
+        self.announce_to(None, &self.hub.awaited_by(client.id));
+    }
+
+    fn announce_to(&self, to: Option<NodeId>, keys: &[(KeyHash, Millis)]) {
+        let lease = Millis(LEASE_INTERVALS * self.hub.recheck_interval_ms(keys.len()));
+        for keys in keys.chunks(ANNOUNCED_COUNT_MAX) {
+            self.send_to_peers(to, &PeerMessage::BlockedKeys(keys.to_vec(), lease));
         }
     }
 
@@ -288,14 +322,12 @@ impl Clients {
         self.shared.peers.send(messages);
     }
 
-    /// Handles a message from another node; a malformed one is ignored.
+    /// Handles a message from another node; a malformed one is ignored. [`Self::deliver`] follows.
     pub(crate) fn on_peer_message(&self, from: NodeId, bytes: &[u8]) {
         match PeerMessage::decode(bytes) {
-            Some(PeerMessage::Publication(publication)) => {
-                self.hub.deliver_locally(&publication);
-            }
-            Some(PeerMessage::BlockedKey(key, since)) => {
-                self.hub.add_remote_waiter(from, key, since, clock::now());
+            Some(PeerMessage::Publication(publication)) => self.hub.deliver_locally(publication),
+            Some(PeerMessage::BlockedKeys(keys, lease)) => {
+                self.hub.add_remote_waiters(from, &keys, clock::now().plus(lease.0));
             }
             Some(PeerMessage::ReadyKey(ready)) => {
                 let woken = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
@@ -304,7 +336,7 @@ impl Clients {
                     client.note_woken_by_peer();
                 }
                 if let Some(since) = self.hub.feed_from_peer(self.view().me, &ready, clock::now()) {
-                    self.send_to_peers(Some(from), &PeerMessage::BlockedKey(ready.0, since));
+                    self.announce_to(Some(from), &[(KeyHash::of(&ready.0), since)]);
                 }
             }
             Some(PeerMessage::Busy(script, took)) => {
@@ -313,11 +345,14 @@ impl Clients {
             Some(PeerMessage::Changed(notice)) => self.on_invalidation(from, &notice),
             Some(PeerMessage::Subscribed { .. }) | None => {}
         }
-        self.deliver();
     }
 
     /// Replaces the cluster view that clients see.
     pub(crate) fn set_view(&self, view: ClusterView) {
+        let is_up = |id| view.nodes.iter().any(|it| it.id == id && it.liveness == Liveness::Up);
+        self.hub.keep_waiters_of(is_up);
+        // Wake-ups may have been lost, and a new primary must learn who waits.
+        self.hub.recheck_all();
         *self.view.borrow_mut() = Rc::new(view);
         if self.hub.is_tracking() {
             self.subscribe();
@@ -390,17 +425,18 @@ impl Clients {
             if let Err(error) = client.run(&clients).await {
                 clients.shared.config.log.debug(format_args!("client {} left: {error}", id.0));
             }
-            // Commands that were received before the disconnect still run.
-            clients.take_queued(&client);
+            client.end(&clients);
             clients.connected.borrow_mut().remove(&id);
-            clients.hub.leave(id);
             clients.shared.node.borrow_mut().end_session(client.session());
             clients.left.notify_one();
         });
     }
 
-    /// Puts the calls of one command into the inbox.
+    /// Puts the calls of one command into the inbox. Without any, it continues in the next turn.
     fn ask(&self, client: &Rc<Client>, ticket: Ticket, calls: Vec<Call>, arrived: Micros) {
+        if calls.is_empty() {
+            return self.queue(client);
+        }
         let is_awaited = self.hub.has_waiters();
         let publishes_events = self.hub.publishes_events();
         let mut open_calls = self.open_calls.borrow_mut();

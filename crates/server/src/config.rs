@@ -19,7 +19,7 @@ use std::path::PathBuf;
 
 use causality::{ContextKey, NodeId};
 use node::{CoordinationConfig, VerificationConfig};
-use redis::Secret;
+use redis::{MemoryLimits, Secret};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use error::ConfigError;
@@ -76,6 +76,8 @@ pub struct Config {
     pub clients_count_max: usize,
     /// The largest request of a client, in bytes.
     pub request_size_max: usize,
+    /// The memory that one connection, and all together, may hold.
+    pub clients_memory: MemoryLimits,
     /// The store's memory budget, in bytes.
     pub store_memory_max: usize,
     /// Writes are refused below this much free disk space, in bytes.

@@ -1,6 +1,6 @@
 //! The HTTP side of a node: connections in, calls into the inbox, responses out.
 //!
-//! Invariants: connections, the bytes of requests, and the time each step may take are bounded;
+//! Invariants: connections, the memory held for them, and the time each step may take are bounded;
 //! only authorised requests are served: see `access`.
 
 mod access;
@@ -29,8 +29,8 @@ use crate::net::evictable::EvictableConnections;
 use crate::shared::Shared;
 use history::History;
 
-/// The bytes of requests that are being read, of all connections together.
-const INPUT_SIZE_MAX: usize = 256 * 1024 * 1024;
+/// The largest body, in bytes.
+const BODY_SIZE_MAX: usize = 32 << 20;
 
 /// The HTTP server of one node.
 pub(crate) struct Http {
@@ -40,7 +40,6 @@ pub(crate) struct Http {
     request_size_max: usize,
     connections_count_max: usize,
     connections_count: Cell<usize>,
-    input_size: Cell<usize>,
     /// Connections without a request in progress.
     evictable: EvictableConnections,
     is_closing: Cell<bool>,
@@ -59,10 +58,9 @@ impl Http {
                 is_on_loopback: config.listen.http.is_none_or(|address| address.ip().is_loopback()),
                 origins: config.http_origins.clone(),
             },
-            request_size_max: config.request_size_max.min(INPUT_SIZE_MAX / 8),
+            request_size_max: config.request_size_max.min(BODY_SIZE_MAX),
             connections_count_max,
             connections_count: Cell::new(0),
-            input_size: Cell::new(0),
             evictable: EvictableConnections::default(),
             is_closing: Cell::new(false),
             closing: Notify::new(),

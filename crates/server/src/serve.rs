@@ -266,6 +266,7 @@ fn open(
             peers: Rc::new(peers),
             peer_queries: PeerQueries::default(),
             clients: Weak::clone(clients),
+            memory: Rc::new(redis::MemoryBudget::new(config.clients_memory)),
             metadata,
             tls,
             profile: Profile::default(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use causality::{Instant, Millis};
 use node::Node;
-use redis::Now;
+use redis::{MemoryBudget, Now};
 use storage::Usage;
 use tokio::time::sleep;
 
@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) peer_queries: PeerQueries,
     /// Weak, because the clients hold this struct.
     pub(crate) clients: Weak<Clients>,
+    /// What is held for Redis and HTTP connections.
+    pub(crate) memory: Rc<MemoryBudget>,
     pub(crate) metadata: Metadata,
     /// `None` if nothing is encrypted.
     pub(crate) tls: Option<Rc<Tls>>,

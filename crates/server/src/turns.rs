@@ -14,6 +14,7 @@ pub(crate) mod caller;
 mod held;
 pub(crate) mod inbox;
 mod profile;
+pub(crate) mod slice;
 
 use std::future::{pending, ready};
 use std::mem::{replace, take};
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use causality::{Instant, NodeId};
 use node::{Event, Micros, Node, Outbox};
+use redis::Work;
 use storage::{FlushResult, GroupCommit, PendingFlush, StoreError};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::sleep;
@@ -38,15 +40,16 @@ use crate::turns::inbox::Arrivals;
 use held::Held;
 use profile::Phase;
 pub(crate) use profile::Profile;
+use slice::Slice;
 
 /// The most events per turn: enough to batch log writes, few enough to keep latency low.
 const EVENTS_COUNT_MAX: usize = 4096;
-/// The time slice of a turn. Remaining input waits for the next one.
-const TURN_MICROS: u64 = 1_000;
 /// How many events are prefetched at once.
 const PREFETCH_COUNT: usize = 16;
-/// No more input is taken once this many messages and replies wait for a flush.
+/// No more input is taken once this many messages and replies wait for a flush, or answers of this
+/// many bytes, which no client's budget has been charged for yet.
 const HELD_COUNT_MAX: usize = 65_536;
+const HELD_SIZE_MAX: usize = 64 << 20;
 /// Background work starts after this much idle time.
 const IDLE_TIME: Duration = Duration::from_millis(1);
 /// The pause before a write to a full disk is retried.
@@ -96,7 +99,7 @@ impl<'a> Turns<'a> {
             followed_versions: (0, 0),
             is_view_stale: false,
             upkeep: Upkeep::new(shared.config.log),
-            held: Held::new(HELD_COUNT_MAX),
+            held: Held::new(HELD_COUNT_MAX, HELD_SIZE_MAX),
             flushing: None,
             group_commit: GroupCommit::default(),
             is_disk_full: false,
@@ -159,7 +162,7 @@ impl<'a> Turns<'a> {
         self.shared.node.borrow_mut().set_steady_time(clock::steady());
         // Commands need cluster time, which a starting node does not know yet.
         if !self.shared.node.borrow().is_starting() {
-            self.clients.take_commands(Micros(clock::steady().0 + TURN_MICROS));
+            self.clients.take_commands();
         }
         self.shared.profile.end_phase(Phase::Commands);
         let mut node = self.shared.node.borrow_mut();
@@ -173,9 +176,9 @@ impl<'a> Turns<'a> {
         if self.may_take() {
             self.shared.inbox.take(EVENTS_COUNT_MAX, &mut arrivals);
             let mut events = arrivals.drain(..);
-            let until = Micros(clock::steady().0 + TURN_MICROS);
+            let slice = Slice::begin(self.clients.work(), Work::PHASE, clock::steady());
             while !events.as_slice().is_empty() {
-                if clock::steady() >= until || node.store_mut().is_write_stalled() {
+                if slice.is_over() || node.store_mut().is_write_stalled() {
                     self.shared.inbox.put_back(events.by_ref());
                     break;
                 }
@@ -183,7 +186,7 @@ impl<'a> Turns<'a> {
                     events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event),
                 );
                 let next = events.by_ref().take(PREFETCH_COUNT);
-                for_driver.extend(self.handle_events(&mut node, now, until, next, &mut out));
+                for_driver.extend(self.handle_events(&mut node, now, slice, next, &mut out));
             }
             drop(events);
             self.shared.profile.end_phase(Phase::Events);
@@ -217,6 +220,7 @@ impl<'a> Turns<'a> {
         for_driver
             .into_iter()
             .for_each(|(from, message)| self.shared.on_status_message(from, message));
+        self.clients.deliver();
         self.shared.profile.end_phase(Phase::Sending);
         Ok(())
     }
@@ -252,12 +256,12 @@ impl<'a> Turns<'a> {
         Ok(())
     }
 
-    /// Passes events to the node until the deadline; returns the messages for the driver.
+    /// Passes events to the node until the slice is over; returns the messages for the driver.
     fn handle_events(
         &mut self,
         node: &mut Node<Store>,
         now: Instant,
-        until: Micros,
+        slice: Slice<'_>,
         events: impl Iterator<Item = (Micros, Event)>,
         out: &mut Outbox,
     ) -> Vec<(NodeId, Message)> {
@@ -276,16 +280,16 @@ impl<'a> Turns<'a> {
                 self.clients.on_subscription(node, now, *from, bytes);
             }
             match event {
-                Event::Received {
-                    from,
-                    message:
-                        message @ (Message::StatusRequest { .. } | Message::StatusResponse { .. }),
-                } => for_driver.push((from, message)),
+                Event::Received { from, message } if let Some(size) = driver_size(&message) => {
+                    // It is handled after the turn, where a few bytes can be a key to look up.
+                    self.clients.work().spend_step(size, size.min(8192) as u64 / 8);
+                    for_driver.push((from, message));
+                }
                 event => at = self.handle_event(node, now, event, out),
             }
             // Checked only after an event: a prefetch that outlasts the turn would otherwise be
             // repeated for ever.
-            if at >= until {
+            if slice.is_over_at(at) {
                 break;
             }
         }
@@ -300,8 +304,10 @@ impl<'a> Turns<'a> {
         event: Event,
         out: &mut Outbox,
     ) -> Micros {
-        let replies_before = out.replies.len();
+        let (replies_before, elements_before) = (out.replies.len(), node.elements_count());
         node.handle(now, event, out);
+        let size = out.replies[replies_before..].iter().map(|reply| reply.outcome.size()).sum();
+        self.clients.work().spend_step(size, node.elements_count() - elements_before);
         if !out.commands.is_empty() {
             let commands = take(&mut out.commands);
             self.clients.run_transactions(node, now, commands, out);
@@ -361,7 +367,8 @@ impl<'a> Turns<'a> {
         outputs_count: usize,
         output: (Outbox, Served),
     ) -> Vec<(Outbox, Served)> {
-        if let Some((out, _)) = self.held.hold(store.flush_ticket(), outputs_count, output) {
+        let counts = (outputs_count, answers_size(&output.0));
+        if let Some((out, _)) = self.held.hold(store.flush_ticket(), counts, output) {
             self.recycle(out);
         }
         if self.owes_checkpoint {
@@ -417,6 +424,25 @@ impl<'a> Turns<'a> {
         if take(&mut self.is_view_stale) || has_changed {
             self.clients.set_view(view::of(&self.shared.config, self.clients.view().started, node));
         }
+    }
+}
+
+/// The bytes of a turn's answers, to clients here and at other nodes.
+fn answers_size(out: &Outbox) -> usize {
+    let forwarded = out.sends.iter().map(|(_, message)| match message {
+        Message::Forwarded { bytes, .. } => bytes.len(),
+        _ => 0,
+    });
+    forwarded.chain(out.replies.iter().map(|reply| reply.outcome.size())).sum()
+}
+
+/// The size of a message that is for the driver; `None` for one that is for the node.
+fn driver_size(message: &Message) -> Option<usize> {
+    match message {
+        Message::StatusRequest { bytes, .. } | Message::StatusResponse { bytes, .. } => {
+            Some(bytes.len())
+        }
+        _ => None,
     }
 }
 

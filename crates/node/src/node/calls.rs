@@ -113,6 +113,13 @@ impl Node<dyn Store> {
         self.coordinator.waits.end(session);
     }
 
+    /// How many elements calls have scanned or written since the node started. A written one counts
+    /// ten times, as it is that much more work.
+    #[must_use]
+    pub const fn elements_count(&self) -> u64 {
+        self.cx.counts.elements + 9 * self.cx.counts.written
+    }
+
     /// Whether pipelined calls can start now. A driver with a coarse timer wakes the node at once.
     #[must_use]
     pub fn has_ready_calls(&self) -> bool {

@@ -196,7 +196,7 @@ impl BatchedTransaction {
 
     /// Runs a command that cannot be batched.
     fn rounds(mut self, calls: Vec<Call>, pending: Pending) -> Next {
-        let then = Then::next_any(move |outcomes, writer| {
+        let next = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
             let protocol = writer.protocol();
             let start = self.replies.len();
             let mut own = Writer::new(&mut self.replies, protocol);
@@ -206,7 +206,9 @@ impl BatchedTransaction {
             }
             bound_reply(&mut self.replies, start, start);
             self.next(writer)
-        });
+        };
+        let then =
+            if calls.is_empty() { Then::Later(Box::new(next)) } else { Then::next_any(next) };
         Next::Call(calls, then)
     }
 
@@ -279,7 +281,7 @@ impl BatchedTransaction {
 fn has_no_calls(planned: &Planned) -> bool {
     match planned {
         Planned::Replied(_) => true,
-        Planned::Calls(calls, _) => calls.is_empty(),
+        Planned::Calls(calls, pending) => calls.is_empty() && pending.is_last_round(),
     }
 }
 

@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use crate::Step;
 use crate::args::{
-    integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_timeout_ms,
+    integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_name,
+    parse_timeout_ms,
 };
 use crate::client_info::ClientInfo;
 use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, row};
@@ -104,7 +105,7 @@ fn set_name(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Refuses a name that would break the lines of `CLIENT INFO`.
 pub(crate) fn check_name(name: &[u8]) -> Result<(), Refusal> {
-    if is_printable(name) {
+    if is_printable(parse_name(name)?) {
         return Ok(());
     }
     Err(Refusal::text("ERR Client names cannot contain spaces, newlines or special characters."))
@@ -117,7 +118,7 @@ fn set_info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         () if is_keyword(attribute, "lib-ver") => &request.session.info.library_version,
         () => return Err(Refusal::quoting("ERR Unrecognized option '", attribute, "'")),
     };
-    if !is_printable(value) {
+    if !is_printable(parse_name(value)?) {
         let after = " cannot contain spaces, newlines or special characters.";
         return Err(Refusal::quoting("ERR ", attribute, after));
     }
@@ -129,7 +130,7 @@ fn is_printable(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_graphic)
 }
 
-/// `NO-EVICT` and `NO-TOUCH` have no effect: clients are not evicted and access times not tracked.
+/// `NO-EVICT` and `NO-TOUCH` have no effect: any client can be evicted, and reads leave no trace.
 fn accept_on_or_off(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mode = request.first_arg();
     if !is_keyword(mode, "on") && !is_keyword(mode, "off") {

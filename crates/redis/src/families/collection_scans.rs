@@ -14,8 +14,8 @@ use crate::Step;
 use crate::command::{Command, READ, row};
 use crate::continuation::{Next, Then};
 use crate::families::keyspace::{ScanOptions, parse_cursor};
-use crate::glob;
-use crate::hub::{ClientHub, cursor_of};
+use crate::families::matching::{Filter, MATCHING_WORK};
+use crate::hub::{ClientHub, cursors_of};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
@@ -36,7 +36,7 @@ pub(super) const fn scan_row(name: &'static str, summary: &'static str) -> Comma
 struct Scan {
     key: Vec<u8>,
     of: Paged,
-    pattern: Option<Vec<u8>>,
+    filter: Filter,
     limit: u64,
     hub: Rc<ClientHub>,
 }
@@ -52,7 +52,7 @@ pub(super) fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal
     let scan = Scan {
         key: key.to_vec(),
         of,
-        pattern: options.pattern.map(<[u8]>::to_vec),
+        filter: Filter::new(request, options.pattern)?,
         limit: count.clamp(PAGE_COUNT_MIN, PAGE_COUNT_MAX),
         hub: Rc::clone(&request.session.hub),
     };
@@ -71,12 +71,20 @@ impl Scan {
             (self.key.clone(), Operation::Page { of: self.of, after, limit: self.limit });
         let then = Then::write(move |outcomes, writer| {
             let names = names(outcomes)?;
-            let last = names.last().filter(|_| names.len() as u64 >= self.limit);
+            let (mut matching, mut last) = (Vec::new(), None);
+            // A page that is too much work for one turn is cut short: the client asks for the rest.
+            let share = self.hub.work.share(MATCHING_WORK);
+            for (index, name) in names.iter().enumerate() {
+                matching.extend(self.filter.fits(name).then_some((index, name)));
+                if self.hub.work.has_used(share) || index as u64 + 1 == self.limit {
+                    last = Some(name);
+                    break;
+                }
+            }
             let cursor =
                 last.map_or(0, |name| self.hub.cursors.borrow_mut().issue(&self.key, name));
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
-            let matching: Vec<_> = (0..).zip(names).filter(|(_, name)| self.fits(name)).collect();
             writer.array(matching.len() * if matches!(self.of, Paged::Set) { 1 } else { 2 });
             for (index, name) in matching {
                 writer.bulk(name);
@@ -99,7 +107,8 @@ impl Scan {
             (self.key.clone(), Operation::Page { of: self.of, after, limit: PAGE_COUNT_MAX });
         let then = Then::next(move |outcomes, _| {
             let names = names(outcomes)?;
-            let found = names.iter().find(|name| cursor_of(&self.key, name) == cursor);
+            let cursor_of = cursors_of(&self.key);
+            let found = names.iter().find(|name| cursor_of(name) == cursor);
             Ok(match (found, names.last()) {
                 (None, Some(last)) if names.len() as u64 >= PAGE_COUNT_MAX => {
                     self.find_cursor(cursor, Some(last.to_vec()))
@@ -108,10 +117,6 @@ impl Scan {
             })
         });
         Next::one(key, read, then)
-    }
-
-    fn fits(&self, name: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| glob::matches_exactly(pattern, name))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use resp::Writer;
 
-use crate::args::{is_keyword, lowercase};
+use crate::args::{is_keyword, lowercase, parse_name};
 use crate::command::{ANYTIME, Category, Command, row};
 use crate::keyspec::{Keys, Span, legacy};
 use crate::refusal::Refusal;
@@ -188,7 +188,10 @@ fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
                     let category = Category::find(value);
                     rows.retain(|row| category.is_some_and(|category| row.is_in(category)));
                 }
-                b"pattern" => rows.retain(|row| glob::matches(value, row.full_name().as_bytes())),
+                b"pattern" => {
+                    let pattern = parse_name(value)?;
+                    rows.retain(|row| glob::matches(pattern, row.full_name().as_bytes()));
+                }
                 _ => return Err(Refusal::Syntax),
             }
         }

@@ -2,7 +2,7 @@
 
 use api::KEYSPACE_COUNT;
 
-use crate::args::is_keyword;
+use crate::args::{is_keyword, parse_name};
 use crate::command::{ADMIN, Command, row};
 use crate::families::command_info::HELP;
 use crate::hub::{SetError, Settings};
@@ -38,7 +38,8 @@ pub(crate) const COMMANDS: &[Command] =
     ])];
 
 fn get(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let patterns = request.args_after_name();
+    let patterns = request.command_names()?;
+    patterns.iter().try_for_each(|pattern| parse_name(pattern).map(drop))?;
     let port = request.view.node(request.view.me).map_or(0, |node| node.port);
     let shown = |name: &'static str| patterns.iter().find_map(|pattern| show(name, pattern));
     let settings = request.session.hub.settings.borrow();

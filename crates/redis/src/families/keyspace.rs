@@ -8,24 +8,26 @@ use std::collections::VecDeque;
 
 use api::{Outcome, Position, ShardOperation};
 use cells::Keyspace;
+use cells::types::AnswerSize;
 use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
+use crate::Step;
 use crate::args::{is_keyword, parse_integer, parse_unsigned};
 use crate::command::{Category, Command, READ, READ_FAST, WRITE, row};
 use crate::continuation::{Next, Then};
-use crate::families::scan_positions::{
-    ROUND_SHARDS_MAX, ScanPosition, TypedKey, on_shard, page, take_round,
-};
+use crate::families::matching::Filter;
+use crate::families::scan_positions::{ROUND_SHARDS_MAX, ScanPosition, on_shard, page, take_round};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
-use crate::{Step, glob};
 
 /// The page size for commands that read all keys.
 const PAGE_COUNT_MAX: u32 = 1024;
 /// The limit on keys in one reply; `SCAN` can return more over several calls.
 const REPLY_KEYS_MAX: usize = 1 << 20;
+/// A `SCAN` that has found keys of so many bytes replies, whatever its `COUNT`.
+const SCAN_SIZE_MAX: usize = 16 << 20;
 
 pub(crate) const COMMANDS: &[Command] = &[
     row("scan", -2, "2.8.0", "Incrementally iterate the keys space")
@@ -61,12 +63,9 @@ pub(crate) const SERVER_COMMANDS: &[Command] = &[
         .run(|request| flush(request, api::keyspaces().map(|(one, _)| one).collect())),
 ];
 
-/// A key filter.
-type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
-
 /// One `SCAN` command, which visits about `wanted` keys.
 struct Scan {
-    pattern: Option<Vec<u8>>,
+    filter: Filter,
     kind: Option<Vec<u8>>,
     wanted: usize,
     shard_count: u16,
@@ -77,7 +76,9 @@ struct Scan {
     /// How many pages were consumed so far.
     pages_count: u16,
     seen: usize,
+    /// The keys of the wanted type. The pattern is applied at the end.
     found: Vec<Vec<u8>>,
+    found_size: usize,
 }
 
 fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -85,7 +86,7 @@ fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let at = ScanPosition::of_cursor(parse_cursor(cursor)?);
     let options = ScanOptions::parse(args)?;
     let scan = Scan {
-        pattern: options.pattern.map(<[u8]>::to_vec),
+        filter: Filter::new(request, options.pattern)?,
         kind: options.kind.map(<[u8]>::to_ascii_lowercase),
         wanted: options.count,
         shard_count: request.view.shard_count,
@@ -93,29 +94,35 @@ fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         width: 1,
         pages_count: 0,
         seen: 0,
+        found_size: 0,
         found: Vec::new(),
     };
-    let next = scan.next(request.writer);
+    let next = scan.next(request.writer)?;
     request.start(next)
 }
 
 impl Scan {
     /// Replies, or starts the next round. Each shard is asked for the whole remaining count, since
     /// most have fewer keys.
-    fn next(mut self, writer: &mut Writer<'_>) -> Next {
-        let is_enough = self.seen >= self.wanted || self.pages_count >= ROUND_SHARDS_MAX;
+    fn next(mut self, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
+        let is_enough = self.seen >= self.wanted
+            || self.pages_count >= ROUND_SHARDS_MAX
+            || self.found_size >= SCAN_SIZE_MAX;
         let Some(at) = self.at.filter(|_| !is_enough) else {
-            writer.array(2);
-            writer.bulk(self.at.map_or(0, ScanPosition::cursor).to_string().as_bytes());
-            writer.bulks(&self.found);
-            return Next::Answered;
+            let cursor = self.at.map_or(0, ScanPosition::cursor);
+            return self.filter.keep(self.found, writer, move |keys, writer| {
+                writer.array(2);
+                writer.bulk(cursor.to_string().as_bytes());
+                writer.bulks(&keys);
+                Ok(Next::Answered)
+            });
         };
         let count = u32::try_from(self.wanted - self.seen).unwrap_or(u32::MAX);
         let end = at.shard.saturating_add(self.width).min(self.shard_count);
         self.width = (self.width * 4).min(ROUND_SHARDS_MAX);
         let later = (at.shard + 1..end).map(|shard| ScanPosition::start_of(shard).keys(count));
         let operations = std::iter::once(at.keys(count)).chain(later).collect();
-        Next::Run(operations, Then::next(|outcomes, writer| self.take(outcomes, writer)))
+        Ok(Next::Run(operations, Then::next(|outcomes, writer| self.take(outcomes, writer))))
     }
 
     /// Consumes pages until the count is reached. The rest are dropped and read again later.
@@ -123,9 +130,12 @@ impl Scan {
         for outcome in outcomes {
             let (keys, next) = page(outcome)?;
             self.seen += keys.len();
-            let matching = keys.iter().filter(|shown| self.fits(shown)).map(|(key, _)| key.clone());
-            let matching: Vec<_> = matching.collect();
-            self.found.extend(matching);
+            for (key, kind) in keys {
+                if self.kind.as_ref().is_none_or(|wanted| wanted == kind.name().as_bytes()) {
+                    self.found_size += key.len();
+                    self.found.push(key.clone());
+                }
+            }
             let shard = self.at.map_or(0, |at| at.shard);
             self.at = match next {
                 Some(position) => Some(ScanPosition { shard, position }),
@@ -136,12 +146,7 @@ impl Scan {
                 break;
             }
         }
-        Ok(self.next(writer))
-    }
-
-    fn fits(&self, (key, kind): &TypedKey) -> bool {
-        self.kind.as_ref().is_none_or(|wanted| wanted == kind.name().as_bytes())
-            && self.pattern.as_ref().is_none_or(|pattern| glob::matches_exactly(pattern, key))
+        self.next(writer)
     }
 }
 
@@ -173,7 +178,7 @@ impl<'a> ScanOptions<'a> {
                 let count = usize::try_from(count).ok().filter(|count| *count > 0);
                 options.count = count.ok_or(Refusal::Syntax)?;
             } else if is_keyword(word, "match") {
-                options.pattern = Some(value).filter(|pattern| **pattern != b"*").copied();
+                options.pattern = Some(value);
             } else if is_keyword(word, "type") {
                 options.kind = Some(value);
             } else {
@@ -190,7 +195,9 @@ struct KeyCollector {
     remaining: VecDeque<ScanPosition>,
     found: Vec<Vec<u8>>,
     count_max: usize,
-    fits: KeyFilter,
+    size: AnswerSize,
+    slot: Option<u16>,
+    filter: Filter,
     write: WriteKeys,
 }
 
@@ -201,33 +208,42 @@ impl KeyCollector {
         let round = take_round(&mut self.remaining, usize::MAX);
         let operations = round.iter().map(|at| at.keys(PAGE_COUNT_MAX)).collect();
         let then = Then::next(move |outcomes, writer| {
+            let mut seen = Vec::new();
             for (at, outcome) in round.into_iter().zip(outcomes) {
                 let (keys, next) = page(outcome)?;
-                let fitting = keys.iter().map(|(key, _)| key).filter(|key| (self.fits)(key));
-                self.found.extend(fitting.cloned());
+                let is_in_slot =
+                    |key: &&Vec<u8>| self.slot.is_none_or(|slot| Slot::of(key).number() == slot);
+                seen.extend(keys.iter().map(|(key, _)| key).filter(is_in_slot).cloned());
                 self.remaining.extend(next.map(|position| ScanPosition { position, ..at }));
             }
-            if self.found.len() > REPLY_KEYS_MAX {
-                return Err(Refusal::text("ERR too many keys for one reply; use SCAN"));
-            }
-            if self.remaining.is_empty() || self.found.len() >= self.count_max {
-                self.found.truncate(self.count_max);
-                (self.write)(&self.found, writer);
-                return Ok(Next::Answered);
-            }
-            Ok(self.next())
+            self.filter.clone().keep(seen, writer, |keys, writer| self.take(keys, writer))
         });
         Next::Run(operations, then)
+    }
+
+    fn take(mut self, keys: Vec<Vec<u8>>, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
+        let fits = self.size.add(keys.iter().map(Vec::len).sum()).is_ok();
+        self.found.extend(keys);
+        if !fits || self.found.len() > REPLY_KEYS_MAX {
+            return Err(Refusal::text("ERR too many keys for one reply; use SCAN"));
+        }
+        if self.remaining.is_empty() || self.found.len() >= self.count_max {
+            self.found.truncate(self.count_max);
+            (self.write)(&self.found, writer);
+            return Ok(Next::Answered);
+        }
+        Ok(self.next())
     }
 }
 
 fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let pattern = request.first_arg().to_vec();
     let collector = KeyCollector {
         remaining: (0..request.view.shard_count).map(ScanPosition::start_of).collect(),
         found: Vec::new(),
         count_max: usize::MAX,
-        fits: Box::new(move |key| glob::matches_exactly(&pattern, key)),
+        size: AnswerSize::default(),
+        slot: None,
+        filter: Filter::new(request, Some(request.first_arg()))?,
         write: |keys, writer| writer.bulks(keys),
     };
     request.start(collector.next())
@@ -251,7 +267,9 @@ fn in_slot(request: &Request<'_, '_>, count_max: usize, write: WriteKeys) -> Res
         remaining: [ScanPosition::start_of(shard)].into(),
         found: Vec::new(),
         count_max,
-        fits: Box::new(move |key| Slot::of(key).number() == slot),
+        size: AnswerSize::default(),
+        slot: Some(slot),
+        filter: Filter::new(request, None)?,
         write,
     };
     request.start(collector.next())

@@ -1,5 +1,7 @@
 //! `LCS`: the longest common subsequence of two strings.
 
+use std::rc::Rc;
+
 use api::{CallError, Operation, Outcome};
 use resp::Writer;
 
@@ -11,6 +13,7 @@ use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::work::Work;
 
 /// The most pairs of bytes that are compared, which bounds the memory of the length table.
 const PAIRS_COUNT_MAX: usize = 16 * 1024 * 1024;
@@ -52,11 +55,18 @@ impl Options {
 fn lcs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([left, right], args) = request.split_args();
     let options = Options::parse(args)?;
-    let then = Then::write_any(move |outcomes, writer| answer(outcomes, options, writer));
+    let hub = Rc::clone(&request.session.hub);
+    let then =
+        Then::write_any(move |outcomes, writer| answer(outcomes, options, &hub.work, writer));
     request.run_round(on_each(&[left, right], &Operation::Get), then)
 }
 
-fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Result<(), Refusal> {
+fn answer(
+    outcomes: &[Outcome],
+    options: Options,
+    work: &Work,
+    writer: &mut Writer<'_>,
+) -> Result<(), Refusal> {
     let mut strings: Vec<&[u8]> = Vec::new();
     for outcome in outcomes {
         strings.push(match outcome {
@@ -75,6 +85,7 @@ fn answer(outcomes: &[Outcome], options: Options, writer: &mut Writer<'_>) -> Re
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
+    work.spend((left.len() * right.len() / 4) as u64);
     let found = Common::find(left, right);
     match options {
         Options { matches: true, .. } => found.write_matches(options, writer),

@@ -83,8 +83,10 @@ pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
         }
         line.push(b'"');
     }
+    let line: Rc<[u8]> = line.into();
     for client in monitors.iter() {
-        session.hub.add_action(ClientAction::Push(*client, Push::Command(line.clone())));
+        session.hub.work.spend_step(line.len(), 0);
+        session.hub.add_action(ClientAction::Push(*client, Push::Command(Rc::clone(&line))));
     }
 }
 

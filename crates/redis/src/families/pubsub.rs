@@ -7,14 +7,15 @@ use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::args::owned;
+use crate::args::parse_pattern;
 use crate::command::{Command, Flag, row};
-use crate::continuation::Then;
+use crate::continuation::{Next, Then};
 use crate::families::command_info::HELP;
-use crate::hub::{ClientAction, Kind, Publication};
+use crate::families::matching::Filter;
+use crate::hub::{Channels, Kind, Name, Publication};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::{Step, glob};
+use crate::{Session, Step};
 
 const SUBSCRIBING: &[Flag] = &[Flag::PubSub, Flag::NoScript, Flag::Loading, Flag::Stale];
 const PUBLISHING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale, Flag::Fast];
@@ -89,13 +90,19 @@ pub(crate) fn check(request: &Request<'_, '_>) -> Result<(), Refusal> {
 }
 
 /// Confirms a change with the count of subscriptions. Shard channels are counted separately.
-fn confirm(request: &mut Request<'_, '_>, channel: Option<&[u8]>, kind: Kind) {
+fn confirm(
+    (command, session): (&Command, &Session),
+    (channels, kind): (&Channels, Kind),
+    channel: Option<&[u8]>,
+    writer: &mut Writer<'_>,
+) {
     let kinds: &[Kind] =
         if kind == Kind::Shard { &[Kind::Shard] } else { &[Kind::Channel, Kind::Pattern] };
-    request.writer.push(3);
-    request.writer.bulk(request.command.name.as_bytes());
-    request.writer.optional(channel);
-    request.writer.count(request.session.hub.channels.borrow().count(request.session.id, kinds));
+    session.hub.work.spend_step(0, 0);
+    writer.push(3);
+    writer.bulk(command.name.as_bytes());
+    writer.optional(channel);
+    writer.count(channels.count(session.id, kinds));
 }
 
 fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
@@ -107,23 +114,25 @@ fn add_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, 
     if count + names.len() > COUNT_MAX {
         return Err(Refusal::text("ERR too many channels for one connection"));
     }
-    for name in names {
-        request.session.hub.channels.borrow_mut().subscribe(request.session.id, kind, name);
-        confirm(request, Some(name), kind);
-    }
+    names.iter().try_for_each(|name| parse_pattern(name).map(drop))?;
+    let (session, writer) = (&*request.session, &mut *request.writer);
+    let mut channels = session.hub.channels.borrow_mut();
+    channels.subscribe((session.id, &session.account()), kind, names, |channels, name| {
+        confirm((request.command, session), (channels, kind), Some(name), writer);
+    })?;
     Ok(Step::Reply)
 }
 
 fn remove_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
-    let named = owned(request.args_after_name());
-    let all = || request.session.hub.channels.borrow().names(request.session.id, kind);
-    let names = if named.is_empty() { all() } else { named };
-    if names.is_empty() {
-        confirm(request, None, kind);
+    let (named, session) = (request.args_after_name(), &*request.session);
+    let mut channels = session.hub.channels.borrow_mut();
+    let all = if named.is_empty() { channels.names(session.id, kind) } else { Vec::new() };
+    if named.is_empty() && all.is_empty() {
+        confirm((request.command, session), (&channels, kind), None, request.writer);
     }
-    for name in names {
-        request.session.hub.channels.borrow_mut().unsubscribe(request.session.id, kind, &name);
-        confirm(request, Some(&name), kind);
+    for name in named.iter().copied().chain(all.iter().map(|name| &name[..])) {
+        channels.unsubscribe(session.id, kind, name);
+        confirm((request.command, session), (&channels, kind), Some(name), request.writer);
     }
     Ok(Step::Reply)
 }
@@ -131,12 +140,10 @@ fn remove_subscriptions(request: &mut Request<'_, '_>, kind: Kind) -> Result<Ste
 /// Publishes once all earlier commands are answered, so that subscribers see their writes.
 fn publish_to(request: &Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
     let [channel, payload] = request.fixed_args();
-    let publication = Publication { kind, channel: channel.to_vec(), payload: payload.to_vec() };
+    let channel = parse_pattern(channel)?.to_vec();
+    let publication = Publication { kind, channel, payload: payload.to_vec() };
     let hub = Rc::clone(&request.session.hub);
-    let act = move |writer: &mut Writer<'_>| {
-        writer.count(hub.deliver_locally(&publication));
-        hub.add_action(ClientAction::Publish(publication));
-    };
+    let act = move |writer: &mut Writer<'_>| writer.count(hub.publish(publication));
     request.run_round(Vec::new(), Then::act(act))
 }
 
@@ -146,12 +153,13 @@ fn list(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
         [_, _, pattern] => Some(*pattern),
         _ => return Err(request.subcommand_syntax()),
     };
-    let channels = request.session.hub.channels.borrow();
-    let fits = |name: &[u8]| pattern.is_none_or(|pattern| glob::matches_exactly(pattern, name));
-    let names: Vec<&[u8]> =
-        channels.active(kind).map(|(name, _)| name).filter(|name| fits(name)).collect();
-    request.writer.bulks(&names);
-    Ok(Step::Reply)
+    let filter = Filter::new(request, pattern)?;
+    let names: Vec<Name> = request.session.hub.channels.borrow().active(kind).cloned().collect();
+    let next = filter.keep(names, request.writer, |names, writer| {
+        writer.bulks(names);
+        Ok(Next::Answered)
+    })?;
+    request.start(next)
 }
 
 fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal> {
@@ -159,13 +167,13 @@ fn count_each(request: &mut Request<'_, '_>, kind: Kind) -> Result<Step, Refusal
     request.writer.array(2 * names.len());
     for name in names {
         request.writer.bulk(name);
-        request.writer.count(request.session.hub.channels.borrow().subscribers(kind, name));
+        request.writer.count(request.session.hub.channels.borrow().subscribers(kind, name).len());
     }
     Ok(Step::Reply)
 }
 
 fn pattern_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let count = request.session.hub.channels.borrow().active(Kind::Pattern).count();
+    let count = request.session.hub.channels.borrow().active(Kind::Pattern).len();
     request.writer.count(count);
     Ok(Step::Reply)
 }

@@ -128,6 +128,7 @@ fn memory_lines(request: &Request<'_, '_>) -> Lines {
         format!("used_memory:{}", hub.usage.bytes.get()),
         format!("number_of_cached_scripts:{}", scripts.interpreter.scripts_count()),
         format!("number_of_libraries:{}", scripts.interpreter.libraries().len()),
+        format!("mem_clients_normal:{}", hub.memory.size()),
         format!("maxmemory:{}", settings.get("maxmemory").unwrap_or_default()),
         format!("maxmemory_policy:{}", settings.get("maxmemory-policy").unwrap_or_default()),
     ]
@@ -135,11 +136,12 @@ fn memory_lines(request: &Request<'_, '_>) -> Lines {
 
 fn statistics_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
-    let count = |kind| hub.channels.borrow().active(kind).count();
+    let count = |kind| hub.channels.borrow().active(kind).len();
     let mut lines = vec![
         format!("total_connections_received:{}", hub.connections_count.get()),
         format!("total_commands_processed:{}", hub.commands_count.get()),
         format!("evicted_keys:{}", hub.usage.evicted_count.get()),
+        format!("evicted_clients:{}", hub.memory.evicted_count()),
         format!("pubsub_channels:{}", count(Kind::Channel)),
         format!("pubsub_patterns:{}", count(Kind::Pattern)),
         format!("pubsubshard_channels:{}", count(Kind::Shard)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::Step;
-use crate::args::{is_keyword, lowercase, parse_integer};
+use crate::args::{is_keyword, lowercase, parse_integer, parse_pattern};
 use crate::command::{Flag, Group};
 use crate::hub::tracking::{Mode, Options};
 use crate::refusal::Refusal;
@@ -49,7 +49,7 @@ pub(super) fn tracking(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     if options.mode == Mode::Broadcast && prefixes.is_empty() {
         options.prefixes = BTreeSet::from([Vec::new()]);
     }
-    request.session.start_caching(options);
+    request.session.start_caching(options)?;
     request.ok()
 }
 
@@ -67,7 +67,7 @@ fn parse_options<'t>(request: &Request<'t, '_>) -> Result<(Options, Vec<&'t [u8]
             b"optin" => options.mode = Mode::OptIn,
             b"optout" => options.mode = Mode::OptOut,
             b"noloop" => options.skips_own_writes = true,
-            b"prefix" => prefixes.push(*args.next().ok_or(Refusal::Syntax)?),
+            b"prefix" => prefixes.push(parse_pattern(args.next().ok_or(Refusal::Syntax)?)?),
             b"redirect" => {
                 let id =
                     ClientId(parse_integer(args.next().ok_or(Refusal::Syntax)?)?.cast_unsigned());
@@ -75,7 +75,8 @@ fn parse_options<'t>(request: &Request<'t, '_>) -> Result<(Options, Vec<&'t [u8]
                     let text = "ERR A client can only redirect to a single other client";
                     return Err(Refusal::text(text));
                 }
-                if !request.session.hub.clients.borrow().contains_key(&id) {
+                let target = request.session.hub.clients.borrow().get(&id).cloned();
+                if target.is_none_or(|target| target.user != request.session.info.user) {
                     let text = "ERR The client ID you want redirect to does not exist";
                     return Err(Refusal::text(text));
                 }

@@ -122,11 +122,12 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR WATCH inside MULTI is not allowed"));
     }
     let keyspace = request.session.keyspace();
-    let keys = owned(request.args_after_name());
-    let watched = request.session.transaction.watched();
+    let (keys, watched) = (request.args_after_name(), request.session.transaction.watched());
     if watched.borrow().len() + keys.len() > WATCHED_MAX {
         return Err(Refusal::text("ERR too many watched keys"));
     }
+    request.session.transaction.charge_watched(keys)?;
+    let keys = owned(keys);
     let operations = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
     // No later command may begin before the versions are known, so this is a round of its own.
     let then = Then::next(move |outcomes, writer| {
@@ -149,9 +150,9 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let watched = request.session.transaction.watched();
-    let commands = request.session.transaction.take_commands()?;
+    let (commands, charge) = request.session.transaction.take_commands()?;
     if let Some(step) = atomic::transaction(request, &commands, &watched.borrow()) {
-        return Ok(step);
+        return Ok(step.holding(charge));
     }
     let caching = request.session.caching;
     let selected = Selected::of(&request.session.info);
@@ -174,7 +175,7 @@ fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let run =
         BatchedTransaction::new(planned, watched.take(), shard_count, request.caller(), selected);
     let next = run.start(request.writer)?;
-    request.start(next)
+    Ok(request.start(next)?.holding(charge))
 }
 
 /// Starts a queued command, buffering any immediate reply.

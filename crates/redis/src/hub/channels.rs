@@ -4,11 +4,20 @@
 //! Disconnected clients leave no entries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::glob;
+use crate::memory::{Account, Charge, OverBudget};
 use crate::session::ClientId;
+
+/// A payload of this size or more is sent from its one copy, instead of being copied for each
+/// subscriber.
+const SHARED_SIZE_MIN: usize = 4096;
+
+/// The memory of a subscription besides its name.
+const SUBSCRIPTION_SIZE: usize = 256;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,18 +43,40 @@ pub struct Publication {
 }
 codec::coded_struct!(Publication { kind, channel, payload });
 
+/// A publication on this node, which all its subscribers share.
+#[derive(Debug)]
+pub struct Message {
+    /// What was published.
+    pub publication: Publication,
+    pub(super) charge: Charge,
+}
+
+impl From<Publication> for Message {
+    fn from(publication: Publication) -> Self {
+        Self { publication, charge: Charge::default() }
+    }
+}
+
+impl PartialEq for Message {
+    fn eq(&self, other: &Self) -> bool {
+        self.publication == other.publication
+    }
+}
+
+impl Eq for Message {}
+
 /// An out-of-band message to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Push {
     /// A message on a subscribed channel.
     Message {
         /// The message.
-        publication: Publication,
+        message: Rc<Message>,
         /// The pattern that matched, for a pattern subscription.
-        pattern: Option<Vec<u8>>,
+        pattern: Option<Rc<[u8]>>,
     },
     /// A line of `MONITOR` output.
-    Command(Vec<u8>),
+    Command(Rc<[u8]>),
     /// Tracked keys have changed; `None` invalidates all keys.
     Invalidate(Option<Vec<Vec<u8>>>),
     /// The `REDIRECT` target has disconnected.
@@ -53,22 +84,24 @@ pub enum Push {
 }
 
 impl Push {
-    /// Writes the message in the client's protocol.
-    pub fn write(&self, writer: &mut Writer<'_>) {
+    /// Writes the push in the client's protocol. A long payload is left out: then this returns the
+    /// offset where it belongs, and the message that has it.
+    #[must_use]
+    pub fn write(&self, writer: &mut Writer<'_>) -> Option<(usize, &Rc<Message>)> {
         match self {
-            Self::Message { publication, pattern: None } => {
-                writer.push(3);
-                let is_shard = publication.kind == Kind::Shard;
-                writer.bulk(if is_shard { b"smessage" } else { b"message" });
-                writer.bulk(&publication.channel);
-                writer.bulk(&publication.payload);
-            }
-            Self::Message { publication, pattern: Some(pattern) } => {
-                writer.push(4);
-                writer.bulk(b"pmessage");
-                writer.bulk(pattern);
-                writer.bulk(&publication.channel);
-                writer.bulk(&publication.payload);
+            Self::Message { message, pattern } => {
+                let Publication { kind, channel, payload } = &message.publication;
+                writer.push(3 + usize::from(pattern.is_some()));
+                match pattern {
+                    Some(pattern) => writer.field("pmessage").bulk(pattern),
+                    None if *kind == Kind::Shard => writer.bulk(b"smessage"),
+                    None => writer.bulk(b"message"),
+                }
+                writer.bulk(channel);
+                if payload.len() >= SHARED_SIZE_MIN {
+                    return Some((writer.bulk_frame(payload.len()), message));
+                }
+                writer.bulk(payload);
             }
             Self::Command(line) => writer.simple(line),
             Self::Invalidate(keys) => {
@@ -78,8 +111,10 @@ impl Push {
                 };
                 writer.push(head.len() + 1);
                 head.iter().for_each(|word| writer.bulk(word));
-                let Some(keys) = keys else { return writer.null() };
-                writer.bulks(keys);
+                match keys {
+                    Some(keys) => writer.bulks(keys),
+                    None => writer.null(),
+                }
             }
             Self::RedirectBroken(client) => {
                 writer.push(2);
@@ -87,34 +122,55 @@ impl Push {
                 writer.integer(client.0.cast_signed());
             }
         }
+        None
     }
 }
+
+/// A channel or a pattern.
+pub(crate) type Name = Rc<[u8]>;
 
 /// The subscriptions on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Channels {
-    subscribers: BTreeMap<(Kind, Vec<u8>), BTreeSet<ClientId>>,
-    of_client: BTreeMap<(ClientId, Kind), BTreeSet<Vec<u8>>>,
+    /// One map for each [`Kind`].
+    subscribers: [BTreeMap<Name, BTreeSet<ClientId>>; 3],
+    of_client: BTreeMap<(ClientId, Kind), (BTreeSet<Name>, Charge)>,
 }
 
 impl Channels {
-    pub(crate) fn subscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
-        self.subscribers.entry((kind, name.to_vec())).or_default().insert(client);
-        self.of_client.entry((client, kind)).or_default().insert(name.to_vec());
+    /// Subscribes a client to all names, or to none if they are over its budget.
+    pub(crate) fn subscribe(
+        &mut self,
+        (client, account): (ClientId, &Account),
+        kind: Kind,
+        names: &[&[u8]],
+        mut confirm: impl FnMut(&Self, &[u8]),
+    ) -> Result<(), OverBudget> {
+        let own = || (BTreeSet::new(), account.charge());
+        let (_, charge) = self.of_client.entry((client, kind)).or_insert_with(own);
+        charge.grow(names.iter().map(|name| SUBSCRIPTION_SIZE + name.len()).sum())?;
+        for name in names {
+            let (own, charge) = self.of_client.get_mut(&(client, kind)).expect("it was entered");
+            let shared = Name::from(*name);
+            if own.insert(Rc::clone(&shared)) {
+                self.subscribers[kind as usize].entry(shared).or_default().insert(client);
+            } else {
+                charge.shrink(SUBSCRIPTION_SIZE + name.len());
+            }
+            confirm(self, name);
+        }
+        Ok(())
     }
 
     pub(crate) fn unsubscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
-        let subscription = (kind, name.to_vec());
-        if let Some(clients) = self.subscribers.get_mut(&subscription) {
+        let Some((own, charge)) = self.of_client.get_mut(&(client, kind)) else { return };
+        if own.remove(name) {
+            charge.shrink(SUBSCRIPTION_SIZE + name.len());
+            let subscribers = &mut self.subscribers[kind as usize];
+            let clients = subscribers.get_mut(name).expect("both sides know a subscription");
             clients.remove(&client);
             if clients.is_empty() {
-                self.subscribers.remove(&subscription);
-            }
-        }
-        if let Some(subscriptions) = self.of_client.get_mut(&(client, kind)) {
-            subscriptions.remove(name);
-            if subscriptions.is_empty() {
-                self.of_client.remove(&(client, kind));
+                subscribers.remove(name);
             }
         }
     }
@@ -125,89 +181,68 @@ impl Channels {
             for name in self.names(client, kind) {
                 self.unsubscribe(client, kind, &name);
             }
+            self.of_client.remove(&(client, kind));
         }
     }
 
     /// Returns a client's subscriptions of one kind.
-    pub(crate) fn names(&self, client: ClientId, kind: Kind) -> Vec<Vec<u8>> {
-        self.of_client.get(&(client, kind)).into_iter().flatten().cloned().collect()
+    pub(crate) fn names(&self, client: ClientId, kind: Kind) -> Vec<Name> {
+        self.of_client.get(&(client, kind)).into_iter().flat_map(|own| &own.0).cloned().collect()
     }
 
     /// Counts a client's subscriptions of the given kinds.
     pub(crate) fn count(&self, client: ClientId, kinds: &[Kind]) -> usize {
-        kinds
-            .iter()
-            .filter_map(|kind| self.of_client.get(&(client, *kind)))
-            .map(BTreeSet::len)
-            .sum()
+        let own = kinds.iter().filter_map(|kind| self.of_client.get(&(client, *kind)));
+        own.map(|(names, _)| names.len()).sum()
     }
 
-    /// Returns the active subscriptions with their subscriber counts.
-    pub(crate) fn active(&self, kind: Kind) -> impl Iterator<Item = (&[u8], usize)> {
-        let all = self.subscribers.iter().filter(move |((other, _), _)| *other == kind);
-        all.map(|((_, name), clients)| (name.as_slice(), clients.len()))
+    /// Returns the names that have subscribers.
+    pub(crate) fn active(&self, kind: Kind) -> impl ExactSizeIterator<Item = &Name> {
+        self.subscribers[kind as usize].keys()
     }
 
-    /// Counts the subscribers of a channel.
-    pub(crate) fn subscribers(&self, kind: Kind, name: &[u8]) -> usize {
-        self.subscribers.get(&(kind, name.to_vec())).map_or(0, BTreeSet::len)
+    /// Returns the subscribers of a channel.
+    pub(crate) fn subscribers(&self, kind: Kind, name: &[u8]) -> &BTreeSet<ClientId> {
+        const NONE: &BTreeSet<ClientId> = &BTreeSet::new();
+        self.subscribers[kind as usize].get(name).unwrap_or(NONE)
     }
 
-    /// Returns the messages to push: direct subscriptions first, then patterns.
-    pub(crate) fn deliver_locally(&self, publication: &Publication) -> Vec<(ClientId, Push)> {
-        let subscription = (publication.kind, publication.channel.clone());
-        let direct = self.subscribers.get(&subscription).into_iter().flatten();
-        let direct = direct.map(|client| (*client, None));
-        let mut recipients: Vec<(ClientId, Option<Vec<u8>>)> = direct.collect();
-        if publication.kind == Kind::Channel {
-            let patterns = (Kind::Pattern, Vec::new())..(Kind::Shard, Vec::new());
-            for ((_, pattern), clients) in self.subscribers.range(patterns) {
-                if glob::matches_exactly(pattern, &publication.channel) {
-                    recipients
-                        .extend(clients.iter().map(|client| (*client, Some(pattern.clone()))));
-                }
-            }
-        }
-        let push = |(client, pattern)| {
-            (client, Push::Message { publication: publication.clone(), pattern })
-        };
-        recipients.into_iter().map(push).collect()
+    /// Returns the patterns after one, in order, with their subscribers.
+    pub(super) fn patterns_after(
+        &self,
+        last: Option<&[u8]>,
+    ) -> impl Iterator<Item = (&Name, &BTreeSet<ClientId>)> + use<'_> {
+        let from = last.map_or(Bound::Unbounded, Bound::Excluded);
+        self.subscribers[Kind::Pattern as usize].range::<[u8], _>((from, Bound::Unbounded))
+    }
+
+    /// Returns the clients that have patterns, each with the memory of its patterns.
+    pub(super) fn pattern_subscribers(&self) -> impl Iterator<Item = (ClientId, usize)> {
+        let all = self.of_client.iter();
+        let all = all.filter(|((_, kind), (names, _))| *kind == Kind::Pattern && !names.is_empty());
+        all.map(|((client, _), (_, charge))| (*client, charge.size()))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::memory::MemoryBudget;
 
     #[test]
-    fn a_closed_client_is_unsubscribed() {
-        let mut channels = Channels::default();
-        let (one, two) = (ClientId(1), ClientId(2));
-        channels.subscribe(one, Kind::Channel, b"news");
-        channels.subscribe(two, Kind::Pattern, b"n*");
-        channels.subscribe(two, Kind::Channel, b"news");
-        channels.subscribe(two, Kind::Shard, b"news");
-        let publication =
-            Publication { kind: Kind::Channel, channel: b"news".to_vec(), payload: b"x".to_vec() };
-        assert_eq!(channels.deliver_locally(&publication).len(), 3);
-        assert_eq!(channels.count(two, &[Kind::Channel, Kind::Pattern]), 2);
-        channels.leave(two);
-        assert_eq!(channels.deliver_locally(&publication).len(), 1);
-        assert_eq!(channels.subscribers(Kind::Shard, b"news"), 0);
-        channels.unsubscribe(one, Kind::Channel, b"news");
-        channels.unsubscribe(one, Kind::Channel, b"never");
-        assert!(channels.subscribers.is_empty() && channels.of_client.is_empty());
-    }
-
-    #[test]
-    fn shard_channels_are_separate() {
-        let mut channels = Channels::default();
-        channels.subscribe(ClientId(1), Kind::Shard, b"c");
-        channels.subscribe(ClientId(2), Kind::Channel, b"c");
-        let publication =
-            Publication { kind: Kind::Shard, channel: b"c".to_vec(), payload: Vec::new() };
-        let recipients: Vec<ClientId> =
-            channels.deliver_locally(&publication).into_iter().map(|(id, _)| id).collect();
-        assert_eq!(recipients, [ClientId(1)]);
+    fn subscriptions_are_charged_once_and_a_closed_client_leaves_nothing() {
+        let (mut channels, client) = (Channels::default(), ClientId(1));
+        let account = Rc::new(MemoryBudget::default()).open(4 * SUBSCRIPTION_SIZE, || {});
+        let mut subscribe =
+            |kind, names: &[&[u8]]| channels.subscribe((client, &account), kind, names, |_, _| {});
+        assert_eq!(subscribe(Kind::Channel, &[b"news", b"news"]), Ok(()));
+        assert_eq!(subscribe(Kind::Shard, &[b"news"]), Ok(()));
+        assert!(subscribe(Kind::Pattern, &[b"a*", b"b*"]).is_err());
+        assert_eq!(account.size(), 2 * (SUBSCRIPTION_SIZE + 4));
+        assert_eq!(channels.count(client, &[Kind::Channel, Kind::Pattern]), 1);
+        channels.unsubscribe(client, Kind::Channel, b"never");
+        channels.leave(client);
+        assert!(channels.subscribers.iter().all(BTreeMap::is_empty));
+        assert!(channels.of_client.is_empty() && account.size() == 0);
     }
 }

@@ -10,8 +10,7 @@ use crate::hub::{ClientHub, Kind};
 use crate::session::login::protocol_number;
 
 /// Not tracked per connection, but client libraries expect these fields.
-const UNTRACKED: &str =
-    "qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0";
+const UNTRACKED: &str = "qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0";
 
 /// Formats one line of `CLIENT LIST`.
 pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> String {
@@ -31,6 +30,7 @@ pub(crate) fn client_line(info: &ClientInfo, hub: &ClientHub, now: Instant) -> S
         format!("ssub={}", subscriptions(Kind::Shard)),
         format!("multi={}", info.multi.get()),
         UNTRACKED.into(),
+        format!("tot-mem={}", info.account.borrow().size()),
         format!("cmd={}", info.command.get().map_or("NULL".into(), Command::full_name)),
         format!("user={}", info.user.borrow().as_deref().unwrap_or_default()),
         format!("resp={}", protocol_number(info.protocol.get())),

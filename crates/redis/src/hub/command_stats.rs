@@ -19,6 +19,7 @@ const SHOWN_BYTES_MAX: usize = 128;
 const SAMPLES_COUNT_MAX: usize = 160;
 /// How many kinds of errors are counted.
 const ERRORS_COUNT_MAX: usize = 128;
+const ERROR_CODE_SIZE_MAX: usize = 64;
 /// The number of histogram buckets. The last one also counts all longer durations.
 pub(crate) const BUCKETS_COUNT: usize = 32;
 
@@ -118,7 +119,9 @@ impl Statistics {
     }
 
     fn count_error(&mut self, reply: &[u8]) {
-        let word = reply[1..].split(|byte| matches!(byte, b' ' | b'\r')).next().unwrap_or_default();
+        // A script chooses the code of its error.
+        let start = &reply[1..reply.len().min(ERROR_CODE_SIZE_MAX)];
+        let word = start.split(|byte| matches!(byte, b' ' | b'\r')).next().unwrap_or_default();
         let word = String::from_utf8_lossy(word);
         if let Some(count) = self.errors.get_mut(word.as_ref()) {
             *count += 1;

@@ -41,13 +41,19 @@ impl Cursors {
 /// Hashes an element of a key. The result is stable across nodes and releases, never 0, and fits a
 /// signed 64-bit integer.
 pub(crate) fn cursor_of(key: &[u8], name: &[u8]) -> u64 {
+    cursors_of(key)(name)
+}
+
+/// Returns [`cursor_of`] for one key, which is hashed only once however many names follow.
+pub(crate) fn cursors_of(key: &[u8]) -> impl Fn(&[u8]) -> u64 + use<> {
     // FNV-1a, then a finalizer that spreads the last bytes.
-    let bytes = key.len().to_le_bytes().into_iter().chain(key.iter().copied());
-    let hash = bytes.chain(name.iter().copied()).fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    });
-    let mixed = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
-    ((mixed ^ mixed >> 33) >> 1).max(1)
+    let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    let start = key.len().to_le_bytes().iter().chain(key).fold(0xcbf2_9ce4_8422_2325, add);
+    move |name| {
+        let hash = name.iter().fold(start, add);
+        let mixed = (hash ^ hash >> 33).wrapping_mul(0xff51_afd7_ed55_8ccd);
+        ((mixed ^ mixed >> 33) >> 1).max(1)
+    }
 }
 
 #[cfg(test)]

@@ -13,8 +13,17 @@ use resp::Protocol;
 
 use super::{ClientAction, ClientHub, Kind, Push};
 use crate::client_info::ClientInfo;
+use crate::memory::Charge;
 use crate::session::ClientId;
 use crate::users::Guard;
+use crate::work::Work;
+
+/// The memory of a tracked key or prefix besides its bytes.
+pub(crate) const ENTRY_SIZE: usize = 256;
+/// The most memory of one client's tracked keys, which leaves room for its replies.
+const TRACKED_SIZE_MAX: usize = 64 << 20;
+/// The most work that naming changed keys to broadcast clients may take at once.
+const BROADCAST_WORK_MAX: u64 = 10 * Work::PHASE;
 
 /// A client of any node.
 pub type Origin = (NodeId, ClientId);
@@ -48,15 +57,25 @@ pub(crate) struct Tracker {
     pub(crate) options: Options,
     pub(crate) info: Rc<ClientInfo>,
     pub(crate) guard: Rc<Guard>,
+    /// The memory of the prefixes.
+    pub(crate) _charge: Charge,
 }
 
-/// The tracking table. Disconnected clients are removed from `keys` lazily.
+/// The keys that one client may have cached.
+#[derive(Debug)]
+struct Tracked {
+    keys: BTreeSet<Rc<[u8]>>,
+    charge: Charge,
+}
+
+/// The tracking table. A client is in a key's set exactly if the key is in the client's.
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
     pub(crate) trackers: BTreeMap<ClientId, Tracker>,
     /// The clients in `Broadcast` mode.
     broadcast: BTreeSet<ClientId>,
-    keys: BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
+    keys: BTreeMap<Rc<[u8]>, BTreeSet<ClientId>>,
+    of_client: BTreeMap<ClientId, Tracked>,
 }
 
 impl Tracking {
@@ -65,17 +84,43 @@ impl Tracking {
         let prefixes = self.trackers.values().flat_map(|tracker| &tracker.options.prefixes);
         [
             ("tracking_total_keys", self.keys.len()),
-            ("tracking_total_items", self.keys.values().map(BTreeSet::len).sum()),
+            ("tracking_total_items", self.of_client.values().map(|own| own.keys.len()).sum()),
             ("tracking_total_prefixes", prefixes.collect::<BTreeSet<_>>().len()),
         ]
     }
 
-    /// Stops tracking a key; returns the clients that may have cached it.
-    fn take(&mut self, key: &[u8]) -> impl Iterator<Item = &Tracker> + use<'_> {
-        let clients = self.keys.remove(key).into_iter().flatten();
-        clients
-            .filter(|one| !self.broadcast.contains(one))
-            .filter_map(|one| self.trackers.get(&one))
+    /// Returns the clients that may have cached a key.
+    fn clients_of(&self, key: &[u8]) -> Vec<ClientId> {
+        self.keys.get(key).into_iter().flatten().copied().collect()
+    }
+
+    fn forget(&mut self, client: ClientId, key: &[u8]) {
+        let own = self.of_client.get_mut(&client).expect("both sides know a tracked key");
+        own.keys.remove(key);
+        own.charge.shrink(ENTRY_SIZE + key.len());
+        let clients = self.keys.get_mut(key).expect("both sides know a tracked key");
+        clients.remove(&client);
+        if clients.is_empty() {
+            self.keys.remove(key);
+        }
+    }
+
+    /// Tracks a key for a client; false if its budget has no room.
+    fn insert(&mut self, client: ClientId, key: &[u8]) -> bool {
+        let account = || self.trackers[&client].info.account.borrow().charge();
+        let own = self.of_client.entry(client);
+        let own = own.or_insert_with(|| Tracked { keys: BTreeSet::new(), charge: account() });
+        if own.keys.contains(key) {
+            return true;
+        }
+        let size = ENTRY_SIZE + key.len();
+        if own.charge.size() + size > TRACKED_SIZE_MAX || own.charge.grow(size).is_err() {
+            return false;
+        }
+        let key = self.keys.get_key_value(key).map_or_else(|| key.into(), |one| Rc::clone(one.0));
+        own.keys.insert(Rc::clone(&key));
+        self.keys.entry(key).or_default().insert(client);
+        true
     }
 }
 
@@ -92,9 +137,10 @@ impl ClientHub {
     pub(crate) fn stop_tracking(&self, client: ClientId) {
         let mut tracking = self.tracking.borrow_mut();
         tracking.broadcast.remove(&client);
-        if tracking.trackers.remove(&client).is_some() && tracking.trackers.is_empty() {
-            tracking.keys.clear();
-        }
+        tracking.trackers.remove(&client);
+        let keys = tracking.of_client.get_mut(&client).map(|own| std::mem::take(&mut own.keys));
+        keys.into_iter().flatten().for_each(|key| tracking.forget(client, &key));
+        tracking.of_client.remove(&client);
     }
 
     /// Returns whether any local client has tracking enabled.
@@ -102,18 +148,26 @@ impl ClientHub {
         !self.tracking.borrow().trackers.is_empty()
     }
 
-    /// Records that a client may cache a key.
+    /// Records that a client may cache a key. Over its budget, it is told to drop others for it.
     pub fn track(&self, client: ClientId, key: &[u8]) {
         let mut tracking = self.tracking.borrow_mut();
-        let Tracking { trackers, keys, .. } = &mut *tracking;
-        if trackers.contains_key(&client) {
-            let clients = keys.entry(key.to_vec()).or_default();
-            if clients.insert(client) && clients.len() > 2 * trackers.len() {
-                clients.retain(|client| trackers.contains_key(client));
-            }
+        self.work.spend_step(key.len(), 0);
+        let is_tracked = tracking.trackers.contains_key(&client);
+        while is_tracked && !tracking.broadcast.contains(&client) && !tracking.insert(client, key) {
+            let Some(other) = tracking.of_client[&client].keys.first().cloned() else {
+                self.send_invalidation(&tracking.trackers[&client], None);
+                break;
+            };
+            self.invalidate_at(&mut tracking, client, &other);
         }
         drop(tracking);
         self.limit_tracking();
+    }
+
+    fn invalidate_at(&self, tracking: &mut Tracking, client: ClientId, key: &[u8]) {
+        self.work.spend_step(key.len(), 0);
+        tracking.forget(client, key);
+        self.send_invalidation(&tracking.trackers[&client], Some(vec![key.to_vec()]));
     }
 
     /// Sends invalidations for changed keys; the empty key means all. `writer` is used for
@@ -126,27 +180,32 @@ impl ClientHub {
         let is_notified =
             |one: &&Tracker| !one.options.skips_own_writes || Some(one.info.id) != writer;
         for (_, key) in keys {
-            // A writer that is not notified stays registered: it may have read the key since.
-            let mut skipped = None;
-            for tracker in tracking.take(key) {
-                match is_notified(&tracker) {
-                    true => self.send_invalidation(tracker, Some(vec![key.clone()])),
-                    false => skipped = Some(tracker.info.id),
+            for client in tracking.clients_of(key) {
+                // A writer that is not notified stays registered: it may have read the key since.
+                if is_notified(&&tracking.trackers[&client]) {
+                    self.invalidate_at(&mut tracking, client, key);
                 }
             }
-            tracking.keys.extend(skipped.map(|client| (key.clone(), BTreeSet::from([client]))));
         }
+        let share = self.work.share(BROADCAST_WORK_MAX);
         let trackers = tracking.broadcast.iter().filter_map(|client| tracking.trackers.get(client));
         for tracker in trackers.filter(is_notified) {
             let user =
                 tracker.info.user.borrow().as_ref().and_then(|name| tracker.guard.active(name));
             let Some(user) = user else { continue };
+            if self.work.has_used(share) {
+                // Many clients times many keys. Dropping a whole cache is always correct.
+                self.send_invalidation(tracker, None);
+                continue;
+            }
             let mut by_prefix: BTreeMap<_, BTreeSet<Vec<u8>>> = BTreeMap::new();
             for (keyspace, key) in keys {
+                self.work.spend(2);
                 // Prefixes do not overlap, so only the nearest one can match.
                 let nearest = tracker.options.prefixes.range::<Vec<u8>, _>(..=key).next_back();
                 if nearest.is_some_and(|one| key.starts_with(one)) && user.may_read(*keyspace, key)
                 {
+                    self.work.spend_step(key.len(), 0);
                     by_prefix.entry(nearest).or_default().insert(key.clone());
                 }
             }
@@ -160,7 +219,9 @@ impl ClientHub {
     pub fn invalidate_all(&self) {
         let mut tracking = self.tracking.borrow_mut();
         let mut clients = tracking.broadcast.clone();
-        clients.extend(std::mem::take(&mut tracking.keys).into_values().flatten());
+        tracking.keys.clear();
+        let tracked = std::mem::take(&mut tracking.of_client).into_iter();
+        clients.extend(tracked.filter(|(_, own)| !own.keys.is_empty()).map(|(client, _)| client));
         let trackers = clients.iter().filter_map(|client| tracking.trackers.get(client));
         trackers.for_each(|tracker| self.send_invalidation(tracker, None));
     }
@@ -173,9 +234,9 @@ impl ClientHub {
             && tracking.keys.len() as u64 > count_max
             && let Some(key) = tracking.keys.keys().next().cloned()
         {
-            tracking
-                .take(&key)
-                .for_each(|tracker| self.send_invalidation(tracker, Some(vec![key.clone()])));
+            for client in tracking.clients_of(&key) {
+                self.invalidate_at(&mut tracking, client, &key);
+            }
         }
     }
 
@@ -183,8 +244,10 @@ impl ClientHub {
         let (own, clients) = (tracker.info.id, self.clients.borrow());
         let to = tracker.options.redirect.unwrap_or(own);
         let is_listening = || self.channels.borrow().count(to, &[Kind::Channel, Kind::Pattern]) > 0;
+        // Nobody fills the output of another user's connection.
+        let target = clients.get(&to).filter(|info| info.user == tracker.info.user);
         // In RESP2, only a subscribed client can receive pushes.
-        match clients.get(&to) {
+        match target {
             Some(info) if info.protocol.get() == Protocol::Resp3 || is_listening() => {
                 self.add_action(ClientAction::Push(to, Push::Invalidate(keys)));
             }

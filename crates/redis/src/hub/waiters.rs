@@ -1,18 +1,19 @@
 //! Clients blocked on keys, on this node and on others.
 //!
 //! The oldest waiter for a key, on any node, is woken first. After a successful pop it wakes the
-//! next. Remote waiters are leased, so those of a dead node expire. A lost wake-up is harmless:
-//! each waiter retries every second.
+//! next. Remote waiters are leased, so those that have left expire. A lost wake-up only delays a
+//! waiter: see [`super::blocking`].
 //!
 //! Invariant: a client is registered here exactly while it is blocked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::streams::StreamOperation;
 use api::{Call, ListOperation, Operation, ZsetOperation};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 
+use super::cursor_of;
 use crate::session::ClientId;
 
 /// A key that a client is blocked on.
@@ -30,8 +31,24 @@ pub enum Wakes {
     All,
     /// All waiters on this node; the other nodes have been notified.
     AllHere,
+    /// The waiters on this node, unless a wake-up reaches them first; for the empty key, all.
+    Soon,
 }
-codec::coded_enum!(Wakes { 0 => First, 1 => All, 2 => AllHere });
+codec::coded_enum!(Wakes { 0 => First, 1 => All, 2 => AllHere, 3 => Soon });
+
+/// Stands for a blocked key at other nodes, so that its length costs them nothing. A collision
+/// wakes a client in vain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyHash(u64);
+codec::coded_struct!(KeyHash { 0 });
+
+impl KeyHash {
+    /// Hashes a key.
+    #[must_use]
+    pub fn of((keyspace, key): &BlockedKey) -> Self {
+        Self(cursor_of(&keyspace.0.to_le_bytes(), key))
+    }
+}
 
 /// Returns the keys on which a call may unblock clients.
 #[must_use]
@@ -72,10 +89,12 @@ fn wakes(operation: &Operation) -> Option<Wakes> {
     }
 }
 
-/// How long a remote waiter stays registered without a renewal.
-const LEASE_MS: u64 = 3_000;
-/// The limit on keys with remote waiters.
-const REMOTE_COUNT_MAX: usize = 65_536;
+/// The limit on remote waiters. Beyond it, those with the longest leases are dropped.
+const REMOTE_COUNT_MAX: usize = 1 << 18;
+/// The most lapsed remote waiters that are forgotten at once.
+const LAPSED_COUNT_MAX: usize = 16_384;
+
+const ANY_KEY: BlockedKey = (Keyspace::OWN, Vec::new());
 
 /// A waiter to wake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +118,11 @@ pub(crate) struct Waiters {
     /// Local waiters by key, ordered by start time and then by arrival.
     local: BTreeMap<BlockedKey, BTreeMap<(Millis, u64), ClientId>>,
     of_client: BTreeMap<ClientId, (Vec<BlockedKey>, (Millis, u64))>,
-    remote: BTreeMap<BlockedKey, BTreeMap<NodeId, Remote>>,
+    remote: BTreeMap<(KeyHash, NodeId), Remote>,
+    /// The remote waiters by the end of their leases.
+    leases: BTreeSet<(Instant, KeyHash, NodeId)>,
+    /// Keys with waiters that have changed, or have lost their first waiter.
+    changed: BTreeSet<BlockedKey>,
     last: u64,
 }
 
@@ -119,9 +142,13 @@ impl Waiters {
         let Some((keys, position)) = self.of_client.remove(&client) else { return };
         for key in keys {
             if let Some(waiting) = self.local.get_mut(&key) {
+                let was_first = waiting.keys().next() == Some(&position);
                 waiting.remove(&position);
                 if waiting.is_empty() {
                     self.local.remove(&key);
+                } else if was_first {
+                    // It may take a wake-up with it.
+                    self.changed.insert(key);
                 }
             }
         }
@@ -148,38 +175,77 @@ impl Waiters {
         self.local.is_empty() && self.remote.is_empty()
     }
 
-    /// Returns the keys that a client is blocked on, each with the time it first blocked.
-    pub(crate) fn awaited_by(&self, client: ClientId) -> Vec<(BlockedKey, Millis)> {
-        let waiting = self.of_client.get(&client).into_iter();
-        waiting
-            .flat_map(|(keys, (since, _))| keys.iter().map(|key| (key.clone(), *since)))
-            .collect()
+    /// Returns the local waiters.
+    pub(crate) fn clients(&self) -> impl Iterator<Item = ClientId> {
+        self.of_client.keys().copied()
     }
 
-    /// Records a waiter on another node.
-    pub(crate) fn add_remote(
-        &mut self,
-        node: NodeId,
-        key: BlockedKey,
-        since: Millis,
-        now: Instant,
-    ) {
-        self.remote.retain(|_, nodes| {
-            nodes.retain(|_, remote| remote.until > now);
-            !nodes.is_empty()
-        });
-        if self.remote.len() < REMOTE_COUNT_MAX {
-            let remote = Remote { since, until: now.plus(LEASE_MS) };
-            self.remote.entry(key).or_default().insert(node, remote);
+    /// Returns the keys that a client is blocked on, each with the start of its oldest waiter here.
+    pub(crate) fn awaited_by(&self, client: ClientId) -> Vec<(KeyHash, Millis)> {
+        let keys = self.of_client.get(&client).into_iter().flat_map(|(keys, _)| keys);
+        keys.filter_map(|key| Some((KeyHash::of(key), self.local(key).next()?.1))).collect()
+    }
+
+    /// Records a waiter on another node. A lease is never shortened: it may be another client's.
+    pub(crate) fn add_remote(&mut self, node: NodeId, key: KeyHash, since: Millis, until: Instant) {
+        let until = self.remove_remote(key, node).map_or(until, |old| old.until.max(until));
+        self.remote.insert((key, node), Remote { since, until });
+        self.leases.insert((until, key, node));
+        if self.remote.len() > REMOTE_COUNT_MAX
+            && let Some(&(_, key, node)) = self.leases.last()
+        {
+            self.remove_remote(key, node);
         }
+    }
+
+    fn remove_remote(&mut self, key: KeyHash, node: NodeId) -> Option<Remote> {
+        self.remote.remove(&(key, node)).inspect(|old| {
+            assert!(self.leases.remove(&(old.until, key, node)), "every remote waiter has a lease");
+        })
+    }
+
+    pub(crate) fn keep_remote(&mut self, is_kept: impl Fn(NodeId) -> bool) {
+        self.remote.retain(|(_, node), _| is_kept(*node));
+        self.leases.retain(|(.., node)| is_kept(*node));
+    }
+
+    /// Returns the nodes with a waiter for a key, each with the start of its oldest.
+    fn remote(&self, key: &BlockedKey, now: Instant) -> impl Iterator<Item = (NodeId, Millis)> {
+        let key = KeyHash::of(key);
+        let all = self.remote.range((key, NodeId(0))..=(key, NodeId(u32::MAX)));
+        all.filter(move |(_, one)| one.until > now).map(|((_, node), one)| (*node, one.since))
+    }
+
+    pub(crate) fn note_changes(&mut self, keys: &[BlockedKey]) {
+        for key in keys {
+            let is_awaited =
+                |key| self.local.contains_key(key) || self.remote(key, Instant(0)).next().is_some();
+            if key.1.is_empty() {
+                self.changed.insert(ANY_KEY);
+            } else if is_awaited(key) && !self.changed.contains(key) {
+                self.changed.insert(key.clone());
+            }
+        }
+    }
+
+    /// Takes the changed keys, each with the other nodes that wait for it. Forgets lapsed leases.
+    pub(crate) fn take_changes(&mut self, now: Instant) -> Vec<(BlockedKey, BTreeSet<NodeId>)> {
+        let lapsed = self.leases.iter().take_while(|(until, ..)| *until <= now);
+        for (_, key, node) in lapsed.take(LAPSED_COUNT_MAX).copied().collect::<Vec<_>>() {
+            self.remove_remote(key, node);
+        }
+        let changed = std::mem::take(&mut self.changed);
+        if changed.contains(&ANY_KEY) {
+            return vec![(ANY_KEY, self.remote.keys().map(|(_, node)| *node).collect())];
+        }
+        let nodes = |key: &BlockedKey| self.remote(key, now).map(|(node, _)| node).collect();
+        changed.into_iter().map(|key| (nodes(&key), key)).map(|(nodes, key)| (key, nodes)).collect()
     }
 
     /// Returns all waiters for a key: the local ones oldest first, then the remote ones.
     pub(crate) fn all(&self, key: &BlockedKey, now: Instant) -> Vec<Wake> {
         let local = self.local(key).map(|(client, _)| Wake::Here(client));
-        let nodes = self.remote.get(key).into_iter().flatten();
-        let live = nodes.filter(|(_, remote)| remote.until > now);
-        local.chain(live.map(|(node, _)| Wake::At(*node))).collect()
+        local.chain(self.remote(key, now).map(|(node, _)| Wake::At(node))).collect()
     }
 
     /// Returns the local waiters for a key with their start times, oldest first.
@@ -190,18 +256,11 @@ impl Waiters {
     /// Chooses the waiter to wake now that a key has data: the oldest.
     pub(crate) fn choose(&mut self, me: NodeId, key: &BlockedKey, now: Instant) -> Option<Wake> {
         let local = self.local(key).next().map(|(client, since)| ((since, me), Wake::Here(client)));
-        let nodes = self.remote.get(key).into_iter().flatten();
-        let live = nodes.filter(|(_, remote)| remote.until > now);
-        let remote = live.map(|(node, remote)| ((remote.since, *node), Wake::At(*node)));
+        let remote = self.remote(key, now).map(|(node, since)| ((since, node), Wake::At(node)));
         let (_, wake) = local.into_iter().chain(remote).min_by_key(|(position, _)| *position)?;
-        if let Wake::At(node) = wake
-            && let Some(nodes) = self.remote.get_mut(key)
-        {
+        if let Wake::At(node) = wake {
             // The node registers again if it still has a waiter.
-            nodes.remove(&node);
-            if nodes.is_empty() {
-                self.remote.remove(key);
-            }
+            self.remove_remote(KeyHash::of(key), node);
         }
         Some(wake)
     }
@@ -213,11 +272,12 @@ mod tests {
     use crate::hub::{ClientAction, ClientHub};
 
     const ME: NodeId = NodeId(1);
+    const LATER: Instant = Instant(3_000);
 
     #[test]
     fn a_wake_up_from_a_peer_is_passed_on_only_without_a_local_waiter() {
         let (hub, ready) = (ClientHub::default(), (key("a"), Wakes::First));
-        hub.add_remote_waiter(NodeId(2), key("a"), Millis(10), Instant(10));
+        hub.add_remote_waiters(NodeId(2), &[(KeyHash::of(&key("a")), Millis(10))], LATER);
         hub.wait(ClientId(7), &[key("a")], Millis(20));
         hub.wait(ClientId(8), &[key("a")], Millis(21));
         for (client, next) in [(ClientId(7), Some(Millis(21))), (ClientId(8), None)] {
@@ -238,7 +298,7 @@ mod tests {
         let mut waiters = Waiters::default();
         waiters.wait(ClientId(7), &[key("a"), key("b")], Millis(20));
         waiters.wait(ClientId(8), &[key("a")], Millis(20));
-        waiters.add_remote(NodeId(2), key("a"), Millis(10), Instant(30));
+        waiters.add_remote(NodeId(2), KeyHash::of(&key("a")), Millis(10), LATER);
         assert_eq!(waiters.choose(ME, &key("a"), Instant(31)), Some(Wake::At(NodeId(2))));
         assert_eq!(waiters.choose(ME, &key("a"), Instant(31)), Some(Wake::Here(ClientId(7))));
         waiters.leave(ClientId(7));
@@ -252,9 +312,41 @@ mod tests {
     #[test]
     fn waiters_of_a_silent_node_are_dropped() {
         let mut waiters = Waiters::default();
-        waiters.add_remote(NodeId(2), key("a"), Millis(10), Instant(10));
-        assert_eq!(waiters.choose(ME, &key("a"), Instant(10 + LEASE_MS)), None);
-        waiters.add_remote(NodeId(3), key("b"), Millis(10), Instant(10 + LEASE_MS));
+        waiters.add_remote(NodeId(2), KeyHash::of(&key("a")), Millis(10), LATER);
+        waiters.add_remote(NodeId(3), KeyHash::of(&key("b")), Millis(10), LATER.plus(1));
+        assert_eq!(waiters.choose(ME, &key("a"), LATER), None);
+        waiters.take_changes(LATER);
         assert_eq!(waiters.remote.len(), 1);
+        waiters.keep_remote(|node| node != NodeId(3));
+        assert!(waiters.is_empty() && waiters.leases.is_empty());
+    }
+
+    #[test]
+    fn a_change_has_only_its_own_waiters_look_again() {
+        let hub = ClientHub::default();
+        hub.wait(ClientId(7), &[key("a")], Millis(20));
+        hub.wait(ClientId(8), &[key("b")], Millis(20));
+        hub.add_remote_waiters(NodeId(2), &[(KeyHash::of(&key("c")), Millis(10))], LATER);
+        let after = |keys: &[BlockedKey]| {
+            hub.note_changes(keys);
+            hub.recheck_changed(ME, Instant(30));
+            hub.take_actions()
+        };
+        let (here, there) = (ClientAction::Recheck, ClientAction::RetryAt);
+        assert_eq!(after(&[key("d")]), []);
+        let expected = [here(ClientId(7)), there(NodeId(2), (key("c"), Wakes::Soon))];
+        assert_eq!(after(&[key("a"), key("c"), key("a")]), expected);
+        let all = [here(ClientId(7)), here(ClientId(8)), there(NodeId(2), (ANY_KEY, Wakes::Soon))];
+        assert_eq!(after(&[key("")]), all);
+    }
+
+    #[test]
+    fn idle_clients_look_at_as_many_keys_a_second_whatever_their_number() {
+        let hub = ClientHub::default();
+        assert_eq!(hub.recheck_interval_ms(1), 1_000);
+        for count in 1..=10_000 {
+            hub.wait(ClientId(count), &[key(&count.to_string())], Millis(20));
+            assert!(count * 1_000 / hub.recheck_interval_ms(1) <= 100);
+        }
     }
 }

@@ -2,7 +2,8 @@
 
 use std::rc::Rc;
 
-use crate::hub::tracking::{Mode, Options, Tracker};
+use crate::hub::tracking::{ENTRY_SIZE, Mode, Options, Tracker};
+use crate::memory::OverBudget;
 use crate::session::Session;
 
 /// The tracking state that a session checks for every command.
@@ -33,11 +34,14 @@ impl Session {
         self.caching.is_some()
     }
 
-    pub(crate) fn start_caching(&mut self, options: Options) {
+    pub(crate) fn start_caching(&mut self, options: Options) -> Result<(), OverBudget> {
+        let mut charge = self.account().charge();
+        charge.grow(options.prefixes.iter().map(|prefix| ENTRY_SIZE + prefix.len()).sum())?;
         let Options { mode, skips_own_writes, .. } = options;
         self.caching = Some(Caching { mode, skips_own_writes, is_overridden: false });
         let (info, guard) = (Rc::clone(&self.info), Rc::clone(&self.guard));
-        self.hub.start_tracking(Tracker { options, info, guard });
+        self.hub.start_tracking(Tracker { options, info, guard, _charge: charge });
+        Ok(())
     }
 
     pub(crate) fn stop_caching(&mut self) {

@@ -8,6 +8,7 @@ use api::Check;
 use crate::args::owned;
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
+use crate::memory::Charge;
 use crate::refusal::Refusal;
 use crate::reply::{integer, unexpected_outcome};
 
@@ -26,12 +27,14 @@ pub(crate) struct Transaction {
     info: Rc<ClientInfo>,
     queue: Option<Queue>,
     watched: Rc<RefCell<Vec<Check>>>,
+    watched_charge: Option<Charge>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
     commands: Vec<Vec<Vec<u8>>>,
     size: usize,
+    charge: Charge,
     may_write: bool,
     /// A command was rejected, so `EXEC` will abort.
     has_failed: bool,
@@ -39,12 +42,13 @@ struct Queue {
 
 impl Transaction {
     pub(super) fn new(info: Rc<ClientInfo>) -> Self {
-        Self { info, queue: None, watched: Rc::default() }
+        Self { info, queue: None, watched: Rc::default(), watched_charge: None }
     }
 
     /// Starts queueing commands.
     pub(crate) fn open(&mut self) {
-        self.queue = Some(Queue::default());
+        self.queue =
+            Some(Queue { charge: self.info.account.borrow().charge(), ..Queue::default() });
         self.info.multi.set(0);
     }
 
@@ -55,26 +59,37 @@ impl Transaction {
         if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
             return Err(Refusal::text("ERR the transaction is too large"));
         }
+        queue.charge.grow(command.memory_size(args))?;
         queue.may_write |= may_write(command);
         queue.commands.push(owned(args));
         self.info.multi.set(integer(queue.commands.len()));
         Ok(())
     }
 
-    /// Ends the transaction for `EXEC`, and returns the commands to run.
-    pub(crate) fn take_commands(&mut self) -> Result<Vec<Vec<Vec<u8>>>, Refusal> {
+    /// Ends the transaction for `EXEC`, and returns the commands to run with their charge.
+    pub(crate) fn take_commands(&mut self) -> Result<(Vec<Vec<Vec<u8>>>, Charge), Refusal> {
         let queue = self.queue.take().ok_or(Refusal::text("ERR EXEC without MULTI"))?;
         self.end();
         if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Err(Refusal::text(text));
         }
-        Ok(queue.commands)
+        Ok((queue.commands, queue.charge))
     }
 
     pub(crate) fn unwatch(&mut self) {
         // A `WATCH` that is still in flight keeps the old list, which is no longer read.
         self.watched = Rc::default();
+        self.watched_charge = None;
+    }
+
+    /// Charges keys that are about to be watched.
+    pub(crate) fn charge_watched(&mut self, keys: &[&[u8]]) -> Result<(), Refusal> {
+        let charge = self.watched_charge.get_or_insert_with(|| self.info.account.borrow().charge());
+        // A connection may watch the same keys again and again.
+        let watched = self.watched.borrow();
+        let all = watched.iter().map(|check| &check.key[..]).chain(keys.iter().copied());
+        Ok(charge.resize(all.map(|key| size_of::<Check>() + key.len()).sum())?)
     }
 
     /// The watched keys. `WATCH` adds to them when its calls complete.

@@ -127,8 +127,8 @@ impl User {
     pub(crate) fn may_receive(&self, push: &Push) -> bool {
         match push {
             Push::Message { pattern: Some(pattern), .. } => self.may_use_pattern(pattern),
-            Push::Message { publication, pattern: None } => {
-                self.may_use_channel(&publication.channel)
+            Push::Message { message, pattern: None } => {
+                self.may_use_channel(&message.publication.channel)
             }
             Push::Invalidate(_) | Push::RedirectBroken(_) => true,
             Push::Command(_) => {

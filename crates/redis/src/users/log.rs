@@ -1,12 +1,13 @@
 //! `ACL LOG`: recent denials, newest first. Repeated denials share one entry.
 //!
-//! Bound: a fixed number of entries; the oldest are dropped.
+//! Bound: a fixed number of entries of a limited size; the oldest are dropped.
 
 use std::collections::VecDeque;
 
 use causality::Millis;
 
 const ENTRIES_COUNT_MAX: usize = 128;
+const TEXT_SIZE_MAX: usize = 1024;
 /// Equal denials within this time are merged.
 const SAME_MS: u64 = 60_000;
 
@@ -34,6 +35,9 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn add(&mut self, mut entry: Entry) {
+        // A denied key, or the name of a user that does not exist, can be as long as a request.
+        entry.object = entry.object[..entry.object.len().min(TEXT_SIZE_MAX)].to_vec();
+        entry.user = entry.user[..entry.user.floor_char_boundary(TEXT_SIZE_MAX)].to_owned();
         let is_same = |old: &&mut Entry| {
             (old.reason, old.context, &old.object, &old.user)
                 == (entry.reason, entry.context, &entry.object, &entry.user)

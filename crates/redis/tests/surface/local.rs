@@ -238,7 +238,7 @@ fn levels_are_shown_and_set() {
 fn levels_default_to_those_of_the_keyspace() {
     let mut client = Client::new();
     let usual_consistency = Rc::new(KeyspaceConsistency::default());
-    client.session.enter(Rc::new(ClientHub::new(Rc::clone(&usual_consistency))));
+    client.session.enter(Rc::new(ClientHub::new(Rc::clone(&usual_consistency), Rc::default())));
     let strict = Consistency {
         read: Level::Quorum,
         write: Level::All,

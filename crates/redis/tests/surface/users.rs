@@ -223,9 +223,10 @@ fn subscribers_get_no_messages_after_access_is_revoked() {
         let (channel, payload) = (channel.as_bytes().to_vec(), b"x".to_vec());
         Publication { kind: Kind::Channel, channel, payload }
     };
-    let direct = Push::Message { publication: publication("news"), pattern: None };
-    let fitting = Push::Message { publication: publication("news"), pattern: Some(b"n*".to_vec()) };
-    let monitored = Push::Command(b"1.0 get".to_vec());
+    let message = Rc::new(redis::Message::from(publication("news")));
+    let direct = Push::Message { message: Rc::clone(&message), pattern: None };
+    let fitting = Push::Message { message, pattern: Some(b"n*"[..].into()) };
+    let monitored = Push::Command(b"1.0 get"[..].into());
     let may_receive = |client: &Client| {
         [&direct, &fitting, &monitored].map(|push| client.session.may_receive(push))
     };

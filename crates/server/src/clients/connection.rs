@@ -1,7 +1,7 @@
 //! One client connection: its task and its IO. Commands are started in [`super::parsing`].
 //!
 //! Bounds: no more is read while too many calls are open, too many bytes wait to be sent, or the
-//! inbox is full; a request over its size ends the connection.
+//! inbox is full; a request over its size, or over the connection's budget, ends the connection.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use api::{Call, Outcome, SessionId};
-use redis::{ClientId, Push, Query, Session, UnblockReason};
+use redis::{Account, ClientId, OverBudget, Push, Query, Session, UnblockReason};
 use tokio::task::spawn_local;
 use tokio::time::Instant;
 
@@ -24,17 +24,20 @@ use crate::clients::signal::Signal;
 use crate::clock::{self, stall};
 use crate::net::socket::Socket;
 use crate::shared::Shared;
+use crate::turns::slice::Slice;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
 /// flight when it blocked.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
-/// The interval of later rechecks.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How much is read from a blocked client, so that a disconnect is noticed.
+/// The delay of a recheck after a key has changed, so that an older waiter on another node can take
+/// the element first. Clients add up to as much again, so that many do not look at once.
+const RECHECK_DELAY_MS: u64 = 250;
+/// How much is read beyond what can run now, so that a blocked client's disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
-
-/// Buffer space reserved for one read.
-const READ_SIZE: usize = 16 * 1024;
+/// The memory that a client may hold before its login: enough for the longest password.
+const ANONYMOUS_SIZE_MAX: usize = 48 * 1024;
+/// The most writes to a socket at once. Output has several parts only with shared payloads.
+const WRITES_COUNT_MAX: usize = 64;
 
 /// A connected client, shared by its own task and the node's turns.
 #[derive(Debug)]
@@ -47,7 +50,8 @@ pub(crate) struct Client {
     /// The client is in the queue whose commands run in the next turn.
     pub(super) is_queued: Cell<bool>,
     /// Wakes the task: there is more to send, or reading may go on.
-    changed: Signal,
+    changed: Rc<Signal>,
+    account: Account,
 }
 
 /// What the task of a connection waits for.
@@ -65,12 +69,15 @@ impl Client {
         let session = Session::new(id, peer, local, clock::now());
         let mut session = session.guarded(metadata.accounts.guard(), certified);
         session.enter(Rc::clone(&clients.hub));
+        let changed = Rc::new(Signal::default());
+        let signal = Rc::clone(&changed);
+        let account = clients.shared.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify());
+        session.charge_to(account.clone());
         let state = State {
-            replies: Replies::new(session.timer()),
+            replies: Replies::new(session.timer(), &account),
             session,
             has_ended: false,
             is_closing: false,
-            is_cut_off: false,
             waiting: None,
             wait: None,
             has_slow_request: false,
@@ -84,9 +91,10 @@ impl Client {
             address: address.ip(),
             socket,
             state: RefCell::new(state),
-            arrived: RefCell::new(Input::new(config.request_size_max)),
+            arrived: RefCell::new(Input::new(config.request_size_max, &account)),
             is_queued: Cell::new(false),
-            changed: Signal::default(),
+            changed,
+            account,
         })
     }
 
@@ -118,15 +126,34 @@ impl Client {
                     self.has_unread()
                 }
             };
-            if may_resume {
+            if may_resume && !self.account.is_evicted() {
                 clients.shared.inbox.room().await;
-                self.take_commands(clients);
-                self.track_blocking(clients);
-                clients.deliver();
+                clients.resume(self);
                 self.send()?;
             }
         }
         Ok(())
+    }
+
+    /// Frees what is held for a connection that has ended, and logs why if it was closed for that.
+    pub(super) fn end(self: &Rc<Self>, clients: &Clients) {
+        let (log, ClientId(id), address) = (clients.shared.config.log, self.id, self.address);
+        if self.account.is_evicted() {
+            log.info(format_args!("client {id} at {address} was closed: {}", OverBudget::All));
+            if self.state.borrow().replies.is_empty() {
+                let _ = self.socket.try_write(format!("-OOM {}\r\n", OverBudget::All).as_bytes());
+            }
+        } else if self.state.borrow().replies.is_cut_off() {
+            log.info(format_args!("client {id} at {address} was closed: too many unread replies"));
+        } else {
+            // Commands that were received before the disconnect still run.
+            clients.take_queued(self);
+        }
+        self.arrived.borrow_mut().discard();
+        let state = &mut *self.state.borrow_mut();
+        state.close();
+        state.replies.cut_off();
+        state.session.leave();
     }
 
     /// Stores a call's outcome; [`Self::flush`] sends the reply. Returns the next round's calls.
@@ -135,12 +162,11 @@ impl Client {
         ticket: Ticket,
         call: usize,
         outcome: Outcome,
-        work: Span,
+        (work, slice): (Span, Slice<'_>),
     ) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
-        let next = state.replies.close(ticket, call, outcome, work);
-        state.is_closing |= state.replies.is_lost;
-        next
+        state.replies.close(ticket, call, outcome, work);
+        state.settle(slice)
     }
 
     /// Releases the replies held for a turn; [`Self::flush`] sends them.
@@ -167,7 +193,7 @@ impl Client {
         let state = self.state.borrow();
         let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
         let is_parsed = state.unparsed == Unparsed::Nothing;
-        let is_ready = state.may_take() && state.waiting.is_none() && !state.is_cut_off;
+        let is_ready = state.may_take() && state.waiting.is_none();
         state.is_listening && is_sent && is_ready && is_parsed && !state.has_ended
     }
 
@@ -184,7 +210,7 @@ impl Client {
     /// Whether the client still has to authenticate.
     pub(crate) fn is_unauthenticated(&self) -> bool {
         let state = self.state.borrow();
-        !state.is_closing && state.session.user().is_none()
+        !state.is_closing && !state.is_known()
     }
 
     /// Stops accepting commands. The connection closes once the open ones are answered.
@@ -202,12 +228,12 @@ impl Client {
             return;
         }
         let protocol = state.session.protocol();
-        state.is_cut_off |= !state.replies.push(push, protocol);
+        state.replies.push(push, protocol);
     }
 
     /// Retries a blocked command and returns its calls. Closes the connection instead if the user
     /// has lost the permission to run it.
-    pub(crate) fn retry(&self) -> Option<(Ticket, Vec<Call>)> {
+    pub(crate) fn retry(&self, clients: &Clients) -> Option<(Ticket, Vec<Call>)> {
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_some_and(|blocked| !state.session.may_resume(blocked)) {
             state.close();
@@ -217,8 +243,19 @@ impl Client {
         let waiting = state.waiting.as_mut()?;
         // If a retry is in flight and finds nothing, another one must follow.
         waiting.needs_retry = state.replies.blocked().is_none();
-        waiting.retry_at = Instant::now() + RETRY_INTERVAL;
+        if let Some(blocked) = state.replies.blocked() {
+            waiting.retry_at = next_retry(clients, blocked);
+        }
         state.replies.retry()
+    }
+
+    /// Brings a blocked client's next look at its keys forward.
+    pub(super) fn recheck_soon(&self) {
+        if let Some(waiting) = &mut self.state.borrow_mut().waiting {
+            let delay = Duration::from_millis(RECHECK_DELAY_MS + self.id.0 % RECHECK_DELAY_MS);
+            waiting.retry_at = waiting.retry_at.min(Instant::now() + delay);
+            self.changed.notify();
+        }
     }
 
     /// Has the client announced again if its next retry finds nothing.
@@ -235,6 +272,10 @@ impl Client {
     /// Updates the hub when the client has blocked or unblocked.
     pub(super) fn track_blocking(&self, clients: &Clients) {
         let state = &mut *self.state.borrow_mut();
+        if state.replies.is_cut_off() {
+            // A command may block after its client has gone, and would then take wake-ups for ever.
+            return state.replies.forget_blocked();
+        }
         match (state.replies.blocked(), &mut state.waiting) {
             (Some(blocked), None) => {
                 state.waiting = Some(first_wait());
@@ -277,12 +318,13 @@ impl Client {
         if until.is_some_and(|until| until <= clock::now()) {
             self.unblock(UnblockReason::Timeout);
         } else if clients.hub.is_queued(self.id)
-            && let Some(waiting) = &mut self.state.borrow_mut().waiting
+            && let State { waiting: Some(waiting), replies, .. } = &mut *self.state.borrow_mut()
+            && let Some(blocked) = replies.blocked()
         {
             // A retry could overtake clients that have waited longer.
-            waiting.retry_at = Instant::now() + RETRY_INTERVAL;
+            waiting.retry_at = next_retry(clients, blocked);
             clients.announce(self);
-        } else if let Some((ticket, calls)) = self.retry() {
+        } else if let Some((ticket, calls)) = self.retry(clients) {
             clients.announce(self);
             clients.ask(self, ticket, calls, clock::steady());
         }
@@ -305,11 +347,14 @@ impl Client {
         let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
         // A blocked command must not pop an element for a client that has disconnected.
-        let is_gone = state.is_cut_off || is_waiting && state.has_ended;
+        let is_cut_off = state.replies.is_cut_off() || self.account.is_evicted();
+        let is_gone = is_cut_off || is_waiting && state.has_ended;
         let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
         let is_suspended = is_waiting || state.paused_until.is_some();
-        let may_read = if is_suspended { unread < READ_AHEAD_SIZE_MAX } else { state.may_take() };
+        let is_behind = is_suspended || state.unparsed != Unparsed::Nothing || self.is_queued.get();
+        let may_read_ahead = unread == 0 || unread < READ_AHEAD_SIZE_MAX && state.is_known();
+        let may_read = (is_suspended || state.may_take()) && (!is_behind || may_read_ahead);
         let is_reading = may_read && !state.has_ended;
         let is_writing = has_unsent || !state.replies.output().is_empty();
         state.is_listening = is_reading && !is_writing && !is_waiting;
@@ -321,32 +366,43 @@ impl Client {
         if stall::since().is_some() && self.socket.is_abandoned() {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        let input = &mut self.arrived.borrow_mut().input;
-        clients.lend_input(input);
-        input.reserve(READ_SIZE);
-        match self.socket.try_read_buf(input) {
+        let arrived = &mut *self.arrived.borrow_mut();
+        let is_known = self.state.borrow().is_known();
+        if let Err(error) = arrived.reserve(clients, is_known) {
+            arrived.discard();
+            self.state.borrow_mut().refuse_input(error);
+            return Ok(false);
+        }
+        match self.socket.try_read_buf(&mut arrived.input) {
             Ok(count) => {
                 self.state.borrow_mut().has_ended = count == 0;
                 Ok(true)
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                clients.return_input(input);
+                arrived.release(clients);
                 Ok(false)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Makes one attempt to write the ready output.
+    /// Writes the ready output, as far as the socket takes it.
     fn send(&self) -> io::Result<()> {
         let mut state = self.state.borrow_mut();
         if state.replies.output().is_empty() {
             return self.socket.flush();
         }
-        match self.socket.try_write(state.replies.output()) {
-            Ok(count) => state.replies.sent(count),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Err(error) => return Err(error),
+        for _ in 0..WRITES_COUNT_MAX {
+            let size = state.replies.output().len();
+            let count = match self.socket.try_write(state.replies.output()) {
+                Ok(count) => count,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error),
+            };
+            state.replies.sent(count);
+            if count < size || state.replies.output().is_empty() {
+                break;
+            }
         }
         Ok(())
     }
@@ -366,6 +422,11 @@ impl Client {
             client.flush();
         });
     }
+}
+
+/// When a blocked client next looks at its keys unasked.
+fn next_retry(clients: &Clients, blocked: &redis::Blocked) -> Instant {
+    Instant::now() + Duration::from_millis(clients.hub.recheck_interval_ms(blocked.keys().len()))
 }
 
 /// The state of a blocked client that is being announced to the other nodes.

@@ -34,6 +34,7 @@ pub(crate) async fn run(clients: Rc<Clients>) {
             ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
         }
         clients.maintain_subscriptions(&mut node.borrow_mut(), clock::now(), from, until);
+        hub.recheck_changed(clients.view().me, clock::now());
         from = until.max(from);
         hub.set_usage(
             |keyspace| node.borrow().key_count_of(keyspace),

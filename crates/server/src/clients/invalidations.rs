@@ -82,15 +82,16 @@ impl Clients {
             all.renewed = now;
             self.send_to_peers(None, &PeerMessage::Subscribed { is_renewal: true });
         }
-        if all.is_recording {
+        if all.is_recording && (self.hub.is_tracking() || !all.leases.is_empty()) {
             drop(all);
             node.note_expired(from, until);
             self.send_invalidations(node, now, None);
         }
     }
 
-    /// Sends invalidations for the keys changed since the last call. `by` is the client that made
-    /// all these changes, with the keys that it has read meanwhile.
+    /// Sends invalidations for the keys changed since the last call, and notes those that clients
+    /// are blocked on. `by` is the client that made all these changes, with the keys that it has
+    /// read meanwhile.
     pub(crate) fn send_invalidations(
         &self,
         node: &mut Node<Store>,
@@ -98,16 +99,21 @@ impl Clients {
         by: Option<&(Origin, BTreeSet<Vec<u8>>)>,
     ) {
         let mut all = self.subscriptions.borrow_mut();
-        if !self.hub.is_tracking() && all.leases.is_empty() {
+        let is_subscribed = self.hub.is_tracking() || !all.leases.is_empty();
+        if !is_subscribed && !self.hub.has_waiters() {
             if std::mem::take(&mut all.is_recording) {
                 node.ignore_changes();
             }
             return;
         }
         all.is_recording = true;
+        let changed = node.take_changes(now);
+        self.hub.note_changes(&changed);
+        if !is_subscribed {
+            return;
+        }
         let nodes: Vec<NodeId> = all.leases.keys().copied().chain([self.view().me]).collect();
         drop(all);
-        let changed = node.take_changes(now);
         for to in nodes {
             let own = by.filter(|((at, _), _)| *at == to);
             if own.is_some() || !changed.is_empty() {

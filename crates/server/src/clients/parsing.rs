@@ -7,33 +7,81 @@
 use std::rc::Rc;
 
 use node::Micros;
+use redis::{Account, Charge, Now, OverBudget, Work};
 use resp::{Limits, Parsed, Parser};
 use smallvec::SmallVec;
 
 use super::Clients;
 use super::connection::Client;
-use super::state::{Incoming, PREFETCH_COUNT, Started, Unparsed};
+use super::state::{Incoming, PREFETCH_COUNT, Started, State, Unparsed};
 use crate::clock;
+use crate::turns::slice::Slice;
 
 /// The bounds of the input buffer pool: the number of buffers, and the size of each.
 const INPUTS_COUNT_MAX: usize = 64;
 const INPUT_SIZE_MAX: usize = 64 * 1024;
+
+/// The space for one read, after a login and before it.
+const READ_SIZE: usize = 16 * 1024;
+const ANONYMOUS_READ_SIZE: usize = 2 * 1024;
+
+/// Commands that run outside of turns are queued instead once this much was done since the last.
+const BETWEEN_TURNS_WORK: u64 = 4 * Work::PHASE;
 
 /// Client input that has not been consumed yet.
 #[derive(Debug)]
 pub(super) struct Input {
     parser: Parser,
     pub(super) input: Vec<u8>,
+    charge: Charge,
 }
 
 impl Input {
-    pub(super) fn new(request_size_max: usize) -> Self {
+    pub(super) fn new(request_size_max: usize, account: &Account) -> Self {
         let limits = Limits {
             bulk_size_max: request_size_max,
             command_size_max: request_size_max,
             ..Limits::default()
         };
-        Self { parser: Parser::new(limits), input: Vec::new() }
+        Self { parser: Parser::new(limits), input: Vec::new(), charge: account.charge() }
+    }
+
+    /// Makes space for one read, if the connection's budget allows it.
+    pub(super) fn reserve(&mut self, clients: &Clients, is_known: bool) -> Result<(), OverBudget> {
+        if self.input.capacity() == 0 && is_known {
+            self.input = clients.inputs.borrow_mut().pop().unwrap_or_default();
+        }
+        let (size, read_size) =
+            (self.input.len(), if is_known { READ_SIZE } else { ANONYMOUS_READ_SIZE });
+        let capacity = match self.input.capacity() {
+            capacity if capacity - size >= read_size => capacity,
+            _ => size + read_size.max(size / 2),
+        };
+        self.charge.resize(capacity + self.parser.memory_size())?;
+        self.input.reserve_exact(capacity - size);
+        Ok(())
+    }
+
+    /// Frees the space that is not used. An empty buffer returns to the pool, so that idle clients
+    /// hold no memory.
+    pub(super) fn release(&mut self, clients: &Clients) {
+        if self.input.is_empty() {
+            let (input, mut pool) = (std::mem::take(&mut self.input), clients.inputs.borrow_mut());
+            let is_usual = (READ_SIZE..=INPUT_SIZE_MAX).contains(&input.capacity());
+            if is_usual && pool.len() < INPUTS_COUNT_MAX {
+                pool.push(input);
+            }
+        } else if self.input.capacity() > INPUT_SIZE_MAX.max(4 * self.input.len()) {
+            self.input.shrink_to_fit();
+        }
+        let size = self.input.capacity() + self.parser.memory_size();
+        self.charge.shrink(self.charge.size().saturating_sub(size));
+    }
+
+    /// Drops all input of a connection that takes no more.
+    pub(super) fn discard(&mut self) {
+        (self.input, self.parser) = (Vec::new(), Parser::new(Limits::default()));
+        self.charge.shrink(self.charge.size());
     }
 }
 
@@ -50,8 +98,9 @@ impl Clients {
         queue.push(Rc::clone(client));
     }
 
+    /// Whether commands or published messages wait for a turn.
     pub(crate) fn has_input(&self) -> bool {
-        !self.queue.borrow().is_empty()
+        !self.queue.borrow().is_empty() || self.hub.has_undelivered()
     }
 
     /// Waits until a client has sent something.
@@ -61,23 +110,25 @@ impl Clients {
         }
     }
 
-    /// Runs the commands of queued clients until the deadline. The remaining clients come first in
-    /// the next turn.
-    pub(crate) fn take_commands(&self, until: Micros) {
+    /// Runs the commands of queued clients for one slice. The remaining clients come first in the
+    /// next turn.
+    pub(crate) fn take_commands(&self) {
+        self.hub.begin_turn();
+        let slice = Slice::begin(self.work(), Work::PHASE, clock::steady());
         let mut queue = self.queue.take();
         let mut taken_count = 0;
-        for clients in queue.chunks(PREFETCH_COUNT) {
-            self.prefetch(clients);
-            clients.iter().for_each(|client| self.take_queued(client));
-            taken_count += clients.len();
-            if clock::steady() >= until {
+        for (index, client) in queue.iter().enumerate() {
+            if index.is_multiple_of(PREFETCH_COUNT) {
+                self.prefetch(&queue[index..queue.len().min(index + PREFETCH_COUNT)]);
+            }
+            taken_count += 1;
+            if self.take_queued(client).is_some_and(|now| slice.is_over_at(now)) {
                 break;
             }
         }
+        self.between_turns.set(self.work().share(BETWEEN_TURNS_WORK));
         let mut later = queue.split_off(taken_count);
-        if !queue.is_empty() {
-            self.deliver();
-        }
+        self.deliver();
         queue.iter().for_each(|client| client.flush());
         if !later.is_empty() {
             let mut queue = self.queue.borrow_mut();
@@ -87,30 +138,21 @@ impl Clients {
         }
     }
 
-    /// Runs the commands of a client if it is queued.
-    pub(super) fn take_queued(&self, client: &Rc<Client>) {
-        if client.is_queued.replace(false) {
-            client.take_commands(self);
-            client.track_blocking(self);
-        }
+    /// Runs the commands of a client if it is queued; returns when the last one ended.
+    pub(super) fn take_queued(&self, client: &Rc<Client>) -> Option<Micros> {
+        let now = client.is_queued.replace(false).then(|| client.take_commands(self))?;
+        client.track_blocking(self);
+        Some(now)
     }
 
-    /// Gives a client an input buffer from the pool, if it has none.
-    pub(super) fn lend_input(&self, input: &mut Vec<u8>) {
-        if input.capacity() == 0 {
-            *input = self.inputs.borrow_mut().pop().unwrap_or_default();
+    /// Runs the commands of a client that may go on, or queues it if a turn is due first.
+    pub(super) fn resume(&self, client: &Rc<Client>) {
+        if self.work().has_used(self.between_turns.get()) {
+            return self.queue(client);
         }
-    }
-
-    /// Returns an empty input buffer to the pool, so that idle clients hold no memory.
-    pub(super) fn return_input(&self, input: &mut Vec<u8>) {
-        if !input.is_empty() {
-            return;
-        }
-        let (input, mut pool) = (std::mem::take(input), self.inputs.borrow_mut());
-        if pool.len() < INPUTS_COUNT_MAX && (1..=INPUT_SIZE_MAX).contains(&input.capacity()) {
-            pool.push(input);
-        }
+        client.take_commands(self);
+        client.track_blocking(self);
+        self.deliver();
     }
 
     /// Prefetches the row for the next command of each client.
@@ -130,72 +172,82 @@ impl Clients {
 }
 
 impl Client {
-    /// Starts every complete command in the input buffer, until a limit is reached.
-    pub(super) fn take_commands(self: &Rc<Self>, clients: &Clients) {
-        let Input { parser, input } = &mut *self.arrived.borrow_mut();
+    /// Starts the complete commands in the input buffer, until a limit is reached or one slice is
+    /// over. Returns when the last one ended.
+    pub(super) fn take_commands(self: &Rc<Self>, clients: &Clients) -> Micros {
+        let arrived = &mut *self.arrived.borrow_mut();
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_none() {
             state.end_wait(clients);
         }
-        let (now, mut arrived) = (clients.shared.now(), clock::steady());
-        parser.set_trust(state.trust());
-        let mut position = 0;
-        let was_paused = state.paused_until.take().is_some();
-        state.unparsed = Unparsed::NoRoom;
-        let mut count = 0_usize;
-        while state.may_take() {
-            if count.is_multiple_of(PREFETCH_COUNT) {
-                state.prefetch(clients, &input[position..]);
-            }
-            count += 1;
-            match parser.parse(&input[position..]) {
-                Ok(Parsed::Command { command, consumed }) => {
-                    let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
-                    let has_more = position + consumed < input.len();
-                    let (client, at) = (self, &mut arrived);
-                    match state.take(&mut Incoming {
-                        clients,
-                        client,
-                        args: &args,
-                        has_more,
-                        now,
-                        at,
-                    }) {
-                        Started::Now => {}
-                        // A command without calls is answered after the commands before it.
-                        Started::Calls(_, calls) if calls.is_empty() => {}
-                        Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, arrived),
-                        Started::SlowRequest(query) => self.spawn_slow_request(clients, query),
-                        Started::Later => {
-                            state.unparsed = Unparsed::Deferred;
-                            break;
-                        }
-                        Started::Paused(until) => {
-                            state.paused_until = Some(until);
-                            state.unparsed = Unparsed::Deferred;
-                            break;
-                        }
-                    }
-                    position += consumed;
-                }
-                Ok(Parsed::Incomplete { consumed, .. }) => {
-                    position += consumed;
-                    state.unparsed = Unparsed::Nothing;
-                    state.is_closing |= state.has_ended;
-                    break;
-                }
-                Err(error) => {
-                    state.refuse(error);
-                }
-            }
+        let (now, mut at) = (clients.shared.now(), clock::steady());
+        let slice = Slice::begin(clients.work(), Work::PHASE, at);
+        if let Some((ticket, calls)) = state.settle(slice) {
+            clients.ask(self, ticket, calls, at);
         }
-        input.drain(..position);
-        clients.shared.inbox.note_read(position);
-        clients.return_input(input);
+        let was_paused = state.paused_until.take().is_some();
+        let consumed = self.start_commands(clients, (state, arrived), (now, slice), &mut at);
+        arrived.input.drain(..consumed);
+        clients.shared.inbox.note_read(consumed);
+        arrived.release(clients);
         match (was_paused, state.paused_until.is_some()) {
             (false, true) => clients.hub.wait(self.id, &[], now.time),
             (true, false) => clients.hub.stop_waiting(self.id),
             _ => {}
         }
+        at
+    }
+
+    /// Returns how many bytes of the input were consumed, and advances `at` to the time then.
+    fn start_commands(
+        self: &Rc<Self>,
+        clients: &Clients,
+        (state, Input { parser, input, .. }): (&mut State, &mut Input),
+        (now, slice): (Now, Slice<'_>),
+        at: &mut Micros,
+    ) -> usize {
+        parser.set_trust(state.trust());
+        state.unparsed = Unparsed::NoRoom;
+        let (mut position, mut count) = (0, 0_usize);
+        while state.may_take() && (position == input.len() || !slice.is_over_at(*at)) {
+            if count.is_multiple_of(PREFETCH_COUNT) {
+                state.prefetch(clients, &input[position..]);
+            }
+            count += 1;
+            let (command, consumed) = match parser.parse(&input[position..]) {
+                Ok(Parsed::Command { command, consumed }) => (command, consumed),
+                Ok(Parsed::Incomplete { consumed, .. }) => {
+                    state.unparsed = Unparsed::Nothing;
+                    state.is_closing |= state.has_ended;
+                    return position + consumed;
+                }
+                Err(error) => {
+                    state.refuse(error);
+                    break;
+                }
+            };
+            let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
+            let has_more = position + consumed < input.len();
+            let unsent_size = state.replies.unsent_size();
+            let mut incoming =
+                Incoming { clients, client: self, args: &args, has_more, now, slice, at };
+            match state.take(&mut incoming) {
+                Started::Now => {}
+                Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, *at),
+                Started::SlowRequest(query) => self.spawn_slow_request(clients, query),
+                Started::Later => {
+                    state.unparsed = Unparsed::Deferred;
+                    break;
+                }
+                Started::Paused(until) => {
+                    (state.paused_until, state.unparsed) = (Some(until), Unparsed::Deferred);
+                    break;
+                }
+            }
+            let written = state.replies.unsent_size().saturating_sub(unsent_size);
+            clients.work().spend_step(consumed + written, args.len() as u64 / 2);
+            position += consumed;
+        }
+        position
     }
 }

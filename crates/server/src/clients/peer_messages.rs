@@ -6,7 +6,7 @@
 
 use causality::Millis;
 use codec::{Coded, coded_enum};
-use redis::{BlockedKey, BusyScript, Publication, ReadyKey};
+use redis::{BusyScript, KeyHash, Publication, ReadyKey};
 use wire::{Message, RequestId};
 
 use super::invalidations::Invalidation;
@@ -20,8 +20,9 @@ const SUBSCRIBED: u8 = 12;
 pub(crate) enum PeerMessage {
     /// A Pub/Sub message.
     Publication(Publication),
-    /// A client of the sender has been blocked on a key since the given time.
-    BlockedKey(BlockedKey, Millis),
+    /// Clients of the sender have been blocked on keys, each since the given time. The sender
+    /// repeats this within the lease, in milliseconds.
+    BlockedKeys(Vec<(KeyHash, Millis)>, Millis),
     /// The receiver's clients blocked on a key may retry.
     ReadyKey(ReadyKey),
     /// A script has run at the sender for this many milliseconds, so commands on its keys are
@@ -34,11 +35,11 @@ pub(crate) enum PeerMessage {
 }
 coded_enum!(PeerMessage {
     8 => Publication(publication),
-    9 => BlockedKey(key, since),
     10 => ReadyKey(key),
     11 => Busy(script, took),
     12 => Subscribed { is_renewal },
     13 => Changed(invalidation),
+    14 => BlockedKeys(keys, lease),
 });
 
 impl PeerMessage {
@@ -88,7 +89,7 @@ mod tests {
                 channel,
                 payload: Vec::new(),
             }),
-            PeerMessage::BlockedKey(key.clone(), Millis(7)),
+            PeerMessage::BlockedKeys(vec![(KeyHash::of(&key), Millis(7))], Millis(3_000)),
             PeerMessage::ReadyKey((key.clone(), Wakes::First)),
             PeerMessage::ReadyKey((key, Wakes::AllHere)),
             PeerMessage::Busy(

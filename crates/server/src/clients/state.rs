@@ -5,7 +5,7 @@ use std::rc::Rc;
 use api::{Call, PointResult};
 use cells::Keyspace;
 use node::{Event, Micros};
-use redis::{AcksWanted, Classified, Now, Pending, PointCommand, Query, Session, Step};
+use redis::{AcksWanted, Classified, Now, OverBudget, Pending, PointCommand, Query, Session, Step};
 use resp::{ProtocolError, Trust, Writer};
 use tokio::time::Instant;
 
@@ -13,12 +13,17 @@ use super::Clients;
 use super::connection::Client;
 use super::queries;
 use super::replies::{Replies, Ticket};
+use crate::clock;
+use crate::turns::slice::Slice;
 
 /// How many commands are prefetched.
 pub(super) const PREFETCH_COUNT: usize = 16;
 
 /// After this long, the rest of a pipeline goes through the inbox, which is handled in slices.
 const DIRECT_MS: u64 = 10;
+
+/// Before its login, a client with this many bytes of unread replies is served no further.
+const ANONYMOUS_OUTPUT_SIZE_MAX: usize = 4096;
 
 /// The state of one client, shared by its task and the node's turns.
 #[derive(Debug)]
@@ -29,8 +34,6 @@ pub(super) struct State {
     pub(super) has_ended: bool,
     /// No more commands are accepted. Open commands are still answered.
     pub(super) is_closing: bool,
-    /// The client read its replies too slowly, so nothing more is sent.
-    pub(super) is_cut_off: bool,
     pub(super) waiting: Option<Waiting>,
     /// The id under which the node counts replicas for this client's `WAIT`.
     pub(super) wait: Option<u64>,
@@ -75,13 +78,14 @@ pub(super) struct Incoming<'a> {
     /// More input follows this command.
     pub(super) has_more: bool,
     pub(super) now: Now,
+    pub(super) slice: Slice<'a>,
     /// The start time. If the command is answered at once, it advances to the next one's start.
     pub(super) at: &'a mut Micros,
 }
 
 /// The result of starting a command.
 pub(super) enum Started {
-    /// Its reply is written.
+    /// Its reply is written, or will be after those before it.
     Now,
     /// It needs these calls.
     Calls(Ticket, Vec<Call>),
@@ -96,8 +100,18 @@ pub(super) enum Started {
 impl State {
     /// Selects the input limits: an unauthenticated client gets little memory.
     pub(super) fn trust(&self) -> Trust {
-        let is_known = self.session.user().is_some();
-        if is_known { Trust::Authenticated } else { Trust::Unauthenticated }
+        if self.is_known() { Trust::Authenticated } else { Trust::Unauthenticated }
+    }
+
+    /// Whether the client has logged in, or needs no login.
+    pub(super) fn is_known(&self) -> bool {
+        self.session.user().is_some()
+    }
+
+    /// Tells a client that its input is over its budget, and closes the connection.
+    pub(super) fn refuse_input(&mut self, error: OverBudget) {
+        self.close();
+        self.replies.write(|writer| writer.error_fmt(format_args!("OOM {error}")));
     }
 
     /// Replies with a protocol error, and closes the connection.
@@ -109,6 +123,13 @@ impl State {
     pub(super) fn close(&mut self) {
         self.is_closing = true;
         self.replies.forget_blocked();
+    }
+
+    /// Writes the replies that are complete; see [`Replies::settle`].
+    pub(super) fn settle(&mut self, slice: Slice<'_>) -> Option<(Ticket, Vec<Call>)> {
+        let next = self.replies.settle(slice);
+        self.is_closing |= self.replies.is_lost;
+        next
     }
 
     /// Stops counting replicas for a `WAIT` that is answered.
@@ -128,6 +149,7 @@ impl State {
             && !self.replies.is_in_rounds()
             && !self.is_closing
             && !self.has_slow_request
+            && (self.replies.unsent_size() < ANONYMOUS_OUTPUT_SIZE_MAX || self.is_known())
     }
 
     /// The keyspace of the next commands, if they are likely to take the fast path.
@@ -230,7 +252,7 @@ impl State {
         let begin = |writer: &mut Writer<'_>| {
             session.begin_classified(classified, args, now, &view, writer)
         };
-        match self.replies.begin(args, *incoming.at, begin) {
+        match self.replies.begin(args, incoming.at, begin) {
             Step::Reply => Started::Now,
             Step::Calls { calls, pending } => {
                 let Some((pending, calls)) = self.serve_unreplicated(pending, calls, incoming)
@@ -238,12 +260,12 @@ impl State {
                     return Started::Now;
                 };
                 let ticket = self.replies.open(pending, calls.len(), args);
-                if calls.is_empty() {
-                    // It is answered at once if nothing is open before it.
-                    let more = self.replies.settle();
-                    assert!(more.is_none(), "a command without calls has no further round");
+                if !calls.is_empty() {
+                    return Started::Calls(ticket, calls);
                 }
-                Started::Calls(ticket, calls)
+                // It goes on at once if nothing is open before it.
+                let next = self.settle(incoming.slice);
+                next.map_or(Started::Now, |(ticket, calls)| Started::Calls(ticket, calls))
             }
             Step::Wait(_) | Step::Query(_) if !self.replies.is_settled() => Started::Later,
             Step::Wait(blocked) => {
@@ -261,6 +283,7 @@ impl State {
                     queries::answer_now(&clients.shared, &mut self.session, &query, writer)
                 };
                 self.has_slow_request = !self.replies.write(answer);
+                *incoming.at = clock::steady();
                 if self.has_slow_request { Started::SlowRequest(query) } else { Started::Now }
             }
             Step::Close => {

@@ -9,16 +9,17 @@ use api::{Call, Outcome};
 use causality::Millis;
 use node::{AtomicCommand, Micros, Node, Outbox, RunTime, TransactionId};
 use redis::{
-    BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, Publication, ReadyKey, World,
+    BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, Publication, ReadyKey, Work, World,
 };
 
 use super::{Clients, PeerMessage};
 use crate::clock;
 use crate::disk::store::Store;
 use crate::shared;
+use crate::turns::slice::Slice;
 
-/// How long a command runs before it yields.
-const SLICE_MICROS: u64 = 50_000;
+/// How much work a command does before it yields.
+const SLICE_WORK: u64 = 50 * Work::PHASE;
 
 /// How many slices a command or transaction gets before it first yields. Each turn's writes are
 /// logged, so a crash between two turns can leave it partly applied.
@@ -59,14 +60,16 @@ struct NodeWorld<'a> {
     clients: &'a Clients,
     node: &'a mut Node<Store>,
     now: causality::Instant,
-    until: Micros,
+    slice: Slice<'a>,
     id: TransactionId,
     event_classes: EventClasses,
 }
 
 impl World for NodeWorld<'_> {
     fn call(&mut self, call: Call) -> Outcome {
+        let before = self.node.elements_count();
         let outcome = self.node.run_in_transaction(self.now, &call);
+        self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
         if !matches!(outcome, Outcome::Failed(_)) {
             let is_awaited = self.clients.hub.has_waiters();
             let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
@@ -83,9 +86,9 @@ impl World for NodeWorld<'_> {
 
     fn should_yield(&mut self) -> bool {
         let now = clock::steady();
-        let should_yield = now >= self.until;
+        let should_yield = self.slice.is_over_at(now);
         if should_yield {
-            self.until = Micros(now.0 + SLICE_MICROS);
+            self.slice = Slice::begin(self.clients.work(), SLICE_WORK, now);
         }
         should_yield
     }
@@ -136,13 +139,13 @@ impl Clients {
     /// Runs the queued transactions until all are done, or one yields.
     fn resume_transactions(&self, node: &mut Node<Store>, at: Now, out: &mut Outbox) {
         let (view, now, begun) = (self.view(), at.instant, clock::steady());
-        let until = Micros(begun.0 + SLICE_MICROS);
+        let slice = Slice::begin(self.work(), SLICE_WORK, begun);
         while let Some(mut running) = self.next_transaction() {
             if running.run.is_caching() {
                 self.send_invalidations(node, now, None);
             }
             let (id, event_classes) = (running.command.id, running.run.event_classes());
-            let mut here = NodeWorld { clients: self, node, now, until, id, event_classes };
+            let mut here = NodeWorld { clients: self, node, now, slice, id, event_classes };
             let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
             let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
             if running.run.is_caching() {
@@ -154,7 +157,7 @@ impl Clients {
                         self.announce_busy(&running.run, Millis(0));
                     }
                     node.finish_transaction(now, running.command, reply, out);
-                    if self.has_running_transaction() && clock::steady() >= until {
+                    if self.has_running_transaction() && slice.is_over() {
                         return node.suspend_transaction(RunTime::Long, out);
                     }
                 }

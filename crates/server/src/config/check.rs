@@ -7,6 +7,7 @@ use std::path::Path;
 
 use causality::NodeId;
 use node::{CoordinationConfig, QuorumMode, ReadRepair, VerificationConfig};
+use redis::MemoryLimits;
 use redis::{ClientHub, Secret};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -60,6 +61,10 @@ impl Settings {
             redis_parameters: redis_parameters(settings.redis_parameters.unwrap_or_default())?,
             clients_count_max: required(settings.clients_count_max, "clients_count_max")?,
             request_size_max: required(settings.request_size_max, "request_size_max")?,
+            clients_memory: MemoryLimits {
+                client: required(settings.client_memory_max, "client_memory_max")?,
+                all: required(settings.all_clients_memory_max, "all_clients_memory_max")?,
+            },
             store_memory_max: required(settings.store_memory_max, "store_memory_max")?,
             disk_free_min: required(settings.disk_free_min, "disk_free_min")?,
             log_size_max: required(settings.log_size_max, "log_size_max")?,
@@ -356,6 +361,8 @@ fn check_numbers(config: &Config) -> Result<(), ConfigError> {
     within(config.gossip_fanout, "gossip_fanout", 1..=16)?;
     within(config.request_timeout_ms, "request_timeout_ms", 10..=600_000)?;
     at_least(config.request_size_max, "request_size_max", 1024)?;
+    at_least(config.clients_memory.client, "client_memory_max", 4 << 20)?;
+    at_least(config.clients_memory.all, "all_clients_memory_max", config.clients_memory.client)?;
     at_least(config.store_memory_max, "store_memory_max", STORE_MEMORY_MIN)?;
     at_least(config.peer_queue_size_max, "peer_queue_size_max", 65_536)
 }

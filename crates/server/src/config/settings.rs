@@ -142,6 +142,10 @@ settings! {
     clients_count_max: usize, "COUNT", "STARLING_CLIENTS_COUNT_MAX";
     /// The largest request of a client, in bytes
     request_size_max: usize, "BYTES", "STARLING_REQUEST_SIZE_MAX";
+    /// The memory that one connection may hold, in bytes
+    client_memory_max: usize, "BYTES", "STARLING_CLIENT_MEMORY_MAX";
+    /// The memory that all connections together may hold, in bytes
+    all_clients_memory_max: usize, "BYTES", "STARLING_ALL_CLIENTS_MEMORY_MAX";
     /// The size limit of the send queue to one peer, in bytes
     peer_queue_size_max: usize, "BYTES", "STARLING_PEER_QUEUE_SIZE_MAX";
     /// Delay messages to other datacenters

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use api::{Batch, ListEnd, ListOperation, Operation, StringOperation, ZsetOperation};
 use cells::Keyspace;
 use http::{Problem, Query, Request, Step};
-use redis::AccessRequest;
+use redis::{AccessRequest, Account};
 
 use super::Http;
 
@@ -18,6 +18,7 @@ pub(super) struct ClientIdentity {
     /// The user name from the client's verified certificate.
     pub(super) certified: Option<String>,
     pub(super) address: IpAddr,
+    pub(super) account: Account,
 }
 
 impl Http {
@@ -58,8 +59,17 @@ impl Http {
         }
     }
 
-    /// The request's user: from its header, else its certificate, else the default user.
+    /// Authenticates a request, and gives its connection the budget of a user.
     pub(super) async fn user_of(
+        &self,
+        request: &Request,
+        client: &ClientIdentity,
+    ) -> Result<String, Problem> {
+        self.authenticate(request, client).await.inspect(|user| client.account.log_in(user))
+    }
+
+    /// The request's user: from its header, else its certificate, else the default user.
+    async fn authenticate(
         &self,
         request: &Request,
         client: &ClientIdentity,

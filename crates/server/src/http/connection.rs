@@ -1,21 +1,25 @@
 //! One HTTP connection: requests in, one at a time, each with its response.
 //!
 //! Bounds: a head, a body and a response each have a timeout; an idle connection ends after a
-//! while; no more than one request and one response are held.
+//! while; no more than one request and one response are held, and both are charged to the
+//! connection's budget. A long body is read only once its sender is authenticated.
 
-use std::cell::Cell;
 use std::io;
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
+use api::CallError;
 use http::{
     Limits, Method, ParseError, Parsed, Parser, Persistence, Problem, Request, Response, Shape,
 };
+use redis::{Account, Charge, OverBudget};
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::access::ClientIdentity;
-use super::{Http, INPUT_SIZE_MAX, event_stream};
+use super::{Http, event_stream};
 use crate::clock::stall;
 use crate::net::socket::Socket;
 
@@ -36,9 +40,11 @@ const LINGER_READS_COUNT_MAX: usize = 1024;
 /// Buffer space reserved for one read.
 const READ_SIZE: usize = 16 * 1024;
 
-/// Input up to this size is read even when large requests have used up the limit for all
-/// connections, so that they cannot lock out health checks and ordinary requests.
-const SMALL_SIZE_MAX: usize = 64 * 1024;
+/// The memory that a connection may hold before its first login: the longest head, as it arrives
+/// and as it is parsed.
+const ANONYMOUS_SIZE_MAX: usize = 3 * HEAD_SIZE_MAX;
+/// A body is read beyond this size only for a known user.
+const ANONYMOUS_BODY_SIZE_MAX: usize = 16 * 1024;
 
 /// The result of waiting for the next request.
 enum Next {
@@ -49,13 +55,12 @@ enum Next {
     Refusal(Problem),
 }
 
-/// A connection's input, counted against the limit for all connections.
-struct Input<'a> {
+/// A connection's input, charged to its budget.
+struct Input {
     bytes: Vec<u8>,
     /// The memory of the request that is being parsed or answered.
     request_size: usize,
-    counted: usize,
-    total: &'a Cell<usize>,
+    charge: Charge,
 }
 
 /// Serves a connection until it closes.
@@ -72,12 +77,25 @@ pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io
     };
     drop(registration);
     let certified = http.shared.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-    let client = ClientIdentity { certified, address };
-    let mut input = Input::new(&http.input_size);
+    let evicted = Rc::new(Notify::new());
+    let signal = Rc::clone(&evicted);
+    let account = http.shared.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify_one());
+    let client = ClientIdentity { certified, address, account };
+    serve_requests(http, socket, &client, &evicted).await
+}
+
+async fn serve_requests(
+    http: &Http,
+    socket: Socket,
+    client: &ClientIdentity,
+    evicted: &Notify,
+) -> io::Result<()> {
+    let mut input = Input::new(&client.account);
     loop {
         let registration = http.evictable.enter(client.address);
         let next = tokio::select! {
-            next = next(http, &socket, &mut input) => next?,
+            next = next(http, &socket, client, &mut input) => next?,
+            () = evicted.notified() => return Err(io::Error::other(OverBudget::All)),
             () = registration.evicted() => Next::End,
         };
         drop(registration);
@@ -85,8 +103,7 @@ pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io
             Next::Request(request) => request,
             Next::End => return Ok(()),
             Next::Refusal(problem) => {
-                input.request_size = 0;
-                input.count();
+                input.clear();
                 write(&socket, &problem.response(), Shape::Whole, Persistence::Close).await?;
                 return linger(socket, &mut input).await;
             }
@@ -94,8 +111,8 @@ pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io
         let keeps = request.keeps_alive() && !http.is_closing.get();
         let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
-        let Some(response) = http.respond(&request, &client).await else {
-            // A stream has no end, so it must not keep its share of the input limit.
+        let Some(response) = http.respond(&request, client).await else {
+            // A stream has no end, so it must not keep the memory of its request.
             let shape = if request.is_http_1_1 { Shape::Stream } else { Shape::Endless };
             drop((request, input));
             return event_stream::stream(http, &socket, shape).await;
@@ -105,7 +122,16 @@ pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io
             // An HTTP/1.0 client waits for the end of the connection otherwise.
             response = response.with("Connection", "keep-alive");
         }
-        write(&socket, &response, shape, ending).await?;
+        let (mut out, mut charge) = (Vec::new(), client.account.charge());
+        if charge.resize(response.body.len()).is_err() {
+            response = Problem::from(CallError::AnswerNotKept).response();
+        }
+        response.encode(shape, ending, &mut out);
+        drop((response, request));
+        tokio::select! {
+            written = write_all(&socket, &out, Instant::now() + WRITE_TIMEOUT) => written?,
+            () = evicted.notified() => return Err(io::Error::other(OverBudget::All)),
+        }
         if ending == Persistence::Close {
             return Ok(());
         }
@@ -122,11 +148,12 @@ pub(super) fn reject(socket: &TcpStream) {
 }
 
 /// Discards further input before closing. Otherwise a TCP reset could destroy the error response.
-async fn linger(socket: Socket, input: &mut Input<'_>) -> io::Result<()> {
+async fn linger(socket: Socket, input: &mut Input) -> io::Result<()> {
     socket.shut_down()?;
     let deadline = Instant::now() + LINGER_TIMEOUT;
     for _ in 0..LINGER_READS_COUNT_MAX {
-        input.drop_front(input.bytes.len());
+        input.bytes.clear();
+        input.bytes.reserve(READ_SIZE);
         let is_readable = matches!(timeout_at(deadline, socket.readable()).await, Ok(Ok(())));
         if !is_readable || !input.read(&socket)? {
             break;
@@ -136,11 +163,16 @@ async fn linger(socket: Socket, input: &mut Input<'_>) -> io::Result<()> {
 }
 
 /// Reads up to the end of the next request.
-async fn next(http: &Http, socket: &Socket, input: &mut Input<'_>) -> io::Result<Next> {
+async fn next(
+    http: &Http,
+    socket: &Socket,
+    client: &ClientIdentity,
+    input: &mut Input,
+) -> io::Result<Next> {
     let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };
     let mut parser = Parser::new(limits);
     let mut timeout = if input.bytes.is_empty() { IDLE_MAX } else { HEAD_TIMEOUT };
-    let mut deadline = Instant::now() + timeout;
+    let (mut deadline, mut is_known) = (Instant::now() + timeout, false);
     loop {
         match input.parse(&mut parser) {
             Ok(Parsed::Complete { request, .. }) => return Ok(Next::Request(request)),
@@ -162,8 +194,14 @@ async fn next(http: &Http, socket: &Socket, input: &mut Input<'_>) -> io::Result
             timeout = stage;
             deadline = Instant::now() + timeout;
         }
-        if !input.has_room() {
-            return Ok(Next::Refusal(Problem::busy("too many requests are being read")));
+        if let Some(head) = parser.head()
+            && !is_known
+            && input.bytes.len() + head.body.len() >= ANONYMOUS_BODY_SIZE_MAX
+        {
+            if let Err(problem) = http.user_of(head, client).await {
+                return Ok(Next::Refusal(problem));
+            }
+            is_known = true;
         }
         let is_idle = stage == IDLE_MAX;
         let closing = http.closing.notified();
@@ -179,6 +217,9 @@ async fn next(http: &Http, socket: &Socket, input: &mut Input<'_>) -> io::Result
             () = closing, if is_idle => return Ok(Next::End),
         }
         let is_abandoned = stall::since().is_some() && socket.is_abandoned();
+        if let Err(error) = input.reserve() {
+            return Ok(Next::Refusal(Problem::busy(&error.to_string())));
+        }
         if is_abandoned || !input.read(socket)? {
             return Ok(Next::End);
         }
@@ -201,12 +242,12 @@ pub(super) async fn write_all(socket: &Socket, bytes: &[u8], deadline: Instant) 
     timeout_at(deadline, socket.write_all(bytes)).await?
 }
 
-impl<'a> Input<'a> {
-    const fn new(total: &'a Cell<usize>) -> Self {
-        Self { bytes: Vec::new(), request_size: 0, counted: 0, total }
+impl Input {
+    fn new(account: &Account) -> Self {
+        Self { bytes: Vec::new(), request_size: 0, charge: account.charge() }
     }
 
-    /// Moves bytes into the parser. They count against the limit until the next request starts.
+    /// Moves bytes into the parser. They stay charged until the next request starts.
     fn parse(&mut self, parser: &mut Parser) -> Result<Parsed, ParseError> {
         let outcome = parser.parse(&self.bytes)?;
         let (consumed, size) = match &outcome {
@@ -214,60 +255,61 @@ impl<'a> Input<'a> {
             Parsed::Incomplete { consumed, .. } => (*consumed, parser.memory_size()),
         };
         self.request_size = size;
-        self.drop_front(consumed);
-        Ok(outcome)
+        self.bytes.drain(..consumed);
+        if self.bytes.is_empty() {
+            self.bytes = Vec::new();
+        }
+        let is_head =
+            matches!(&outcome, Parsed::Complete { request, .. } if request.body.is_empty());
+        match self.charge.resize(self.bytes.capacity() + size) {
+            Ok(()) => Ok(outcome),
+            // A path of many short segments is much larger when it is parsed.
+            Err(_) if is_head => Err(ParseError::HeadTooLarge),
+            Err(_) => Err(ParseError::BodyTooLarge),
+        }
+    }
+
+    /// Makes space for one read, if the connection's budget allows it.
+    fn reserve(&mut self) -> Result<(), OverBudget> {
+        let size = self.bytes.len();
+        if self.bytes.capacity() - size < READ_SIZE {
+            let more = READ_SIZE.max(size / 2);
+            self.charge.resize(size + more + self.request_size)?;
+            self.bytes.reserve_exact(more);
+        }
+        Ok(())
     }
 
     /// Reads once; false when the client sends no more.
     fn read(&mut self, socket: &Socket) -> io::Result<bool> {
-        self.bytes.reserve(READ_SIZE);
-        let read = socket.try_read_buf(&mut self.bytes);
-        self.count();
-        match read {
+        match socket.try_read_buf(&mut self.bytes) {
             Ok(count) => Ok(count > 0),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
             Err(error) => Err(error),
         }
     }
 
-    fn drop_front(&mut self, count: usize) {
-        self.bytes.drain(..count);
-        if self.bytes.is_empty() {
-            self.bytes = Vec::new();
-        }
-        self.count();
-    }
-
-    fn has_room(&self) -> bool {
-        self.counted <= SMALL_SIZE_MAX || self.total.get() < INPUT_SIZE_MAX
-    }
-
-    fn count(&mut self) {
-        let held = self.bytes.capacity() + self.request_size;
-        self.total.set(self.total.get() + held - self.counted);
-        self.counted = held;
-    }
-}
-
-impl Drop for Input<'_> {
-    fn drop(&mut self) {
-        self.total.set(self.total.get() - self.counted);
+    fn clear(&mut self) {
+        (self.bytes, self.request_size) = (Vec::new(), 0);
+        self.charge.shrink(self.charge.size());
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use redis::MemoryBudget;
+
     use super::*;
 
     #[test]
-    fn a_request_counts_against_the_limit_until_it_is_answered() {
-        let total = Cell::new(0);
-        let mut input = Input::new(&total);
+    fn a_request_is_charged_until_it_is_answered() {
+        let account = Rc::new(MemoryBudget::default()).open(ANONYMOUS_SIZE_MAX, || {});
+        let mut input = Input::new(&account);
         let mut parser = Parser::new(Limits { head_size_max: 2_000, body_size_max: 100_000 });
         let mut feed = |text: &str| {
             input.bytes.extend_from_slice(text.as_bytes());
             input.parse(&mut parser).unwrap();
-            total.get()
+            account.size()
         };
         let (path, headers) = ("/".repeat(1_000), "Host: a\r\nTransfer-Encoding: chunked");
         let head = feed(&format!("PUT {path} HTTP/1.1\r\n{headers}\r\n\r\n"));
@@ -275,16 +317,5 @@ mod tests {
         assert!(feed(&format!("1000\r\n{}\r\n", "x".repeat(0x1000))) >= head + 0x1000);
         assert!(feed("0\r\n\r\n") >= head + 0x1000);
         assert_eq!(feed(""), 0);
-    }
-
-    #[test]
-    fn small_requests_are_read_when_large_ones_have_used_up_the_limit() {
-        let total = Cell::new(INPUT_SIZE_MAX);
-        let mut input = Input::new(&total);
-        for (size, has_room) in [(READ_SIZE, true), (2 * SMALL_SIZE_MAX, false)] {
-            input.bytes.resize(size, 0);
-            input.count();
-            assert_eq!(input.has_room(), has_room);
-        }
     }
 }

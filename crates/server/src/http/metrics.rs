@@ -48,6 +48,11 @@ families! { |it|
             ("redis", it.shared.clients_count() as u64),
             ("http", it.http_count as u64),
         ]);
+    Gauge "starling_clients_memory_bytes" "Memory held for connections: requests, replies, subscriptions."
+        => count(it.shared.memory.size() as u64);
+    Counter "starling_clients_evicted"
+        "Connections that were closed because all together held more than all_clients_memory_max."
+        => count(it.shared.memory.evicted_count());
     Gauge "starling_disk_low"
         "1 while too little space is free: reads, removals and repair go on, writes are refused."
         => count(it.usage.is_disk_low.into());

@@ -10,34 +10,45 @@ use storage::Ticket;
 /// The output of turns, oldest first.
 #[derive(Debug)]
 pub(super) struct Held<T> {
-    turns: VecDeque<(Ticket, usize, T)>,
+    turns: VecDeque<(Ticket, (usize, usize), T)>,
     count: usize,
     count_max: usize,
+    size: usize,
+    size_max: usize,
 }
 
 impl<T> Held<T> {
-    /// `count_max` is a soft limit of messages and replies; see [`Held::is_full`].
-    pub(super) const fn new(count_max: usize) -> Self {
-        Self { turns: VecDeque::new(), count: 0, count_max }
+    /// The limits on messages and replies, and on their bytes, are soft; see [`Held::is_full`].
+    pub(super) const fn new(count_max: usize, size_max: usize) -> Self {
+        Self { turns: VecDeque::new(), count: 0, count_max, size: 0, size_max }
     }
 
-    /// Holds a turn's `count` outputs until `ticket` is flushed. Returns the argument if `count` is
-    /// 0.
-    pub(super) fn hold(&mut self, ticket: Ticket, count: usize, output: T) -> Option<T> {
+    /// Holds a turn's `count` outputs of `size` bytes until `ticket` is flushed. Returns the
+    /// argument if `count` is 0.
+    pub(super) fn hold(
+        &mut self,
+        ticket: Ticket,
+        (count, size): (usize, usize),
+        output: T,
+    ) -> Option<T> {
         if count == 0 {
             return Some(output);
         }
         self.count += count;
-        self.turns.push_back((ticket, count, output));
+        self.size += size;
+        self.turns.push_back((ticket, (count, size), output));
         None
     }
 
     /// Removes and returns the output of all turns up to `flushed`.
     pub(super) fn release(&mut self, flushed: Ticket) -> Vec<T> {
         let mut released = Vec::new();
-        while let Some(turn) = self.turns.pop_front_if(|(ticket, ..)| *ticket <= flushed) {
-            self.count -= turn.1;
-            released.push(turn.2);
+        while let Some((_, (count, size), output)) =
+            self.turns.pop_front_if(|(ticket, ..)| *ticket <= flushed)
+        {
+            self.count -= count;
+            self.size -= size;
+            released.push(output);
         }
         released
     }
@@ -50,12 +61,12 @@ impl<T> Held<T> {
     /// Counts the messages and replies that are still held after a flush up to `flushed`.
     pub(super) fn count_behind(&self, flushed: Ticket) -> usize {
         let behind = self.turns.iter().rev().take_while(|(ticket, ..)| *ticket > flushed);
-        behind.map(|(_, count, _)| count).sum()
+        behind.map(|(_, (count, _), _)| count).sum()
     }
 
     /// Whether the node should stop taking input.
     pub(super) const fn is_full(&self) -> bool {
-        self.count >= self.count_max
+        self.count >= self.count_max || self.size >= self.size_max
     }
 }
 
@@ -88,7 +99,7 @@ mod tests {
             let mut rng = fastrand::Rng::with_seed(seed);
             let disk = SimDisk::new(seed);
             let mut store = open(&disk);
-            let mut held = Held::new(usize::MAX);
+            let mut held = Held::new(usize::MAX, usize::MAX);
             let mut flush: Option<PendingFlush> = None;
             let (mut written, mut said) = (0, 0);
             for step in 0..80 {
@@ -101,7 +112,7 @@ mod tests {
                             store.append(1, id, &[1; 50]).unwrap();
                         }
                         store.write_turn().unwrap();
-                        held.hold(store.flush_ticket(), 1, written);
+                        held.hold(store.flush_ticket(), (1, 0), written);
                     }
                     2 => flush = flush.take().or(store.begin_flush(Millis(0)).unwrap()),
                     _ => {
@@ -122,15 +133,17 @@ mod tests {
 
     #[test]
     fn the_queue_is_full_at_its_limit() {
-        let mut held = Held::new(3);
-        held.hold(Ticket::default(), 0, 'n');
-        held.hold(Ticket::default(), 2, 'a');
+        let mut held = Held::new(3, 100);
+        held.hold(Ticket::default(), (0, 0), 'n');
+        held.hold(Ticket::default(), (2, 0), 'a');
         assert!(!held.is_full());
-        held.hold(Ticket::default(), 1, 'c');
+        held.hold(Ticket::default(), (1, 0), 'c');
         assert!(held.is_full());
         assert_eq!(held.count(), 3);
         assert_eq!(held.release(Ticket::default()), ['a', 'c']);
         assert!(!held.is_full());
         assert!(held.release(Ticket::default()).is_empty());
+        held.hold(Ticket::default(), (1, 100), 'l');
+        assert!(held.is_full());
     }
 }

@@ -206,6 +206,19 @@ impl Cluster {
         self.nodes[id - 1].wait();
     }
 
+    /// The most memory that a node has had since it started, in bytes.
+    pub(crate) fn peak_memory(&self, id: usize) -> usize {
+        let process = self.nodes[id - 1].child.as_ref().unwrap().id().to_string();
+        let Ok(status) = fs::read_to_string(format!("/proc/{process}/status")) else {
+            // Without `/proc`, what it has now is the best that can be had.
+            let output = Command::new("ps").args(["-o", "rss=", "-p", &process]).output().unwrap();
+            return String::from_utf8(output.stdout).unwrap().trim().parse::<usize>().unwrap()
+                << 10;
+        };
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
+    }
+
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.nodes.iter().map(|node| node.redis).collect()
     }

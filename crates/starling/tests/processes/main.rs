@@ -12,6 +12,7 @@ mod disks;
 mod durability;
 mod encryption;
 mod eviction;
+mod hostile;
 mod large_keys;
 mod local_cluster;
 mod lone;

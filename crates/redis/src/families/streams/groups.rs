@@ -11,7 +11,7 @@ use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
 };
 use crate::Step;
-use crate::args::{integer_in, is_keyword, lowercase, parse_integer};
+use crate::args::{integer_in, is_keyword, lowercase, parse_integer, parse_name};
 use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
 use crate::families::command_info::HELP;
@@ -34,13 +34,13 @@ pub(crate) const COMMANDS: &[Command] = &[
             .flags(GROW)
             .keys(Keys::one(2, &["RW", "insert"]))
             .run(|request| {
-                manage(request, StreamOperation::CreateConsumer(consumer(&request.args[3..])))
+                manage(request, StreamOperation::CreateConsumer(consumer(&request.args[3..])?))
             }),
         row("delconsumer", 5, "5.0.0", "Remove a consumer of a group")
             .flags(WRITE)
             .keys(Keys::one(2, &["RW", "delete"]))
             .run(|request| {
-                manage(request, StreamOperation::RemoveConsumer(consumer(&request.args[3..])))
+                manage(request, StreamOperation::RemoveConsumer(consumer(&request.args[3..])?))
             }),
         row("destroy", 4, "5.0.0", "Remove a consumer group")
             .flags(WRITE)
@@ -70,9 +70,17 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(xautoclaim),
 ];
 
-fn consumer(args: &[&[u8]]) -> Consumer {
-    Consumer { group: args[0].to_vec(), name: args[1].to_vec() }
+pub(super) fn consumer(args: &[&[u8]]) -> Result<Consumer, Refusal> {
+    Ok(Consumer { group: parse_name(args[0])?.to_vec(), name: parse_name(args[1])?.to_vec() })
 }
+
+/// How many streams or pending entries one command may name: each takes a copy of both names.
+pub(super) const fn copies_max(by: &Consumer) -> usize {
+    (16 << 20) / (1 + by.group.len() + by.name.len())
+}
+
+pub(super) const TOO_MANY_COPIES: Refusal =
+    Refusal::text("ERR too many streams or ids for a group and a consumer with such long names");
 
 fn manage(request: &Request<'_, '_>, operation: StreamOperation) -> Result<Step, Refusal> {
     let no_stream = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you \
@@ -115,7 +123,7 @@ fn create(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         id if is_new => Some(parse_id(id)?),
         id => Some(parse_bound(id, 0)?),
     };
-    let (group, start) = (request.args[3].to_vec(), GroupStart { after, read_count });
+    let (group, start) = (parse_name(request.args[3])?.to_vec(), GroupStart { after, read_count });
     match is_new {
         true => manage(request, StreamOperation::CreateGroup { group, start, creates }),
         false => manage(request, StreamOperation::MoveGroup { group, start }),
@@ -123,7 +131,7 @@ fn create(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn xack(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let (group, ids) = (request.args[2].to_vec(), parse_ids(&request.args[3..])?);
+    let (group, ids) = (parse_name(request.args[2])?.to_vec(), parse_ids(&request.args[3..])?);
     let operation = StreamOperation::Acknowledge { group, ids };
     request.call(request.args[1], operation.into(), ReplyShape::Sum)
 }
@@ -144,7 +152,7 @@ fn parse_option(
 /// Parses the leading arguments that `XCLAIM` and `XAUTOCLAIM` share.
 fn parse_claim(request: &Request<'_, '_>) -> Result<Claim, Refusal> {
     Ok(Claim {
-        by: consumer(&request.args[2..]),
+        by: consumer(&request.args[2..])?,
         idle_ms: parse_option(request, "min-idle-time", request.args[4])?.unwrap_or(0),
         delivered: None,
         deliveries: Deliveries::Add(1),
@@ -156,6 +164,9 @@ fn parse_claim(request: &Request<'_, '_>) -> Result<Claim, Refusal> {
 fn xclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (mut claim, mut shown, mut count) = (parse_claim(request)?, Shown::Entries, None);
     let ids: Vec<StreamId> = request.args[5..].iter().map_while(|id| parse_id(id).ok()).collect();
+    if ids.len() > copies_max(&claim.by) {
+        return Err(TOO_MANY_COPIES);
+    }
     let mut args = request.args[5 + ids.len()..].iter();
     while let Some(word) = args.next() {
         let unknown = || Refusal::quoting("ERR Unrecognized XCLAIM option '", word, "'");
@@ -198,6 +209,7 @@ fn xautoclaim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let count = integer_in(count, 1..=CLAIMED_COUNT_MAX);
         limit = count.ok_or(Refusal::text("ERR COUNT must be > 0"))?.unsigned_abs();
     }
+    let limit = limit.min(copies_max(&claim.by) as u64);
     let operation = StreamOperation::ClaimIdle { claim, first, limit };
     run_claim(request, operation, move |claimed, writer| {
         writer.array(3);

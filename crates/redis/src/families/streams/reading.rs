@@ -19,6 +19,7 @@ use api::{Call, CallError, CallOrder, Level, Outcome};
 use resp::{Protocol, Writer};
 
 use super::format::{Missing, of_stream, parse_id, write_entries};
+use super::groups::{TOO_MANY_COPIES, consumer, copies_max};
 use crate::Step;
 use crate::args::{lowercase, next_arg, next_args, parse_integer, parse_timeout_ms};
 use crate::command::{Command, Flag, row};
@@ -96,6 +97,12 @@ fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         return Err(Refusal::text("ERR Missing GROUP option for XREADGROUP"));
     }
     let (keys, ids) = args.split_at(args.len() / 2);
+    if let Some(by) = &reading.consumer {
+        if keys.len() > copies_max(by) {
+            return Err(TOO_MANY_COPIES);
+        }
+        reading.limit = reading.limit.min(copies_max(by) as u64);
+    }
     for (key, id) in keys.iter().zip(ids) {
         let from = reading.parse_from(id)?;
         reading.sources.push(Source { key: key.to_vec(), from, fences: None });
@@ -125,9 +132,9 @@ impl Reading {
                     self.limit = if count == 0 { LIMIT_MAX } else { count.min(LIMIT_MAX) };
                 }
                 b"group" => {
-                    let [group, name] = next_args(&mut args)?.map(<[u8]>::to_vec);
+                    let names: [_; 2] = next_args(&mut args)?;
                     for_groups("GROUP")?;
-                    self.consumer = Some(Consumer { group, name });
+                    self.consumer = Some(consumer(&names)?);
                 }
                 b"noack" => {
                     for_groups("NOACK")?;

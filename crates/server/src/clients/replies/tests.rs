@@ -2,7 +2,7 @@
 
 use api::Outcome;
 use causality::{Instant, Millis, NodeId};
-use redis::{ClientId, ClusterView, Now, Session};
+use redis::{ClientId, ClusterView, Kind, MemoryBudget, Message, Now, Publication, Session, Work};
 
 use super::*;
 
@@ -15,6 +15,10 @@ fn open(replies: &mut Replies, keys: usize) -> Ticket {
 
 fn session() -> Session {
     Session::new(ClientId(1), String::new(), String::new(), Instant(0))
+}
+
+fn unlimited() -> Replies {
+    Replies::new(session().timer(), &Account::default())
 }
 
 fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
@@ -43,7 +47,8 @@ fn close(
     call: usize,
     outcome: Outcome,
 ) -> Option<(Ticket, Vec<Call>)> {
-    replies.close(ticket, call, outcome, Span::default())
+    replies.close(ticket, call, outcome, Span::default());
+    replies.settle(Slice::begin(&Work::default(), u64::MAX / 2, clock::steady()))
 }
 
 fn value(text: &str) -> Outcome {
@@ -52,7 +57,7 @@ fn value(text: &str) -> Outcome {
 
 #[test]
 fn replies_keep_the_order_of_commands() {
-    let mut replies = Replies::new(session().timer());
+    let mut replies = unlimited();
     replies.write(|writer| writer.simple("first"));
     let a = open(&mut replies, 2);
     replies.write(|writer| writer.simple("between"));
@@ -86,7 +91,7 @@ fn fill(replies: &mut Replies) -> Vec<Ticket> {
 
 #[test]
 fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
-    let mut replies = Replies::new(session().timer());
+    let mut replies = unlimited();
     let first = fill(&mut replies).len();
     assert_eq!(first, OUTPUT_SIZE_MAX / REPLY_SIZE_FIRST);
     let long = "x".repeat(100_000);
@@ -105,7 +110,7 @@ fn long_replies_leave_room_for_few_calls_and_short_ones_for_many() {
 
 #[test]
 fn replies_that_wait_behind_a_call_take_room_too() {
-    let mut replies = Replies::new(session().timer());
+    let mut replies = unlimited();
     let first = open(&mut replies, 1);
     let long = "x".repeat(OUTPUT_SIZE_MAX);
     replies.write(|writer| writer.bulk(long.as_bytes()));
@@ -117,7 +122,7 @@ fn replies_that_wait_behind_a_call_take_room_too() {
 
 #[test]
 fn a_held_reply_blocks_later_replies() {
-    let mut replies = Replies::new(session().timer());
+    let mut replies = unlimited();
     replies.write(|writer| writer.simple("free"));
     assert!(replies.hold(1));
     replies.write(|writer| writer.simple("one"));
@@ -135,8 +140,20 @@ fn a_held_reply_blocks_later_replies() {
 }
 
 #[test]
+fn complete_replies_wait_for_the_next_turn_when_the_slice_is_over() {
+    let (mut replies, work) = (unlimited(), Work::default());
+    let ticket = open(&mut replies, 1);
+    replies.close(ticket, 0, value("v"), Span::default());
+    let slice = |units| Slice::begin(&work, units, clock::steady());
+    assert_eq!(replies.settle(slice(0)), Some((ticket, Vec::new())));
+    assert!(replies.output().is_empty());
+    assert_eq!(replies.settle(slice(1)), None);
+    assert!(replies.is_settled());
+}
+
+#[test]
 fn unexpected_outcomes_are_ignored() {
-    let mut replies = Replies::new(session().timer());
+    let mut replies = unlimited();
     let a = open(&mut replies, 1);
     let _ = close(&mut replies, a, 1, value("beyond"));
     let _ = close(&mut replies, Ticket(a.0 + 1), 0, value("unknown"));
@@ -149,7 +166,7 @@ fn unexpected_outcomes_are_ignored() {
 
 #[test]
 fn a_multi_round_command_continues_until_it_replies() {
-    let mut replies = Replies::new(session().timer());
+    let mut replies = unlimited();
     let before = open(&mut replies, 1);
     let ticket = begin(&mut replies, &[b"SUNIONSTORE", b"d", b"a", b"b"]);
     assert!(replies.is_in_rounds());
@@ -164,4 +181,57 @@ fn a_multi_round_command_continues_until_it_replies() {
     assert!(close(&mut replies, ticket, 0, Outcome::Integer(1)).is_none());
     assert_eq!(replies.output(), b"*1\r\n$1\r\nv\r\n:1\r\n");
     assert!(replies.is_settled());
+}
+
+/// Sends all output, in writes of at most `size` bytes.
+fn drain(replies: &mut Replies, size: usize) -> Vec<u8> {
+    let mut sent = Vec::new();
+    while let next @ [_, ..] = replies.output() {
+        let count = next.len().min(size);
+        sent.extend_from_slice(&next[..count]);
+        replies.sent(count);
+    }
+    sent
+}
+
+#[test]
+fn a_long_payload_is_sent_in_its_place_without_a_copy() {
+    let payload = "p".repeat(10_000);
+    let publication =
+        Publication { kind: Kind::Channel, channel: "c".into(), payload: payload.clone().into() };
+    let message = Rc::new(Message::from(publication));
+    let push = Push::Message { message: Rc::clone(&message), pattern: None };
+    let pushed = format!("*3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$10000\r\n{payload}\r\n");
+    for size in [1, 7, 9_999, usize::MAX] {
+        let mut replies = unlimited();
+        replies.push(&push, Protocol::Resp2);
+        let ticket = open(&mut replies, 1);
+        (0..2).for_each(|_| replies.push(&push, Protocol::Resp2));
+        replies.hold(1);
+        close(&mut replies, ticket, 0, value("v"));
+        assert!(replies.output.bytes.len() < 200);
+        assert_eq!(drain(&mut replies, size), pushed.as_bytes());
+        replies.release(1);
+        assert_eq!(
+            drain(&mut replies, size),
+            format!("*1\r\n$1\r\nv\r\n{pushed}{pushed}").as_bytes()
+        );
+        assert!(
+            replies.is_empty() && replies.unsent_size() == 0 && Rc::strong_count(&message) == 2
+        );
+    }
+}
+
+#[test]
+fn an_outcome_over_the_budget_becomes_an_error_and_other_output_cuts_the_client_off() {
+    let account = Rc::new(MemoryBudget::default()).open(100_000, || {});
+    let (mut replies, long) = (Replies::new(session().timer(), &account), "x".repeat(60_000));
+    for ticket in [open(&mut replies, 1), open(&mut replies, 1)] {
+        close(&mut replies, ticket, 0, value(&long));
+    }
+    let sent = String::from_utf8(drain(&mut replies, usize::MAX)).unwrap();
+    assert!(sent.contains(&long) && sent.ends_with("too large to store\r\n"));
+    assert!(!replies.is_cut_off() && account.size() == 0);
+    (0..2).for_each(|_| replies.write(|writer| writer.bulk(long.as_bytes())));
+    assert!(replies.is_cut_off() && replies.output().is_empty() && account.size() == 0);
 }

@@ -1,0 +1,43 @@
+//! How much one phase of a turn may do before the others, and the sockets, get theirs.
+
+use node::Micros;
+use redis::{Share, Work};
+
+use crate::clock;
+
+/// How many units of work take about a microsecond.
+const UNITS_PER_MICRO: u64 = 100;
+
+/// A share of work. The clock only guards against what cannot be counted: a slow disk, or a machine
+/// that is busy with something else.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slice<'a> {
+    work: &'a Work,
+    share: Share,
+    until: Micros,
+}
+
+impl<'a> Slice<'a> {
+    pub(crate) fn begin(work: &'a Work, units: u64, now: Micros) -> Self {
+        Self { work, share: work.share(units), until: Micros(now.0 + units / UNITS_PER_MICRO) }
+    }
+
+    /// Whether the slice is over at `now`. One that has run out of time counts as used up.
+    #[inline]
+    pub(crate) fn is_over_at(&self, now: Micros) -> bool {
+        if now >= self.until {
+            self.work.use_up(self.share);
+        }
+        self.is_used()
+    }
+
+    /// Whether the slice is over by count alone.
+    #[inline]
+    pub(crate) fn is_used(&self) -> bool {
+        self.work.has_used(self.share)
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over_at(clock::steady())
+    }
+}

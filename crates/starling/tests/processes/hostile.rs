@@ -1,0 +1,171 @@
+//! What greedy clients cost three nodes, and that a client beside them is served.
+
+use std::io::{ErrorKind, Write as _};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use resp::Reply;
+
+use crate::client::{Client, text};
+use crate::cluster::{Cluster, TIMEOUT};
+use crate::waiting::until;
+use crate::web::{ask, exchange, get};
+
+const MB: usize = 1 << 20;
+const SMALL_BUDGETS: &str = "client_memory_max = 16777216\nall_clients_memory_max = 33554432";
+
+/// The value of the metric whose line begins with a text.
+fn metric(cluster: &Cluster, node: usize, start: &str) -> usize {
+    let text = get(cluster.http(node), "/metrics").text();
+    let line = text.lines().find(|line| line.starts_with(start));
+    line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
+}
+
+fn call_with(client: &mut Client, words: &[&str], more: &[String]) {
+    let more = more.iter().map(String::as_str);
+    client.send(&words.iter().copied().chain(more).collect::<Vec<_>>()).unwrap();
+}
+
+#[test]
+fn clients_that_do_not_read_are_closed_and_others_are_served() {
+    // Node 1 is the primary, so the replies of node 2 also cross a link.
+    for node in [1, 2] {
+        let cluster = Cluster::start_with(SMALL_BUDGETS);
+        let mut bystander = cluster.client(node);
+        assert!(bystander.set("large", &"v".repeat(2 * MB)));
+        let before = cluster.peak_memory(node);
+        let mut greedy = Vec::new();
+        for round in 0..80 {
+            let mut client = cluster.client(node);
+            (0..6).for_each(|_| _ = client.send(&["GET", "large"]));
+            greedy.push(client);
+            assert_eq!(bystander.call(&["INCR", "n"]).unwrap(), Reply::Integer(round + 1));
+        }
+        assert!(bystander.set("large", &"w".repeat(3 * MB)));
+        let taken = cluster.peak_memory(node) - before;
+        assert!(taken < 250 * MB, "node {node} took {} MB", taken / MB);
+        assert!(metric(&cluster, node, "starling_clients_evicted_total") > 0);
+        drop(greedy);
+        until("their memory is free", TIMEOUT, || {
+            (metric(&cluster, node, "starling_clients_memory_bytes") < MB).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_request_over_the_budget_gets_an_error() {
+    let cluster = Cluster::start_with(SMALL_BUDGETS);
+    let mut client = cluster.client(2);
+    call_with(&mut client, &["MGET"], &vec!["k".into(); 100_000]);
+    assert!(text(&client.receive().unwrap()).starts_with("OOM the connection would hold more"));
+    assert!(client.set("k", &"v".repeat(MB)));
+    call_with(&mut client, &["MGET"], &vec!["k".into(); 20]);
+    assert!(text(&client.receive().unwrap()).contains("too large"));
+    assert!(client.set("k", "the connection is still open"));
+}
+
+#[test]
+fn a_published_message_is_not_copied_for_each_subscription() {
+    let cluster = Cluster::start();
+    let patterns: Vec<String> = (0..1_500).map(|number| format!("[c{number}]")).collect();
+    let mut greedy = cluster.client(2);
+    call_with(&mut greedy, &["PSUBSCRIBE"], &patterns);
+    patterns.iter().for_each(|_| _ = greedy.receive().unwrap());
+    let mut subscribers: Vec<Client> = (0..50).map(|_| cluster.client(2)).collect();
+    subscribers.iter_mut().for_each(|one| _ = one.call(&["SUBSCRIBE", "c"]).unwrap());
+    let (before, payload) = (cluster.peak_memory(2), "p".repeat(MB));
+    cluster.client(1).call(&["PUBLISH", "c", &payload]).unwrap();
+    for subscriber in &mut subscribers {
+        let Reply::Array(message) = subscriber.receive().unwrap() else { panic!("no message") };
+        assert!(text(&message[2]) == payload);
+    }
+    let taken = cluster.peak_memory(2) - before;
+    assert!(taken < 30 * MB, "{} MB", taken / MB);
+    assert!(greedy.receive().is_err(), "1,500 MB are more than a subscriber may lag");
+}
+
+#[test]
+fn a_client_without_a_password_holds_some_kilobytes() {
+    let cluster = Cluster::start();
+    let mut owner = cluster.client(1);
+    assert_eq!(text(&owner.call(&["ACL", "SETUSER", "default", ">secret"]).unwrap()), "OK");
+    let commands = "GET k\r\n".repeat(10_000);
+    let mut stranger = TcpStream::connect(cluster.addresses()[0]).unwrap();
+    stranger.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
+    let stopped = (0..10_000).find_map(|_| stranger.write_all(commands.as_bytes()).err());
+    assert_eq!(stopped.unwrap().kind(), ErrorKind::WouldBlock);
+    let list = text(&owner.call(&["CLIENT", "LIST"]).unwrap());
+    let line = list.lines().find(|line| line.contains(" user= ")).unwrap();
+    let held = line.split(' ').find_map(|field| field.strip_prefix("tot-mem=")).unwrap();
+    assert!((1..16_000).contains(&held.parse::<usize>().unwrap()), "{line}");
+
+    // It is refused before its body has arrived.
+    let head =
+        "PUT /v1/keyspaces/db0/keys/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9000000";
+    let answer =
+        exchange(cluster.http(1), format!("{head}\r\n\r\n{}", "v".repeat(60_000)).as_bytes());
+    assert!(answer.starts_with(b"HTTP/1.1 401"), "{}", answer.escape_ascii());
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "nothing is to happen for a while")]
+fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
+    const COUNT: usize = 800;
+    let mut cluster = Cluster::start();
+    let mut clients: Vec<Client> = (0..COUNT).map(|_| cluster.client(2)).collect();
+    for (number, client) in clients.iter_mut().enumerate() {
+        client.send(&["BLPOP", &format!("q{number}"), "0"]).unwrap();
+    }
+    let forwarded =
+        || metric(&cluster, 2, "starling_calls_for_primary_total{outcome=\"forwarded\"}");
+    // Each looks at its key when it blocks, and once more shortly after.
+    until("all are blocked", TIMEOUT, || (forwarded() >= 2 * COUNT).then_some(()));
+    std::thread::sleep(Duration::from_secs(1));
+    let before = forwarded();
+    std::thread::sleep(Duration::from_secs(2));
+    assert!(forwarded() - before < COUNT, "{} calls", forwarded() - before);
+
+    // No command tells of these writes, and a client looks unasked only every eight seconds.
+    let mut push = |cluster: &Cluster, number: usize| {
+        let line = format!("POST /v1/keyspaces/db0/keys/q{number}/list");
+        let body = br#"{"push_back": ["job"]}"#;
+        until("the write is taken", TIMEOUT, || {
+            let answer = ask(cluster.http(3), &line, "Content-Type: application/json\r\n", body);
+            (answer.status < 300).then_some(())
+        });
+        let begun = std::time::Instant::now();
+        assert!(matches!(clients[number].receive().unwrap(), Reply::Array(_)));
+        assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    };
+    push(&cluster, COUNT - 1);
+    cluster.kill(1);
+    push(&cluster, COUNT - 2);
+}
+
+#[test]
+fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
+    const COUNT: usize = 40_000;
+    let cluster = Cluster::start();
+    let mut args: Vec<String> = (0..COUNT).map(|number| format!("s{number}")).collect();
+    args.extend(vec!["0".to_owned(); COUNT]);
+    let (mut reader, mut bystander) = (cluster.client(1), cluster.client(2));
+    call_with(&mut reader, &["XREAD", "BLOCK", "0", "STREAMS"], &args);
+    until("it is blocked", TIMEOUT, || {
+        let info = text(&cluster.client(1).call(&["INFO", "clients"]).unwrap());
+        info.contains("blocked_clients:1").then_some(())
+    });
+    // Its announcement is ahead of these answers on the link.
+    (0..20).for_each(|_| assert!(bystander.set("k", "v")));
+    bystander.call(&["XADD", &format!("s{}", COUNT - 1), "1", "f", "v"]).unwrap();
+    assert!(matches!(reader.receive().unwrap(), Reply::Array(_)));
+}
+
+#[test]
+fn invalidations_cannot_be_redirected_to_another_user() {
+    let cluster = Cluster::start();
+    let (mut victim, mut other) = (cluster.client(1), cluster.client(1));
+    victim.call(&["ACL", "SETUSER", "other", "on", "nopass", "+@all", "~*"]).unwrap();
+    let id = text(&victim.call(&["CLIENT", "ID"]).unwrap());
+    assert_eq!(text(&other.call(&["AUTH", "other", "x"]).unwrap()), "OK");
+    assert!(other.call(&["CLIENT", "TRACKING", "ON", "REDIRECT", &id]).unwrap().is_error());
+}
