@@ -1,9 +1,10 @@
-//! One fuzz target per decoder: run by this crate's tests on stable, and by the harnesses under
+//! One fuzz target per decoder, and one for commands: run by this crate's tests on stable, and by the harnesses under
 //! `fuzz/` for any length of time.
 //!
 //! Invariant: a target panics only if the code under test panics or fails a round trip. Decoding
 //! errors are expected.
 
+pub mod hostile;
 mod link;
 mod plain;
 mod script;
@@ -30,6 +31,7 @@ pub const TARGETS: &[Target] = &[
     ("replica_rows", stored::replica_rows),
     ("replica_peer", shard::replica_peer),
     ("cell_views", shard::cell_views),
+    ("hostile_commands", hostile::commands),
 ];
 
 /// Runs a target by name.

@@ -96,7 +96,8 @@ macro_rules! target_tests {
 
         #[test]
         fn every_target_is_run() {
-            let run = [$(stringify!($name)),*];
+            // That one runs in `tests/hostile.rs`, under its own allocator.
+            let run = ["hostile_commands", $(stringify!($name)),*];
             assert!(TARGETS.iter().all(|(name, _)| run.contains(name)));
         }
     };
