@@ -1,50 +1,133 @@
-//! Time and memory limits for Rust code that scripts call, which Lua's own limits do not cover.
+//! Counts the work of a job, pauses it, and ends it when it is killed.
 //!
-//! A small table can reference a large string, or itself, many times; encoding copies each one.
+//! A unit of work is about one instruction of Lua's virtual machine. The hook spends for
+//! instructions and allocated memory; Rust code that scripts call spends for itself, and checks the
+//! size of what it builds, because a small table can refer to a large string many times.
+//!
+//! Invariant: once a job is killed, spending fails. Whatever catches an error spends before it
+//! returns (`guards.lua`), so nothing can hold on to a killed job.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
-use mlua::{Function, Lua, MultiValue};
+use mlua::{Lua, LuaString, MultiValue};
 
-/// The registry key of the function that [`pause`] calls.
-pub(crate) const PAUSE: &str = "pause";
+use crate::channel::Channel;
+use crate::collisions::Collisions;
+use crate::hook::Hook;
+use crate::interpreter::{Gauges, Input, Step};
 
-/// The limit on Lua's heap, and on any output built from Lua values. Command replies are converted
-/// first and checked afterwards, which is faster.
+/// The limit on the heap of one state, and on any output built from its values.
 pub(crate) const MEMORY_MAX: usize = 256 * 1024 * 1024;
 
-/// The number of steps between yields.
-const STEPS_COUNT: u64 = 4_096;
+/// The work between two pauses.
+const PAUSE_WORK: u64 = 1_000;
 
-/// Counts the steps of one piece of work.
-pub(crate) struct Budget<'a> {
-    lua: &'a Lua,
-    steps_count: Cell<u64>,
+/// The work of moving one value between Lua and Rust.
+pub(crate) const VALUE_WORK: usize = 8;
+
+/// How many bytes are copied for one unit, and how many are examined one by one.
+pub(crate) const COPIED_SIZE: usize = 32;
+pub(crate) const SCANNED_SIZE: usize = 4;
+
+/// The account of the running job.
+pub(crate) struct Budget {
+    channel: Channel,
+    gauges: Rc<Gauges>,
+    pause_at: Cell<u64>,
+    /// The total of work at which the job is killed, and the reason to give.
+    limit: Cell<Option<(u64, &'static str)>>,
+    killed: Cell<Option<&'static str>>,
+    collisions: Collisions,
+    pub(crate) hook: Hook,
 }
 
-impl<'a> Budget<'a> {
-    pub(crate) const fn new(lua: &'a Lua) -> Self {
-        Self { lua, steps_count: Cell::new(0) }
+impl Budget {
+    pub(crate) fn new(channel: Channel, gauges: Rc<Gauges>) -> Self {
+        let (pause_at, limit, killed, hook) = Default::default();
+        Self { channel, gauges, pause_at, limit, killed, collisions: Collisions::new(), hook }
     }
 
-    /// Fails if the output is too large or the script was killed.
-    pub(crate) fn step(&self, output_size: usize) -> mlua::Result<()> {
-        self.steps_count.set(self.steps_count.get() + 1);
-        if self.steps_count.get().is_multiple_of(STEPS_COUNT) && !pause(self.lua)? {
-            return Err(mlua::Error::runtime("the script was ended"));
+    /// The budget that a state was created with.
+    pub(crate) fn of(lua: &Lua) -> Rc<Self> {
+        Rc::clone(&lua.app_data_ref::<Rc<Self>>().expect("every state has the budget"))
+    }
+
+    /// Reports the end of a job, and waits for the next input.
+    pub(crate) fn finish(&self, step: Step) -> mlua::Result<Input> {
+        self.limit.set(None);
+        self.killed.set(None);
+        self.collisions.clear();
+        self.exchange(step)
+    }
+
+    /// Kills the job after that much more work.
+    pub(crate) fn limit(&self, work: u64, why: &'static str) {
+        self.limit.set(Some((self.gauges.work.get() + work, why)));
+    }
+
+    /// Why the job was killed, if it was.
+    pub(crate) fn killed(&self) -> Option<&'static str> {
+        self.killed.get()
+    }
+
+    /// Counts work without pausing.
+    pub(crate) fn count(&self, work: usize) {
+        self.gauges.work.set(self.gauges.work.get().saturating_add(work as u64));
+    }
+
+    /// Counts work and pauses if it is time to. Fails if the job was killed.
+    pub(crate) fn spend(&self, work: usize) -> mlua::Result<()> {
+        self.count(work);
+        if self.gauges.work.get() >= self.pause_at.get() {
+            self.suspend(Step::Paused)?;
         }
+        self.check_alive()
+    }
+
+    /// Spends for one value of an output, and fails if that has become too large.
+    pub(crate) fn step(&self, output_size: usize) -> mlua::Result<()> {
+        self.spend(VALUE_WORK)?;
         check_size(output_size)
     }
+
+    /// Creates a string, and spends for copying it and for Lua's search among similar ones.
+    pub(crate) fn string(&self, lua: &Lua, bytes: &[u8]) -> mlua::Result<LuaString> {
+        let string = lua.create_string(bytes)?;
+        self.hook.watch(lua)?;
+        self.hook.note(lua, bytes.len())?;
+        let search = self.collisions.add(lua, bytes, &string);
+        self.spend(VALUE_WORK + bytes.len() / COPIED_SIZE + search)?;
+        Ok(string)
+    }
+
+    /// Hands a step to the caller and returns its answer. Fails if the job was killed.
+    pub(crate) fn suspend(&self, step: Step) -> mlua::Result<Input> {
+        if let Some((_, why)) = self.limit.get().filter(|(at, _)| self.gauges.work.get() >= *at) {
+            self.killed.set(self.killed.get().or(Some(why)));
+        }
+        self.check_alive()?;
+        let input = self.exchange(step)?;
+        if let Input::Kill(why) = input {
+            self.killed.set(Some(why));
+        }
+        self.check_alive().map(|()| input)
+    }
+
+    fn exchange(&self, step: Step) -> mlua::Result<Input> {
+        self.pause_at.set(self.gauges.work.get().saturating_add(PAUSE_WORK));
+        self.channel.suspend(step)
+    }
+
+    fn check_alive(&self) -> mlua::Result<()> {
+        self.killed.get().map_or(Ok(()), |why| Err(mlua::Error::runtime(why)))
+    }
 }
 
-/// Yields to the node; returns false if the script was killed.
-pub(crate) fn pause(lua: &Lua) -> mlua::Result<bool> {
-    lua.named_registry_value::<Function>(PAUSE)?.call(())
-}
-
-/// Fails when copies of all arguments would be too large.
-pub(crate) fn check_arguments(args: &MultiValue) -> mlua::Result<()> {
-    check_size(args.iter().filter_map(|one| Some(one.as_string()?.as_bytes().len())).sum())
+/// The total size of the strings among arguments. Fails if copies of them would be too large.
+pub(crate) fn arguments_size(args: &MultiValue) -> mlua::Result<usize> {
+    let size = args.iter().filter_map(|one| Some(one.as_string()?.as_bytes().len())).sum();
+    check_size(size).map(|()| size)
 }
 
 pub(crate) fn check_size(size: usize) -> mlua::Result<()> {

@@ -2,6 +2,9 @@
 
 use crate::{ErrorText, Flags};
 
+/// The longest shebang. Each of its words is copied.
+const LINE_SIZE_MAX: usize = 4096;
+
 /// A parsed shebang and the code after it.
 pub(crate) struct Header<'a> {
     pub(crate) engine: &'a str,
@@ -14,7 +17,7 @@ pub(crate) struct Header<'a> {
 /// Splits off the shebang, if there is one.
 pub(crate) fn split(code: &[u8]) -> Option<Result<Header<'_>, ErrorText>> {
     let rest = code.strip_prefix(b"#!")?;
-    let Some(end) = rest.iter().position(|byte| *byte == b'\n') else {
+    let Some(end) = rest.iter().take(LINE_SIZE_MAX).position(|byte| *byte == b'\n') else {
         return Some(Err("Invalid script shebang".into()));
     };
     let (line, code) = rest.split_at(end);

@@ -1,28 +1,19 @@
 //! The interpreter's interface: exchanges messages with the coroutine in which Lua runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::Cell;
 use std::fmt;
+use std::rc::Rc;
 
 use corosensei::stack::DefaultStack;
 use corosensei::{Coroutine, CoroutineResult};
-use resp::Protocol;
+use resp::{Protocol, Writer};
 
-use crate::header::{read_library, read_script};
-use crate::{ErrorText, Flags, Function, Library, Run, Sha, runtime};
+use crate::{Job, Library, states};
 
 /// Enough for Lua's deepest recursion. Only the touched pages use memory.
 const STACK_SIZE: usize = 32 * 1024 * 1024;
 
-/// The maximum number of pauses while a library loads: at least a million instructions.
-const LOADING_PAUSES_MAX: u32 = 20_000;
-
-/// The maximum number of time slices for loading. Other commands may have used up the first.
-const LOADING_SLICES_MAX: u32 = 6;
-
-/// The capacity of the compiled script cache.
-const SCRIPTS_COUNT_MAX: usize = 10_000;
-
-/// Why a script has returned control.
+/// Why a job has returned control.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     /// It calls a command. Pass the reply to [`Interpreter::answer`].
@@ -43,38 +34,49 @@ pub enum Step {
     },
     /// It yields periodically. Continue with [`Interpreter::proceed`] or [`Interpreter::kill`].
     Paused,
-    /// It has finished with this reply.
+    /// [`Job::Compile`] has succeeded.
+    Compiled,
+    /// [`Job::Register`] has succeeded.
+    Registered(Library),
+    /// A run has ended with this reply, or any job with this error reply.
     Done(Vec<u8>),
+}
+
+impl Step {
+    /// The end of a job that has failed.
+    pub(crate) fn failure(why: impl fmt::Display) -> Self {
+        let mut reply = Vec::new();
+        Writer::new(&mut reply, Protocol::Resp2).error_fmt(format_args!("ERR {why}"));
+        Self::Done(reply)
+    }
 }
 
 /// A message to the coroutine.
 pub(crate) enum Input {
-    Compile { sha: Sha, code: Vec<u8> },
-    Load { name: String, code: Vec<u8>, taken: BTreeSet<String> },
-    Unload(String),
+    Begin { user: String, job: Job },
     ForgetScripts,
-    Run(Run),
     Answer(Vec<u8>),
     Proceed,
     Kill(&'static str),
     End,
 }
 
-/// A message from the coroutine.
-pub(crate) enum Output {
-    Step(Step),
-    Compiled(Result<(), ErrorText>),
-    Loaded(Result<Vec<Function>, ErrorText>),
-    Unloaded,
+/// Figures that the coroutine keeps up to date.
+#[derive(Debug, Default)]
+pub(crate) struct Gauges {
+    /// All work so far.
+    pub(crate) work: Cell<u64>,
+    pub(crate) scripts_count: Cell<usize>,
+    pub(crate) heap_size: Cell<usize>,
 }
 
-/// Runs scripts, one at a time.
+/// Runs jobs, one at a time. It holds nothing but caches: callers keep scripts and libraries.
 #[derive(Default)]
 pub struct Interpreter {
     /// Created on first use.
-    stack: Option<Coroutine<Input, Output, ()>>,
-    scripts: BTreeMap<Sha, Option<Flags>>,
-    libraries: BTreeMap<String, Library>,
+    stack: Option<Coroutine<Input, Step, ()>>,
+    gauges: Rc<Gauges>,
+    work_taken: u64,
     is_running: bool,
 }
 
@@ -85,174 +87,86 @@ impl fmt::Debug for Interpreter {
 }
 
 impl Interpreter {
-    /// Compiles a script.
-    ///
-    /// # Errors
-    /// The shebang or the code is invalid.
-    pub fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), ErrorText> {
-        if self.scripts.contains_key(sha) {
-            return Ok(());
-        }
-        let (flags, code) = read_script(body)?;
-        if self.scripts.len() >= SCRIPTS_COUNT_MAX {
-            // Callers have the source and can load a script again.
-            self.forget_scripts();
-        }
-        match self.resume(Input::Compile { sha: sha.clone(), code: code.to_vec() }) {
-            Output::Compiled(done) => done?,
-            _ => return Err(BROKEN.into()),
-        }
-        self.scripts.insert(sha.clone(), flags);
-        Ok(())
+    /// Starts a job in the Lua state of a user. A job that was left unfinished is killed.
+    pub fn begin(&mut self, user: &str, job: Job) -> Step {
+        self.abandon();
+        self.step(Input::Begin { user: user.to_owned(), job })
     }
 
-    /// The flags of a script: `None` if it is not compiled, `Some(None)` if it has no shebang.
-    #[must_use]
-    pub fn script(&self, sha: &Sha) -> Option<Option<Flags>> {
-        self.scripts.get(sha).copied()
-    }
-
-    /// Loads a library and returns its name. `is_replaced` allows replacing one of the same name;
-    /// `should_yield` returns true at the end of each time slice.
-    ///
-    /// # Errors
-    /// The library is invalid, or its name or a function name is taken. Nothing has changed.
-    pub fn load(
-        &mut self,
-        body: &[u8],
-        is_replaced: bool,
-        mut should_yield: impl FnMut() -> bool,
-    ) -> Result<String, ErrorText> {
-        let (name, code) = read_library(body)?;
-        if !is_replaced && self.libraries.contains_key(&name) {
-            return Err(format!("Library '{name}' already exists").into());
-        }
-        let others = self.libraries.iter().filter(|(other, _)| **other != name);
-        let taken = others.flat_map(|(_, library)| &library.functions);
-        let taken = taken.map(|function| function.name.to_ascii_lowercase()).collect();
-        let mut output = self.resume(Input::Load { name: name.clone(), code: code.into(), taken });
-        let (mut pauses, mut slices) = (0..LOADING_PAUSES_MAX, 1..LOADING_SLICES_MAX);
-        while matches!(output, Output::Step(Step::Paused | Step::Logged { .. })) {
-            output = if pauses.next().is_none() || should_yield() && slices.next().is_none() {
-                self.resume(Input::Kill("FUNCTION LOAD timeout"))
-            } else {
-                self.resume(Input::Proceed)
-            };
-        }
-        let Output::Loaded(loaded) = output else { return Err(BROKEN.into()) };
-        let functions = loaded?;
-        self.libraries.insert(name.clone(), Library { code: body.to_vec(), functions });
-        Ok(name)
-    }
-
-    /// Unloads a library; returns whether it was loaded.
-    pub fn unload(&mut self, name: &str) -> bool {
-        let is_known = self.libraries.remove(name).is_some();
-        if is_known {
-            self.resume(Input::Unload(name.to_owned()));
-        }
-        is_known
-    }
-
-    /// The libraries by name.
-    #[must_use]
-    pub const fn libraries(&self) -> &BTreeMap<String, Library> {
-        &self.libraries
-    }
-
-    /// Finds a function by its name, ignoring case.
-    #[must_use]
-    pub fn function(&self, name: &str) -> Option<&Function> {
-        let mut all = self.libraries.values().flat_map(|library| &library.functions);
-        all.find(|function| function.name.eq_ignore_ascii_case(name))
-    }
-
-    /// Finds the library of a function.
-    #[must_use]
-    pub fn library_of(&self, name: &str) -> Option<&Library> {
-        let has = |function: &Function| function.name.eq_ignore_ascii_case(name);
-        self.libraries.values().find(|library| library.functions.iter().any(has))
-    }
-
-    /// Starts a compiled script or a loaded function.
-    ///
-    /// # Panics
-    /// Another script is running.
-    pub fn begin(&mut self, run: Run) -> Step {
-        assert!(!self.is_running, "one script runs at a time");
-        self.is_running = true;
-        self.step(Input::Run(run))
-    }
-
-    /// Resumes a script with the reply that it waits for.
+    /// Resumes a job with the reply that it waits for.
     pub fn answer(&mut self, reply: Vec<u8>) -> Step {
         self.step(Input::Answer(reply))
     }
 
-    /// Resumes a script after a pause or a log line.
+    /// Resumes a job after a pause or a log line.
     pub fn proceed(&mut self) -> Step {
         self.step(Input::Proceed)
     }
 
-    /// Aborts a script with an error that it cannot catch.
+    /// Ends a job with an error that it cannot catch, and drops its user's state. The step is
+    /// always [`Step::Done`].
     pub fn kill(&mut self, why: &'static str) -> Step {
-        self.step(Input::Kill(why))
+        if self.is_running { self.step(Input::Kill(why)) } else { Step::failure(why) }
+    }
+
+    /// Returns the work since the last call. A unit is about one instruction of Lua's virtual
+    /// machine. An instruction counts as one even if it compares or copies a huge string, so a job
+    /// that has one pauses after each instruction, for the caller to look at a clock.
+    pub fn take_work(&mut self) -> u64 {
+        let work = self.gauges.work.get();
+        work - std::mem::replace(&mut self.work_taken, work)
+    }
+
+    /// Forgets the compiled scripts of all users.
+    pub fn forget_scripts(&mut self) {
+        self.abandon();
+        if self.scripts_count() > 0 {
+            self.step(Input::ForgetScripts);
+        }
+    }
+
+    /// How many scripts were compiled when the last job ended, counted once for each user.
+    #[must_use]
+    pub fn scripts_count(&self) -> usize {
+        self.gauges.scripts_count.get()
+    }
+
+    /// The bytes that all states held when the last job ended.
+    #[must_use]
+    pub fn heap_size(&self) -> usize {
+        self.gauges.heap_size.get()
+    }
+
+    fn abandon(&mut self) {
+        if self.is_running {
+            self.kill("the job was abandoned");
+        }
     }
 
     fn step(&mut self, input: Input) -> Step {
-        let step = match self.resume(input) {
-            Output::Step(step) => step,
-            _ => Step::Done(format!("-ERR {BROKEN}\r\n").into_bytes()),
-        };
-        self.is_running = !matches!(step, Step::Done(_));
-        step
-    }
-
-    fn resume(&mut self, input: Input) -> Output {
         let stack = self.stack.get_or_insert_with(|| {
             let stack = DefaultStack::new(STACK_SIZE).expect("there is room for another stack");
-            Coroutine::with_stack(stack, runtime::serve)
+            let gauges = Rc::clone(&self.gauges);
+            Coroutine::with_stack(stack, |yielder, first| states::serve(yielder, gauges, first))
         });
-        match stack.resume(input) {
-            CoroutineResult::Yield(output) => output,
+        let step = match stack.resume(input) {
+            CoroutineResult::Yield(step) => step,
             CoroutineResult::Return(()) => {
                 self.stack = None;
-                self.scripts.clear();
-                self.libraries.clear();
-                Output::Unloaded
+                Step::failure(states::BROKEN)
             }
-        }
-    }
-
-    /// How many scripts are compiled.
-    #[must_use]
-    pub fn scripts_count(&self) -> usize {
-        self.scripts.len()
-    }
-
-    /// Clears the compiled script cache.
-    ///
-    /// # Panics
-    /// A script is running.
-    pub fn forget_scripts(&mut self) {
-        assert!(!self.is_running, "a script still runs");
-        if !std::mem::take(&mut self.scripts).is_empty() {
-            self.resume(Input::ForgetScripts);
-        }
+        };
+        self.is_running = !matches!(step, Step::Compiled | Step::Registered(_) | Step::Done(_));
+        step
     }
 }
-
-/// The error when the interpreter itself fails. The next script gets a new one.
-const BROKEN: &str = "the interpreter has failed";
 
 /// Runs the coroutine to its end, so that its stack need not be unwound.
 impl Drop for Interpreter {
     fn drop(&mut self) {
-        while self.is_running {
-            self.kill("the node is shutting down");
-        }
+        self.abandon();
         if self.stack.is_some() {
-            self.resume(Input::End);
+            self.step(Input::End);
         }
     }
 }

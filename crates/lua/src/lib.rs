@@ -6,22 +6,29 @@
 //!       -> Paused         -> proceed | kill  -> ...
 //! ```
 //!
-//! Scripts run in a stackful coroutine, so the caller can suspend one, do other work, and resume
-//! it. One runs at a time.
+//! Jobs run in a stackful coroutine, so the caller can suspend one, even inside the parser, do
+//! other work, and resume it. One runs at a time, in the Lua state of its user.
 //!
-//! Invariants: a script cannot see another script's state, access files or processes, or load
-//! bytecode. Its errors do not affect the next script. This crate has no knowledge of commands or
-//! clocks.
+//! Invariants: a script reaches only what `allowed.rs` lists, and nothing of another user. Its
+//! errors do not affect the next script. This crate has no knowledge of commands or clocks.
 
+mod allowed;
 mod budget;
+mod channel;
+mod collisions;
+mod compiler;
 mod header;
+mod hook;
+mod host;
 mod interpreter;
 mod libraries;
 mod number;
 mod replies;
 mod runtime;
+mod states;
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
 pub use interpreter::{Interpreter, Step};
 use resp::Protocol;
@@ -79,6 +86,13 @@ pub struct Flags {
 }
 
 impl Flags {
+    /// The flags with these names; `None` if a name is unknown.
+    #[must_use]
+    pub fn from_names(names: &[String]) -> Option<Self> {
+        let mut flags = Self::default();
+        names.iter().all(|name| flags.set(name)).then_some(flags)
+    }
+
     /// Sets a flag by name; returns false if the name is unknown.
     fn set(&mut self, name: &str) -> bool {
         let name = name.to_ascii_lowercase();
@@ -107,6 +121,49 @@ impl Flags {
     }
 }
 
+/// The text of a script, with a valid shebang or none.
+#[derive(Debug)]
+pub struct Script {
+    sha: Sha,
+    body: Vec<u8>,
+    flags: Option<Flags>,
+    /// The offset of the code behind the shebang.
+    start: usize,
+}
+
+impl Script {
+    /// Reads the shebang of `body`, whose hash is `sha`.
+    ///
+    /// # Errors
+    /// The shebang is invalid.
+    pub fn new(sha: Sha, body: Vec<u8>) -> Result<Self, ErrorText> {
+        let (flags, code) = header::read_script(&body)?;
+        Ok(Self { sha, flags, start: body.len() - code.len(), body })
+    }
+
+    /// Its id.
+    #[must_use]
+    pub const fn sha(&self) -> &Sha {
+        &self.sha
+    }
+
+    /// Its whole text.
+    #[must_use]
+    pub fn body(&self) -> &[u8] {
+        &self.body
+    }
+
+    /// The flags in its shebang, if it has one.
+    #[must_use]
+    pub const fn flags(&self) -> Option<Flags> {
+        self.flags
+    }
+
+    fn code(&self) -> &[u8] {
+        &self.body[self.start..]
+    }
+}
+
 /// A function of a library.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Function {
@@ -121,19 +178,33 @@ pub struct Function {
 /// Functions that were loaded together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Library {
+    /// The name in its shebang.
+    pub name: String,
     /// The text that it was loaded from.
     pub code: Vec<u8>,
     /// Its functions, sorted by name.
     pub functions: Vec<Function>,
 }
 
+/// What the interpreter is asked to do.
+#[derive(Debug)]
+pub enum Job {
+    /// Checks that a script compiles.
+    Compile(Rc<Script>),
+    /// Runs the text of a library to learn its functions.
+    Register(Vec<u8>),
+    /// Runs a script or function, after compiling it if the user's state has not.
+    Run(Run),
+}
+
 /// The script or function to run.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Callee {
-    /// A script that was compiled.
-    Script(Sha),
-    /// A function of a library that was loaded.
-    Function(String),
+    /// A script.
+    Script(Rc<Script>),
+    /// A function of a library, by name. The library's variables last as long as this `Rc` and the
+    /// user's state do.
+    Function(Rc<Library>, String),
 }
 
 /// One invocation of a script or function.

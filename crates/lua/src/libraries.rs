@@ -5,13 +5,14 @@ mod bits;
 mod json;
 mod message_pack;
 pub(crate) mod patterns;
+mod standard;
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Table};
 
-use crate::budget::{check_arguments, pause};
+use crate::budget::{Budget, COPIED_SIZE, SCANNED_SIZE, VALUE_WORK, arguments_size};
 pub(crate) use json::Settings as JsonSettings;
 
 /// The nesting limit for encoding and decoding.
@@ -69,17 +70,36 @@ pub(crate) fn raise(lua: &Lua, text: &[u8], shape: Shape) -> mlua::Error {
     mlua::Error::runtime("")
 }
 
-/// Wraps a Rust function for scripts, with argument size checks and error conversion.
+/// Wraps a Rust function that passes over its arguments once, and spends for that.
 pub(crate) fn host_function<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
     function: impl Fn(&Lua, A) -> Result<R, LibraryError> + 'static,
 ) -> mlua::Result<Function> {
+    wrap(lua, |args| Ok(arguments_size(args)? / SCANNED_SIZE), function)
+}
+
+/// Wraps a Rust function that borrows its arguments, and spends for what it reads of them.
+fn reading_function<A: FromLuaMulti, R: IntoLuaMulti>(
+    lua: &Lua,
+    function: impl Fn(&Lua, A) -> Result<R, LibraryError> + 'static,
+) -> mlua::Result<Function> {
+    wrap(lua, |_| Ok(0), function)
+}
+
+/// Spends for a call, converts its arguments, and converts its errors.
+fn wrap<A: FromLuaMulti, R: IntoLuaMulti>(
+    lua: &Lua,
+    work_of: fn(&MultiValue) -> mlua::Result<usize>,
+    function: impl Fn(&Lua, A) -> Result<R, LibraryError> + 'static,
+) -> mlua::Result<Function> {
+    let budget = Budget::of(lua);
     lua.create_function(move |lua, args: MultiValue| {
-        check_arguments(&args)?;
+        budget.spend((1 + args.len()) * VALUE_WORK + work_of(&args)?)?;
         let done = match A::from_lua_multi(args, lua) {
             Ok(args) => function(lua, args),
             Err(error) => Err(LibraryError::Text(format!("bad argument ({error})"))),
         };
+        budget.count(budget.hook.watch(lua)? / COPIED_SIZE);
         done.map_err(|refused| match refused {
             LibraryError::Text(text) => raise(lua, text.as_bytes(), Shape::Text),
             LibraryError::Reply(text) => raise(lua, text.as_bytes(), Shape::Reply),
@@ -94,11 +114,6 @@ fn check_results(values: &[mlua::Value]) -> Result<(), LibraryError> {
     if values.len() < COUNT_MAX { Ok(()) } else { Err("too many results to unpack".into()) }
 }
 
-/// Yields, and fails if the script was killed.
-pub(crate) fn check_killed(lua: &Lua) -> Result<(), LibraryError> {
-    if pause(lua)? { Ok(()) } else { Err("the script was ended".into()) }
-}
-
 /// Builds a table of all libraries by name.
 pub(crate) fn all(lua: &Lua, json: &Rc<Cell<JsonSettings>>) -> mlua::Result<Table> {
     let libraries = lua.create_table()?;
@@ -106,5 +121,6 @@ pub(crate) fn all(lua: &Lua, json: &Rc<Cell<JsonSettings>>) -> mlua::Result<Tabl
     libraries.set("cjson", json::library(lua, json)?)?;
     libraries.set("cmsgpack", message_pack::library(lua)?)?;
     libraries.set("struct", binary::library(lua)?)?;
+    standard::add_to(lua, &libraries)?;
     Ok(libraries)
 }

@@ -1,22 +1,21 @@
--- The sandbox: the environment of scripts, and the entry points that run them.
+-- The sandbox: the environments of scripts and functions, and the entry points that run them.
 --
--- Scripts share one interpreter and must be isolated from each other, so every shared table that
--- they see is an empty, read-only proxy.
+-- This file and `guards.lua` add to `host.own`; a script sees what `host.allowed` selects from that
+-- and from Lua's globals. A user's scripts share one state and must not affect each other, so every
+-- table that they see is an empty, read-only proxy.
 
 local host = ...
 
-local error, getmetatable, ipairs, loadstring, next, pairs, pcall, rawget, rawset, select, setfenv,
-  setmetatable, tostring, type, unpack, xpcall =
-  error, getmetatable, ipairs, loadstring, next, pairs, pcall, rawget, rawset, select, setfenv,
-  setmetatable, tostring, type, unpack, xpcall
-local byte, concat, floor = string.byte, table.concat, math.floor
-local place, random, raised = host.place, host.random, host.raised
+local error, getmetatable, ipairs, pairs, pcall, select, setmetatable, tostring, type, xpcall =
+  error, getmetatable, ipairs, pairs, pcall, select, setmetatable, tostring, type, xpcall
+local own, compile, place, random, raised =
+  host.own, host.compile, host.place, host.random, host.raised
+local concat, floor = own.table.concat, math.floor
 
--- Positions and captures of a match.
-local CAPTURES_MAX = 34
+own._G, own.coroutine = {}, {}
 
--- The longest text that a library registers: it is copied out of Lua's memory.
-local TEXT_MAX = 4096
+-- The longest text that a library registers, and the most flags: they are copied out of Lua.
+local TEXT_MAX, FLAGS_MAX = 4096, 64
 
 local READONLY = "Attempt to modify a readonly table"
 
@@ -36,8 +35,6 @@ local function check_writable(changed)
   end
 end
 
-host.guard(host, check_writable)
-
 local function showing(contents)
   local shown = {}
   is_shown[shown] = true
@@ -53,189 +50,9 @@ local function strict(contents)
   })
 end
 
-local globals = {}
-local scripts = showing(strict(globals))
-
--- Not `getfenv` and `setfenv`, which reach the environments of shared functions, nor `newproxy`,
--- whose finalizers would run within the scripts of other users.
-for _, name in ipairs {
-  "_VERSION", "assert", "error", "gcinfo", "getmetatable", "ipairs", "next", "pairs", "rawequal",
-  "rawget", "select", "tonumber", "tostring", "type", "unpack",
-} do
-  globals[name] = _G[name]
-end
-
--- Resuming recurses for each coroutine: this keeps that within the stack.
-local COROUTINES_MAX = 8
-
-local create, resume = coroutine.create, coroutine.resume
-local depth = 0
-
-local function left(...)
-  depth = depth - 1
-  return ...
-end
-
-local plain
-
-local function resumed_plainly(is_done, problem, ...)
-  if is_done then
-    return true, problem, ...
-  end
-  return false, plain(problem)
-end
-
-function coroutine.resume(resumed, ...)
-  if depth >= COROUTINES_MAX then
-    return false, "C stack overflow"
-  end
-  depth = depth + 1
-  return resumed_plainly(left(resume(resumed, ...)))
-end
-
-local function passed_on(is_done, ...)
-  if is_done then
-    return ...
-  end
-  error((...), 0)
-end
-
-function coroutine.wrap(body)
-  local created, resume = create(body), coroutine.resume
-  return function(...)
-    return passed_on(resume(created, ...))
-  end
-end
-
-local patterns = host.patterns
-string.find, string.match = patterns.find, patterns.match
-
-function string.gmatch(text, pattern)
-  local at = 0
-  local function continued(first, last, ...)
-    if first == nil then
-      at = nil
-      return nil
-    end
-    at = last > first and last or last + 1
-    return ...
-  end
-  return function()
-    if at == nil or at > #text then
-      return nil
-    end
-    return continued(patterns.next(text, pattern, at, false))
-  end
-end
-
--- The replacement for a match: from a table or a function, or else the match itself.
-local function replaced(text, by, first, last, ...)
-  local value
-  if type(by) == "table" then
-    value = by[(...)]
-  else
-    value = by(...)
-  end
-  if not value then
-    return text:sub(first + 1, last)
-  elseif type(value) ~= "string" and type(value) ~= "number" then
-    error("invalid replacement value (a " .. type(value) .. ")", 3)
-  end
-  return value
-end
-
-function string.gsub(text, pattern, by, limit)
-  if type(by) ~= "table" and type(by) ~= "function" then
-    return patterns.replace(text, pattern, by, limit)
-  end
-  text, pattern = tostring(text), tostring(pattern)
-  local is_anchored = byte(pattern, 1) == 94
-  local parts, at, count = {}, 0, 0
-  while at <= #text and count < (limit or math.huge) do
-    local found = {patterns.next(text, pattern, at, is_anchored)}
-    local first, last = found[1], found[2]
-    if not first then
-      break
-    end
-    count = count + 1
-    parts[#parts + 1] = text:sub(at + 1, first)
-    parts[#parts + 1] = replaced(text, by, unpack(found, 1, CAPTURES_MAX))
-    at = last
-    if last == first then
-      parts[#parts + 1] = text:sub(at + 1, at + 1)
-      at = at + 1
-    end
-    if is_anchored then
-      break
-    end
-  end
-  parts[#parts + 1] = text:sub(at + 1)
-  return concat(parts), count
-end
-
-local libraries = {}
-for _, name in ipairs { "coroutine", "math", "string", "table" } do
-  libraries[name] = {}
-  for key, value in pairs(_G[name]) do
-    libraries[name][key] = value
-  end
-end
-local collect = collectgarbage
-local strings = getmetatable("")
-
--- Functions that are made from here on have this environment.
-setfenv(1, scripts)
-
-for library, functions in pairs(host.libraries) do
-  libraries[library] = functions
-end
-libraries.cjson.null = host.null
-libraries.cjson.new = function()
-  return globals.cjson
-end
-
-globals._G = scripts
-
-function globals.collectgarbage(what, ...)
-  -- A script must not stop or tune the shared collector.
-  if what == nil or what == "collect" or what == "count" or what == "step" then
-    return collect(what or "collect", ...)
-  end
-  return 0
-end
-
-local function text_only(chunk, name)
-  if type(chunk) == "string" and byte(chunk, 1) == 27 then
-    return nil, "attempt to load a binary chunk"
-  end
-  return loadstring(chunk, name or chunk)
-end
-globals.loadstring = text_only
-
-function globals.load(piece, name)
-  local pieces = {}
-  while true do
-    local one = piece()
-    if one == nil or one == "" then
-      return text_only(concat(pieces), name or "=(load)")
-    end
-    pieces[#pieces + 1] = one
-  end
-end
-
-function globals.rawset(changed, key, value)
-  check_writable(changed)
-  return rawset(changed, key, value)
-end
-
-function globals.setmetatable(changed, metatable)
-  check_writable(changed)
-  return setmetatable(changed, metatable)
-end
-
 -- Errors raised by the host are userdata. This converts them to strings or, for command errors, to
 -- tables as in Redis.
-function plain(problem)
+local function plain(problem)
   if type(problem) ~= "userdata" then
     return problem
   end
@@ -248,38 +65,42 @@ function plain(problem)
   return text
 end
 
--- `pcall` returns a command's error as a string, as before Redis 7.
-local function caught(is_done, problem, ...)
-  if is_done then
-    return true, problem, ...
+host.guard(host, check_writable, plain)
+
+-- The environment of what runs now, which the chunks that it compiles get too.
+local environment
+
+local function load_text(text, name)
+  if type(text) ~= "string" and type(text) ~= "number" then
+    error("bad argument #1 to 'loadstring' (string expected, got " .. type(text) .. ")", 2)
   end
-  problem = plain(problem)
-  if type(problem) == "table" and type(problem.err) == "string" then
-    problem = problem.err
+  local chunk, problem = compile(text, name or text, environment)
+  if chunk then
+    return chunk
   end
-  return false, problem
+  return nil, problem
 end
+own._G.loadstring = load_text
 
-function globals.pcall(called, ...)
-  return caught(pcall(called, ...))
-end
-
-local function handled(handler, is_done, ...)
-  if is_done then
-    return true, ...
+function own._G.load(piece, name)
+  local pieces = {}
+  while true do
+    local one = piece()
+    if one == nil or one == "" then
+      return load_text(concat(pieces), name or "=(load)")
+    end
+    pieces[#pieces + 1] = one
   end
-  local _, result = caught(pcall(handler, plain((...))))
-  return false, result
 end
 
--- The built-in `xpcall` would run the handler inside the kill hook, where it cannot be killed.
-function globals.xpcall(called, handler)
-  return handled(handler, pcall(called))
+local globals = {}
+
+own.cjson.null = host.null
+function own.cjson.new()
+  return globals.cjson
 end
 
-local math = libraries.math
-
-function math.random(...)
+function own.math.random(...)
   local count, least, most = select("#", ...), ...
   local chosen = random()
   if count == 0 then
@@ -295,17 +116,17 @@ function math.random(...)
   end
   return floor(chosen * (most - least + 1)) + least
 end
-math.randomseed = host.seed
+own.math.randomseed = host.seed
 
-local redis = {
+local redis, registering = own.redis, {log = own.redis.log}
+own.loading = registering
+
+for name, value in pairs {
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
   REDIS_VERSION = host.version, REDIS_VERSION_NUM = host.version_number,
-}
-libraries.redis = redis
-
-for name, value in pairs(host.redis) do
-  redis[name] = value
+} do
+  redis[name], registering[name] = value, value
 end
 
 function redis.error_reply(...)
@@ -335,31 +156,6 @@ function redis.breakpoint()
 end
 
 function redis.debug() end
-
-for name, contents in pairs(libraries) do
-  globals[name] = showing(contents)
-end
-
-strings.__metatable = showing {__index = globals.string}
-
--- Functions have the same globals as scripts, except `KEYS` and `ARGV`. While a library loads, only
--- the registration API is visible.
-local loaded = {}
-local registering = {
-  LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
-  REDIS_VERSION = host.version, REDIS_VERSION_NUM = host.version_number,
-  log = redis.log,
-}
-local at_load = strict { redis = showing(strict(registering)) }
-local at_call = strict {}
-for name, value in pairs(globals) do
-  rawset(at_call, name, value)
-end
-local now = { __index = at_call, __newindex = refuse_write, __metatable = lock }
-local functions = {}
-is_shown[functions] = true
-setmetatable(functions, now)
-rawset(at_call, "_G", functions)
 
 local function named_arguments(given)
   local name, callback, description, flags
@@ -394,7 +190,7 @@ local function named_arguments(given)
       end
       flags = {}
       for _, flag in ipairs(value) do
-        if type(flag) ~= "string" or #flag > TEXT_MAX then
+        if type(flag) ~= "string" or #flag > TEXT_MAX or #flags >= FLAGS_MAX then
           return "unknown flag given"
         end
         flags[#flags + 1] = flag
@@ -411,8 +207,11 @@ local function named_arguments(given)
   return nil, name, callback, description, flags
 end
 
+-- The callbacks of the library that is loading, by lowercase name.
+local callbacks
+
 function registering.register_function(...)
-  if now.__index ~= at_load then
+  if not callbacks then
     error({err = "ERR redis.register_function can only be called on FUNCTION LOAD command"})
   end
   local count, name, callback = select("#", ...), ...
@@ -429,10 +228,11 @@ function registering.register_function(...)
   if not problem and #tostring(name) + #(description or "") > TEXT_MAX then
     problem = "the name and description of a function are too long"
   end
-  problem = problem or host.register(tostring(name), callback, description, flags or {})
+  problem = problem or host.register(tostring(name), description, flags or {})
   if problem then
     error({err = "ERR " .. problem})
   end
+  callbacks[tostring(name):lower()] = callback
 end
 
 -- Adds the source location to an error.
@@ -448,30 +248,58 @@ local function explained(problem)
   return problem
 end
 
+local allowed = host.allowed(own)
+local at_load = strict { redis = showing(strict(allowed.loading)) }
+for name, value in pairs(allowed._G) do
+  globals[name] = value
+end
+allowed._G, allowed.loading = nil, nil
+for name, contents in pairs(allowed) do
+  globals[name] = showing(contents)
+end
+
+local strings = getmetatable("")
+strings.__index, strings.__metatable = allowed.string, showing {__index = globals.string}
+
+-- Functions have the same globals as scripts, except `KEYS` and `ARGV`. While a library loads, it
+-- sees only the means to register them.
+local at_call = {}
+for name, value in pairs(globals) do
+  at_call[name] = value
+end
+local now = { __index = at_call, __newindex = refuse_write, __metatable = lock }
+local scripts, functions = showing(globals), setmetatable({}, now)
+is_shown[functions] = true
+globals._G, at_call._G = scripts, functions
+strict(globals)
+strict(at_call)
+
+-- The host drops the state if one of these does not return.
 return {
   scripts = scripts,
   functions = functions,
+  loading = at_load,
   run_script = function(script, keys, arguments)
-    depth = 0
-    globals.KEYS, globals.ARGV = keys, arguments
-    return xpcall(script, explained)
+    environment, globals.KEYS, globals.ARGV = scripts, keys, arguments
+    local is_done, result = xpcall(script, explained)
+    globals.KEYS, globals.ARGV = nil, nil
+    return is_done, result
   end,
   run_function = function(called, keys, arguments)
-    depth = 0
-    -- A killed load may not have restored this.
-    now.__index = at_call
+    environment = functions
     return xpcall(function()
       return called(keys, arguments)
     end, explained)
   end,
   load = function(library)
-    now.__index = at_load
+    local registered = {}
+    now.__index, callbacks = at_load, registered
     local is_done, problem = pcall(library)
-    now.__index = at_call
-    problem = plain(problem)
+    now.__index, callbacks = at_call, nil
     if is_done then
-      return nil
+      return registered
     end
-    return type(problem) == "table" and problem.err or "ERR " .. tostring(problem)
+    problem = plain(problem)
+    return nil, type(problem) == "table" and problem.err or "ERR " .. tostring(problem)
   end,
 }

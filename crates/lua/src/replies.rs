@@ -5,7 +5,7 @@ use resp::{
     Aggregate, ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer, parse_integer,
 };
 
-use crate::budget::Budget;
+use crate::budget::{Budget, COPIED_SIZE, check_size};
 use crate::number::{as_float, general, truncate};
 
 /// How deep a reply may be nested.
@@ -19,8 +19,13 @@ pub(crate) enum Answer {
     Error(BString),
 }
 
-/// Converts one encoded reply for a script.
-pub(crate) fn read(lua: &Lua, bytes: &[u8], protocol: Protocol) -> mlua::Result<Answer> {
+/// Converts one encoded reply for a script. Fails if the heap has become too large.
+pub(crate) fn read(
+    lua: &Lua,
+    budget: &Budget,
+    bytes: &[u8],
+    protocol: Protocol,
+) -> mlua::Result<Answer> {
     let line = bytes.strip_suffix(b"\r\n").unwrap_or(bytes);
     match line.split_first() {
         Some((b':', digits)) => {
@@ -30,25 +35,27 @@ pub(crate) fn read(lua: &Lua, bytes: &[u8], protocol: Protocol) -> mlua::Result<
         Some((b'-', text)) => Ok(Answer::Error(text.into())),
         Some((b'$', text)) if text != b"-1" => {
             let start = text.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-            Ok(Answer::Value(Value::String(lua.create_string(&text[start..])?)))
+            check_size(lua.used_memory() + text.len())?;
+            Ok(Answer::Value(Value::String(budget.string(lua, &text[start..])?)))
         }
         _ => {
             let reply = match ReplyParser::new(ReplyLimits::default()).parse(bytes) {
                 Ok(ParsedReply::Complete { reply, .. }) => reply,
                 _ => Reply::Error(b"ERR the reply cannot be read".to_vec()),
             };
-            Ok(Answer::Value(to_value(lua, &reply, protocol)?))
+            Ok(Answer::Value(to_value(lua, budget, &reply, protocol)?))
         }
     }
 }
 
-fn to_value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Result<Value> {
+fn to_value(lua: &Lua, budget: &Budget, reply: &Reply, protocol: Protocol) -> mlua::Result<Value> {
+    budget.step(lua.used_memory())?;
     let one = |name: &str, value: Value| {
         let table = lua.create_table()?;
         table.raw_set(name, value)?;
         Ok(Value::Table(table))
     };
-    let text = |text: &[u8]| lua.create_string(text).map(Value::String);
+    let text = |text: &[u8]| budget.string(lua, text).map(Value::String);
     match reply {
         Reply::Integer(value) => Ok(Value::Number(*value as f64)),
         Reply::Bulk(bytes) => text(bytes),
@@ -68,26 +75,29 @@ fn to_value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Result<Value>
         Reply::Array(elements) | Reply::Push(elements) => {
             let table = lua.create_table_with_capacity(elements.len(), 0)?;
             for (index, element) in elements.iter().enumerate() {
-                table.raw_set(index + 1, to_value(lua, element, protocol)?)?;
+                table.raw_set(index + 1, to_value(lua, budget, element, protocol)?)?;
             }
             Ok(Value::Table(table))
         }
         Reply::Set(elements) => {
             let table = lua.create_table()?;
             for element in elements {
-                table.raw_set(to_value(lua, element, protocol)?, true)?;
+                table.raw_set(to_value(lua, budget, element, protocol)?, true)?;
             }
             one("set", Value::Table(table))
         }
         Reply::Map(pairs) => {
             let table = lua.create_table()?;
             for (key, value) in pairs {
-                let (key, value) = (to_value(lua, key, protocol)?, to_value(lua, value, protocol)?);
+                let (key, value) = (
+                    to_value(lua, budget, key, protocol)?,
+                    to_value(lua, budget, value, protocol)?,
+                );
                 table.raw_set(key, value)?;
             }
             one("map", Value::Table(table))
         }
-        Reply::Attributed { reply, .. } => to_value(lua, reply, protocol),
+        Reply::Attributed { reply, .. } => to_value(lua, budget, reply, protocol),
     }
 }
 
@@ -96,12 +106,13 @@ pub(crate) struct ValueWriter<'a, 'w> {
     pub(crate) writer: &'a mut Writer<'w>,
     /// The protocol that the script has chosen with `redis.setresp`.
     pub(crate) protocol: Protocol,
-    pub(crate) budget: Budget<'a>,
+    pub(crate) budget: &'a Budget,
 }
 
 impl ValueWriter<'_, '_> {
     pub(crate) fn write(&mut self, value: &Value, depth: usize) -> mlua::Result<()> {
         self.budget.step(self.writer.size())?;
+        let size_before = self.writer.size();
         match value {
             Value::String(text) => self.writer.bulk(&text.as_bytes()),
             Value::Integer(value) => self.writer.integer(*value),
@@ -117,6 +128,10 @@ impl ValueWriter<'_, '_> {
             Value::Table(table) if table.raw_len() == 0 => self.write_typed(table, depth + 1)?,
             Value::Table(table) => self.write_array(table, depth + 1)?,
             _ => self.writer.null(),
+        }
+        // An array's elements have counted themselves.
+        if value.as_table().is_none_or(|table| table.raw_len() == 0) {
+            self.budget.count((self.writer.size() - size_before) / COPIED_SIZE);
         }
         Ok(())
     }

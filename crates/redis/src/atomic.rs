@@ -5,13 +5,17 @@
 //! single Redis. Where every shard has a primary of its own, all keys must be in one shard.
 
 pub(crate) mod batches;
+mod catalog;
 mod command;
 mod execution;
 mod format;
+mod loading;
 mod running_script;
 mod script_forwarding;
 mod script_store;
 mod scripts;
+
+use std::rc::Rc;
 
 use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome};
 use codec::Coded;
@@ -19,13 +23,16 @@ use codec::Coded;
 use crate::command::{Command, Flag, Group};
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
+use crate::families::monitoring;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::slot::{common_shard, shard_of};
 use crate::{Pending, Step, table};
 use batches::batch_command;
+pub(crate) use catalog::Libraries;
 pub use execution::{Execution, World};
-use format::{Commands, ForwardedCommand};
+use format::{Commands, ForwardedCommand, MonitoredReply};
+pub(crate) use loading::{Loading, Policy, Source};
 pub use running_script::RunningScript;
 pub use script_forwarding::script_operation;
 pub(crate) use script_forwarding::send_script;
@@ -112,7 +119,13 @@ pub(crate) fn transaction(
     let forwarded = forwardable(request, || shard_of_transaction(request, &rows, checks))?;
     let (commands, checks) = (commands.clone(), checks.to_vec());
     let forwarded = ForwardedCommand { is_transaction: true, commands, checks, ..forwarded };
-    Some(send(request, key, &forwarded, is_write))
+    Some(send(request, key, &with_monitoring(request, forwarded), is_write))
+}
+
+/// Asks for the commands that scripts call, if this node has monitors to show them to.
+fn with_monitoring(request: &Request<'_, '_>, forwarded: ForwardedCommand) -> ForwardedCommand {
+    let is_monitored = !request.session.hub.monitors.borrow().is_empty();
+    ForwardedCommand { is_monitored, ..forwarded }
 }
 
 /// Prepares the request for the primary of all shards, or else for the primary of `shard`.
@@ -187,7 +200,7 @@ fn send(
     is_write: bool,
 ) -> Step {
     let call = call_of(&request.caller(), key, forwarded, is_write);
-    Step::Calls { calls: vec![call], pending: pending(request, relay_reply()) }
+    Step::Calls { calls: vec![call], pending: pending(request, relay_reply(request, forwarded)) }
 }
 
 /// Builds the call that carries a forwarded command. The receiver checks the user's permissions.
@@ -203,12 +216,19 @@ fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
 }
 
 /// Relays the reply that the executing node has encoded.
-fn relay_reply() -> Then {
-    Then::write(|outcomes, writer| {
+fn relay_reply(request: &Request<'_, '_>, forwarded: &ForwardedCommand) -> Then {
+    let hub = forwarded.is_monitored.then(|| Rc::clone(&request.session.hub));
+    Then::write(move |outcomes, writer| {
         let Some(Outcome::Value(reply)) = outcomes.first() else {
             return Err(unexpected_outcome());
         };
-        writer.raw(reply);
+        match hub.and_then(|hub| Some((hub, MonitoredReply::from_bytes(reply).ok()?))) {
+            Some((hub, (lines, reply))) => {
+                lines.iter().for_each(|line| monitoring::show(&hub, line));
+                writer.raw(&reply);
+            }
+            None => writer.raw(reply),
+        }
         Ok(())
     })
 }

@@ -120,8 +120,6 @@ pub struct ClientHub {
     pause: Cell<Option<Pause>>,
     pub(crate) usage: Usage,
     pub(crate) scripts: RefCell<Scripts>,
-    /// Maps functions to libraries. Separate from `scripts`, so it is usable while a script runs.
-    pub(crate) catalog: RefCell<Scripts>,
     /// When the report in `busy` expires. Checked for every command.
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,

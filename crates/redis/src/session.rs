@@ -18,6 +18,7 @@ use crate::client_info::ClientInfo;
 use crate::command::Command;
 use crate::command_timer::CommandTimer;
 use crate::continuation::Blocked;
+use crate::families::monitoring::ScriptLines;
 use crate::hub::{ClientHub, Push};
 use crate::memory::Account;
 use crate::session::login::Login;
@@ -58,6 +59,8 @@ pub struct Session {
     pub(crate) only_shard: Option<u16>,
     /// The scripting command that the execution must start next.
     pub(crate) script_command: Option<ScriptCommand>,
+    /// What scripts have called, if the client's node has monitors.
+    pub(crate) script_lines: Option<ScriptLines>,
     /// The keys that a forwarded command has read, if its client tracks them.
     pub(crate) read_keys: Option<BTreeSet<Vec<u8>>>,
     pub(crate) caching: Option<Caching>,
@@ -109,6 +112,7 @@ impl Session {
             is_batching: false,
             only_shard: None,
             script_command: None,
+            script_lines: None,
             read_keys: None,
             caching: None,
             reads_near: false,

@@ -1,8 +1,9 @@
 //! The `struct` library: packs and unpacks C-style binary data.
 
-use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
+use mlua::{BString, Lua, LuaString, MultiValue, Table, Value, Variadic};
 
 use super::{LibraryError, host_function};
+use crate::budget::{Budget, VALUE_WORK};
 
 const SIZE_MAX: usize = 32;
 const ALIGNMENT_MAX: usize = 8;
@@ -16,7 +17,8 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
             unpack(lua, &format, &data, start.unwrap_or(1))
         })?;
     library.set("unpack", unpacking)?;
-    library.set("size", host_function(lua, |_, format: BString| size(&format))?)?;
+    library
+        .set("size", host_function(lua, |lua, format: BString| size(&Budget::of(lua), &format))?)?;
     Ok(library)
 }
 
@@ -118,11 +120,12 @@ impl<'a> Format<'a> {
     }
 }
 
-fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString, LibraryError> {
+fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<LuaString, LibraryError> {
     let (mut format, mut out) = (Format::new("pack", format), Vec::new());
     let mut values = values.iter().cloned().zip(2..);
-    let mut position = 0;
+    let (budget, mut position) = (Budget::of(lua), 0);
     while let Some(Item { letter, size, padding, is_big_endian }) = format.next(position)? {
+        budget.step(out.len())?;
         position += padding + size;
         out.resize(out.len() + padding, 0);
         if letter == b'x' {
@@ -160,7 +163,7 @@ fn pack(lua: &Lua, format: &BString, values: &Variadic<Value>) -> Result<BString
             out[start..].reverse();
         }
     }
-    Ok(out.into())
+    Ok(budget.string(lua, &out)?)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "out-of-range numbers wrap or saturate")]
@@ -178,7 +181,9 @@ fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValu
     let start = usize::try_from(start).ok().and_then(|start| start.checked_sub(1));
     let mut position = start.ok_or_else(|| bad(3, "unpack", "offset must be 1 or greater"))?;
     let (mut format, mut values) = (Format::new("unpack", format), Vec::new());
+    let budget = Budget::of(lua);
     while let Some(Item { letter, mut size, padding, is_big_endian }) = format.next(position)? {
+        budget.spend(VALUE_WORK)?;
         super::check_results(&values)?;
         position += padding;
         if letter == b'c' && size == 0 {
@@ -192,7 +197,7 @@ fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValu
         let rest = data.get(position..).ok_or_else(too_short)?;
         if letter == b's' {
             let end = rest.iter().position(|byte| *byte == 0).ok_or("unfinished string in data")?;
-            values.push(Value::String(lua.create_string(&rest[..end])?));
+            values.push(Value::String(budget.string(lua, &rest[..end])?));
             position += end + 1;
             continue;
         }
@@ -200,7 +205,7 @@ fn unpack(lua: &Lua, format: &[u8], data: &[u8], start: i64) -> Result<MultiValu
         position += size;
         match letter {
             b'x' => {}
-            b'c' => values.push(Value::String(lua.create_string(bytes)?)),
+            b'c' => values.push(Value::String(budget.string(lua, bytes)?)),
             _ => values.push(Value::Number(number_of(letter, bytes, is_big_endian))),
         }
     }
@@ -225,9 +230,10 @@ fn number_of(letter: u8, bytes: &[u8], is_big_endian: bool) -> f64 {
     }
 }
 
-fn size(format: &[u8]) -> Result<f64, LibraryError> {
+fn size(budget: &Budget, format: &[u8]) -> Result<f64, LibraryError> {
     let (mut format, mut position) = (Format::new("size", format), 0_usize);
     while let Some(item) = format.next(position)? {
+        budget.spend(1)?;
         match (item.letter, item.size) {
             (b's', _) => return Err(bad(1, "size", "option 's' has no fixed size")),
             (b'c', 0) => return Err(bad(1, "size", "option 'c0' has no fixed size")),

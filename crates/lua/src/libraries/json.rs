@@ -9,6 +9,7 @@ use std::rc::Rc;
 use mlua::{BString, FromLuaMulti, Function, IntoLuaMulti, Lua, Table, Value, Variadic};
 
 use super::{DEPTH_MAX, LibraryError, host_function};
+use crate::budget::Budget;
 
 /// The `cjson` settings. They are reset before each script.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +59,8 @@ pub(super) fn library(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<
     let shared = Rc::clone(settings);
     let encode = host_function(lua, move |lua, values: Variadic<Value>| {
         let [value] = values.as_slice() else { return Err("expected 1 argument".into()) };
-        Ok(BString::from(encoder::encode(lua, value, &shared.get())?))
+        let budget = Budget::of(lua);
+        Ok(budget.string(lua, &encoder::encode(&budget, value, &shared.get())?)?)
     })?;
     library.set("encode", encode)?;
     let shared = Rc::clone(settings);

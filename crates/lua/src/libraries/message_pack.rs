@@ -1,9 +1,9 @@
 //! `cmsgpack`: MessagePack and Lua values.
 
-use mlua::{BString, Lua, MultiValue, Table, Value, Variadic};
+use mlua::{BString, Lua, LuaString, MultiValue, Table, Value, Variadic};
 
 use super::{DEPTH_MAX, LibraryError, check_results, host_function};
-use crate::budget::Budget;
+use crate::budget::{Budget, COPIED_SIZE, VALUE_WORK};
 use crate::number::as_index;
 
 /// Deeper tables are encoded as nil, which also terminates cycles.
@@ -13,10 +13,7 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.set("_NAME", "cmsgpack")?;
     library.set("_VERSION", "lua-cmsgpack 0.4.0")?;
-    library.set(
-        "pack",
-        host_function(lua, |lua, values: Variadic<Value>| pack(&values, &Budget::new(lua)))?,
-    )?;
+    library.set("pack", host_function(lua, |lua, values: Variadic<Value>| pack(lua, &values))?)?;
     library.set("unpack", host_function(lua, |lua, text: BString| unpack(lua, &text, None))?)?;
     let one = host_function(lua, |lua, (text, offset): (BString, Option<i64>)| {
         unpack(lua, &text, Some((1, offset.unwrap_or(0))))
@@ -29,19 +26,19 @@ pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     Ok(library)
 }
 
-fn pack(values: &[Value], budget: &Budget<'_>) -> Result<BString, LibraryError> {
+fn pack(lua: &Lua, values: &[Value]) -> Result<LuaString, LibraryError> {
     if values.is_empty() {
         return Err("bad argument #0 to 'pack' (MessagePack pack needs input.)".into());
     }
-    let mut out = Vec::new();
-    values.iter().try_for_each(|value| put(&mut out, value, budget, 0))?;
-    Ok(out.into())
+    let (budget, mut out) = (Budget::of(lua), Vec::new());
+    values.iter().try_for_each(|value| put(&mut out, value, &budget, 0))?;
+    Ok(budget.string(lua, &out)?)
 }
 
 fn put(
     out: &mut Vec<u8>,
     value: &Value,
-    budget: &Budget<'_>,
+    budget: &Budget,
     depth: usize,
 ) -> Result<(), LibraryError> {
     budget.step(out.len())?;
@@ -49,7 +46,10 @@ fn put(
         Value::Boolean(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
         Value::Integer(value) => put_integer(out, *value),
         Value::Number(value) => put_number(out, *value),
-        Value::String(text) => put_text(out, &text.as_bytes()),
+        Value::String(text) => {
+            budget.count(text.as_bytes().len() / COPIED_SIZE);
+            put_text(out, &text.as_bytes());
+        }
         Value::Table(table) if depth < WRITTEN_DEPTH_MAX => put_table(out, table, budget, depth)?,
         _ => out.push(0xc0),
     }
@@ -59,7 +59,7 @@ fn put(
 fn put_table(
     out: &mut Vec<u8>,
     table: &Table,
-    budget: &Budget<'_>,
+    budget: &Budget,
     depth: usize,
 ) -> Result<(), LibraryError> {
     let (mut last, mut count, mut is_array) = (0.0_f64, 0_u32, true);
@@ -69,7 +69,7 @@ fn put_table(
             None => is_array = false,
         }
         count += 1;
-        Ok(())
+        budget.spend(VALUE_WORK)
     })?;
     if is_array && last.total_cmp(&f64::from(count)).is_eq() {
         put_header(out, 0x90, 0xdc, count);
@@ -167,7 +167,7 @@ fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue
     let rest = text.get(start..).ok_or_else(|| {
         LibraryError::Text(format!("Start offset {offset} greater than input length {size}."))
     })?;
-    let mut reader = Reader { lua, rest };
+    let mut reader = Reader { lua, budget: &Budget::of(lua), rest };
     let (mut values, mut count) = (Vec::new(), 0);
     while !reader.rest.is_empty() && count < limit {
         check_results(&values)?;
@@ -183,6 +183,7 @@ fn unpack(lua: &Lua, text: &[u8], part: Option<(i64, i64)>) -> Result<MultiValue
 
 struct Reader<'a> {
     lua: &'a Lua,
+    budget: &'a Budget,
     rest: &'a [u8],
 }
 
@@ -208,13 +209,14 @@ impl<'a> Reader<'a> {
     }
 
     fn text(&mut self, size: usize) -> Result<Value, LibraryError> {
-        Ok(Value::String(self.lua.create_string(self.take(size)?)?))
+        Ok(Value::String(self.budget.string(self.lua, self.take(size)?)?))
     }
 
     fn value(&mut self, depth: usize) -> Result<Value, LibraryError> {
         if depth > DEPTH_MAX {
             return Err("Bad data format in input.".into());
         }
+        self.budget.spend(VALUE_WORK)?;
         let code = self.take(1)?[0];
         match code {
             0x00..=0x7f => Ok(Value::Number(f64::from(code))),

@@ -7,15 +7,15 @@ mod matcher;
 
 use std::ops::RangeInclusive;
 
-use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
+use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
-use super::{LibraryError, host_function};
-use crate::budget::Budget;
+use super::{LibraryError, reading_function};
+use crate::budget::{Budget, COPIED_SIZE, SCANNED_SIZE, check_size};
 use matcher::{Capture, Matched, Matcher};
 
 pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
     let library = lua.create_table()?;
-    let find = host_function(lua, |lua, (text, pattern, start, is_plain): Search| {
+    let find = reading_function(lua, |lua, (text, pattern, start, is_plain): Search| {
         let Some(found) = search(lua, &text, &pattern, start, is_plain.unwrap_or(false))? else {
             return Ok(MultiValue::from_vec(vec![Value::Nil]));
         };
@@ -24,7 +24,7 @@ pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
         Ok(MultiValue::from_vec(values))
     })?;
     library.set("find", find)?;
-    let matching = host_function(lua, |lua, (text, pattern, start, _): Search| {
+    let matching = reading_function(lua, |lua, (text, pattern, start, _): Search| {
         Ok(MultiValue::from_vec(match search(lua, &text, &pattern, start, false)? {
             Some(found) => captures_or_all(lua, &text, &found)?,
             None => vec![Value::Nil],
@@ -32,7 +32,7 @@ pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
     })?;
     library.set("match", matching)?;
     // Returns the start, end and captures of the next match from an offset.
-    let next = host_function(
+    let next = reading_function(
         lua,
         |lua, (text, pattern, from, is_anchored): (_, LuaString, usize, bool)| {
             let (text, pattern): (LuaString, _) = (text, pattern.as_bytes());
@@ -47,7 +47,7 @@ pub(crate) fn library(lua: &Lua) -> mlua::Result<Table> {
         },
     )?;
     library.set("next", next)?;
-    library.set("replace", host_function(lua, replace)?)?;
+    library.set("replace", reading_function(lua, replace)?)?;
     Ok(library)
 }
 
@@ -63,8 +63,11 @@ fn search(
 ) -> Result<Option<Matched>, LibraryError> {
     let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
     let from = offset(start.unwrap_or(1.0), text.len());
+    let budget = Budget::of(lua);
+    budget.spend(pattern.len() / SCANNED_SIZE)?;
     if is_plain || !pattern.iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
         let found = memchr::memmem::find(&text[from..], &pattern);
+        budget.spend(found.unwrap_or(text.len() - from) / COPIED_SIZE)?;
         return Ok(found.map(|at| Matched {
             start: from + at,
             end: from + at + pattern.len(),
@@ -92,7 +95,8 @@ fn first(
     pattern: &[u8],
     starts: RangeInclusive<usize>,
 ) -> Result<Option<Matched>, LibraryError> {
-    let mut matcher = Matcher::new(lua, text, pattern);
+    let budget = Budget::of(lua);
+    let mut matcher = Matcher::new(&budget, text, pattern);
     for start in starts {
         if let Some(found) = matcher.matches(start)? {
             return Ok(Some(found));
@@ -106,10 +110,10 @@ fn position(at: usize) -> Value {
 }
 
 fn captures(lua: &Lua, text: &LuaString, found: &Matched) -> Result<Vec<Value>, LibraryError> {
-    let text = text.as_bytes();
+    let (budget, text) = (Budget::of(lua), text.as_bytes());
     let value = |capture: &Capture| match capture {
         Capture::Position(at) => Ok(position(at + 1)),
-        Capture::Text(start, end) => lua.create_string(&text[*start..*end])?.into_lua(lua),
+        Capture::Text(start, end) => budget.string(lua, &text[*start..*end]).map(Value::String),
         Capture::Open(_) => unreachable!("a match has closed its captures"),
     };
     Ok(found.captures.iter().map(value).collect::<mlua::Result<_>>()?)
@@ -121,7 +125,7 @@ fn captures_or_all(
     found: &Matched,
 ) -> Result<Vec<Value>, LibraryError> {
     if found.captures.is_empty() {
-        let all = lua.create_string(&text.as_bytes()[found.start..found.end])?;
+        let all = Budget::of(lua).string(lua, &text.as_bytes()[found.start..found.end])?;
         return Ok(vec![Value::String(all)]);
     }
     captures(lua, text, found)
@@ -134,9 +138,9 @@ fn replace(
 ) -> Result<(LuaString, f64), LibraryError> {
     let (text, pattern, by) = (text.as_bytes(), pattern.as_bytes(), by.as_bytes());
     let anchored = pattern.strip_prefix(b"^");
-    let mut matcher = Matcher::new(lua, &text, anchored.unwrap_or(&pattern));
+    let budget = Budget::of(lua);
+    let mut matcher = Matcher::new(&budget, &text, anchored.unwrap_or(&pattern));
     let (mut out, mut at, mut count) = (Vec::with_capacity(text.len()), 0, 0.0);
-    let budget = Budget::new(lua);
     while limit.is_none_or(|limit| count < limit) {
         let found = matcher.matches(at)?;
         if let Some(found) = &found {
@@ -156,7 +160,7 @@ fn replace(
         }
     }
     out.extend_from_slice(text.get(at..).unwrap_or_default());
-    Ok((lua.create_string(out)?, count))
+    Ok((budget.string(lua, &out)?, count))
 }
 
 fn put_replacement(
@@ -164,11 +168,13 @@ fn put_replacement(
     text: &[u8],
     by: &[u8],
     found: &Matched,
-    budget: &Budget<'_>,
+    budget: &Budget,
 ) -> Result<(), LibraryError> {
-    let mut bytes = by.iter();
+    let (mut bytes, mut size_before) = (by.iter(), out.len());
     while let Some(byte) = bytes.next() {
-        budget.step(out.len())?;
+        budget.spend(1 + (out.len() - size_before) / COPIED_SIZE)?;
+        check_size(out.len())?;
+        size_before = out.len();
         if *byte != b'%' {
             out.push(*byte);
             continue;

@@ -5,13 +5,17 @@ use std::rc::Rc;
 
 use api::{ANSWER_SIZE_MAX, Call, CallError, Check, Consistency, Outcome};
 use codec::Coded;
+use lua::Sha;
 use resp::{Protocol, Writer};
 
 use super::command::RunningCommand;
-use super::format::ForwardedCommand;
+use super::format::{ForwardedCommand, MonitoredReply};
 use super::running_script::RunningScript;
+use super::script_store::ScriptStore;
+use super::scripts::ForwardedLibrary;
 use crate::client_info::ClientInfo;
 use crate::command::Flag;
+use crate::families::monitoring::ScriptLines;
 use crate::hub::{BusyScript, ClientHub, EventClasses};
 use crate::keyspec::Keys;
 use crate::refusal::write_failure;
@@ -41,7 +45,8 @@ pub struct Execution {
     session: Session,
     origin: Option<Origin>,
     event_classes: EventClasses,
-    libraries: Vec<Vec<u8>>,
+    library: Option<ForwardedLibrary>,
+    evaluated: Option<Vec<u8>>,
     checks: Vec<Check>,
     queued: VecDeque<Vec<Vec<u8>>>,
     script: Option<RunningScript>,
@@ -63,8 +68,9 @@ impl Execution {
         now: Now,
     ) -> Option<Self> {
         let forwarded = ForwardedCommand::from_bytes(bytes).ok()?;
-        let info = ClientInfo::new(ClientId(0), String::new(), String::new(), now.instant);
+        let info = ClientInfo::new(ClientId(0), forwarded.address, String::new(), now.instant);
         let mut session = Session::with_hub(Rc::clone(hub), Rc::clone(guard), info);
+        session.script_lines = forwarded.is_monitored.then(ScriptLines::default);
         session.reseed(hub.next_seed());
         session.is_atomic = true;
         session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
@@ -84,7 +90,8 @@ impl Execution {
             session,
             origin: forwarded.origin,
             event_classes: forwarded.event_classes.map_or(hub.classes.get(), EventClasses),
-            libraries: forwarded.libraries,
+            library: forwarded.library,
+            evaluated: forwarded.evaluated,
             checks: forwarded.checks,
             queued,
             script: None,
@@ -109,7 +116,20 @@ impl Execution {
         view: &ClusterView,
         world: &mut dyn World,
     ) -> Option<Vec<u8>> {
-        self.session.hub.scripts.borrow_mut().take_libraries(&std::mem::take(&mut self.libraries));
+        let reply = self.run(now, view, world)?;
+        let Some(ScriptLines { lines, .. }) = self.session.script_lines.take() else {
+            return Some(reply);
+        };
+        let monitored: MonitoredReply = (lines, reply);
+        Some(monitored.to_bytes())
+    }
+
+    fn run(&mut self, now: Now, view: &ClusterView, world: &mut dyn World) -> Option<Vec<u8>> {
+        if let Some(text) = self.evaluated.take() {
+            // After a failure clients get `NOSCRIPT`, and send the script again.
+            let user = self.session.user().unwrap_or_default();
+            let _ = ScriptStore::new(world).keep(user, &Sha::of(&text), &text);
+        }
         if let Some(refused) = self.check(world) {
             return Some(refused);
         }
@@ -157,7 +177,10 @@ impl Execution {
         let step = begin(&mut self.session, &args, now, view, &mut writer);
         self.paused = RunningCommand::start(step, world, &mut writer);
         if let Some(script_command) = self.session.script_command.take() {
-            self.script = script_command.start(&mut self.session, &args, world, &mut writer);
+            let named = (&args[..], self.library.as_ref());
+            let started = script_command.start(&mut self.session, named, world, &mut writer);
+            self.script =
+                started.inspect_err(|refusal| refusal.write("", &mut writer)).ok().flatten();
             self.command = words;
         }
     }

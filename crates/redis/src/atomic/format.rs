@@ -4,6 +4,7 @@ use api::{Check, Consistency, Level};
 use codec::coded_struct;
 use resp::Protocol;
 
+use super::scripts::ForwardedLibrary;
 use crate::Origin;
 use crate::args::owned;
 use crate::request::Request;
@@ -13,10 +14,17 @@ use crate::session::tracking::Caching;
 /// The argument lists of several commands.
 pub(super) type Commands = Vec<Vec<Vec<u8>>>;
 
+/// The `MONITOR` lines of the commands that scripts have called, and the reply.
+pub(super) type MonitoredReply = (Vec<Vec<u8>>, Vec<u8>);
+
 /// A forwarded command or transaction, with its session's settings.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ForwardedCommand {
     pub(super) user: String,
+    /// The client's address, for `ACL LOG`.
+    pub(super) address: String,
+    /// The client's node has monitors, so the reply is a [`MonitoredReply`].
+    pub(super) is_monitored: bool,
     pub(super) database: Database,
     pub(super) is_resp3: bool,
     /// The read level and the write level.
@@ -28,8 +36,10 @@ pub(super) struct ForwardedCommand {
     pub(super) tracks_reads: bool,
     /// The `notify-keyspace-events` of the client's node; `None` uses the receiver's.
     pub(super) event_classes: Option<u16>,
-    /// The function libraries that the command needs, if the receiver cannot look them up.
-    pub(super) libraries: Vec<Vec<u8>>,
+    /// The library of the function that is called, if the receiver cannot look it up.
+    pub(super) library: Option<ForwardedLibrary>,
+    /// A script that `EVAL` runs on another shard, for the receiver to store.
+    pub(super) evaluated: Option<Vec<u8>>,
     pub(super) checks: Vec<Check>,
     pub(super) commands: Commands,
 }
@@ -43,7 +53,10 @@ coded_struct!(ForwardedCommand {
     origin,
     user,
     event_classes,
-    libraries,
+    address,
+    is_monitored,
+    library,
+    evaluated,
     checks,
     commands,
 });
@@ -51,9 +64,16 @@ coded_struct!(ForwardedCommand {
 impl ForwardedCommand {
     /// Captures the current command and its session's settings.
     pub(super) fn of(request: &Request<'_, '_>) -> Self {
+        Self { commands: vec![owned(request.args)], ..Self::without_commands(request) }
+    }
+
+    /// Captures only the settings.
+    pub(super) fn without_commands(request: &Request<'_, '_>) -> Self {
         let Consistency { read, write, .. } = request.session.consistency();
         Self {
             user: request.session.user().unwrap_or_default().to_owned(),
+            address: request.session.info.peer.clone(),
+            is_monitored: false,
             database: request.session.database(),
             is_resp3: request.session.protocol() == Protocol::Resp3,
             levels: (read, write),
@@ -62,9 +82,10 @@ impl ForwardedCommand {
             origin: request.session.is_caching().then_some((request.view.me, request.session.id)),
             tracks_reads: request.session.caching.is_some_and(Caching::tracks_reads),
             event_classes: Some(request.session.hub.classes.get().0),
-            libraries: Vec::new(),
+            library: None,
+            evaluated: None,
             checks: Vec::new(),
-            commands: vec![owned(request.args)],
+            commands: Vec::new(),
         }
     }
 }
@@ -88,7 +109,10 @@ mod tests {
             origin: Some((causality::NodeId(2), crate::ClientId(9))),
             tracks_reads: true,
             event_classes: Some(5),
-            libraries: vec![b"#!lua name=l".to_vec()],
+            address: "10.0.0.9:5000".into(),
+            is_monitored: true,
+            library: Some((b"l".to_vec(), b"stored".to_vec())),
+            evaluated: Some(b"return 1".to_vec()),
             checks: vec![Check { keyspace: cells::Keyspace(4), key: b"k".to_vec(), version: -5 }],
             commands: vec![words("get k"), words("set k v")],
         };

@@ -3,17 +3,19 @@
 use std::cell::RefMut;
 use std::rc::Rc;
 
-use lua::{Callee, Flags, Run, Step};
+use lua::{Job, Library, Step};
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
 use super::command::RunningCommand;
 use super::execution::World;
-use super::script_forwarding::arguments;
+use super::loading::{Loader, Loading, Sequel};
+use super::script_store::ScriptStore;
 use super::scripts::{RunOptions, ScriptRef};
-use crate::args::{is_keyword, owned};
+use crate::args::is_keyword;
 use crate::command::{Command, Flag};
 use crate::dispatch::run_or_queue;
+use crate::families::monitoring;
 use crate::keyspec::stream_options;
 use crate::refusal::Refusal;
 use crate::request::Request;
@@ -33,7 +35,7 @@ const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
 /// What a script does when it is resumed.
 #[derive(Debug)]
 enum Resume {
-    Begin(Run),
+    Begin(Job),
     Continue,
     /// The script has called a command that has not started yet.
     Command(Vec<Vec<u8>>, Protocol),
@@ -42,10 +44,12 @@ enum Resume {
     End(&'static str),
 }
 
-/// A script or function in progress.
+/// A script or function in progress, or the compiling of one.
 #[derive(Debug)]
 pub struct RunningScript {
     resume: Resume,
+    /// What follows the current job, if that only compiles.
+    loading: Option<Loading>,
     /// The function's name, or the script's hash.
     pub(super) name: String,
     is_readonly: bool,
@@ -57,44 +61,22 @@ pub struct RunningScript {
 }
 
 impl RunningScript {
-    pub(super) fn new(
-        session: &mut Session,
-        RunOptions { is_readonly, by }: RunOptions,
-        callee: Callee,
-        flags: Option<Flags>,
-        words: &[&[u8]],
-    ) -> Result<Self, Refusal> {
-        let (keys, arguments) = arguments(words, by)?;
-        if let Some(flags) = flags {
-            if flags.no_cluster && session.only_shard.is_some() {
-                let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
-                return Err(Refusal::text(text));
-            }
-            if is_readonly && !flags.no_writes {
-                let text = "ERR Can not execute a script with write flag using *_ro command.";
-                return Err(Refusal::text(text));
-            }
-        }
-        let name = match &callee {
-            Callee::Script(sha) => sha.as_str().to_owned(),
-            Callee::Function(name) => name.clone(),
-        };
-        let run = Run {
-            callee,
-            keys: owned(keys),
-            arguments: owned(arguments),
-            protocol: session.protocol(),
-            seed: session.seed(),
-        };
-        Ok(Self {
-            resume: Resume::Begin(run),
+    pub(super) fn new(session: &Session, name: String, options: RunOptions) -> Self {
+        Self {
+            resume: Resume::Continue,
+            loading: None,
             name,
-            is_readonly: is_readonly || flags.is_some_and(|flags| flags.no_writes),
-            is_function: by == ScriptRef::Function,
+            is_readonly: options.is_readonly,
+            is_function: options.by == ScriptRef::Function,
             has_written: false,
             calls_count: 0,
             database: session.database(),
-        })
+        }
+    }
+
+    /// Sets the job that starts at the next resumption.
+    pub(super) fn begin(&mut self, job: Job, loading: Option<Loading>) {
+        (self.resume, self.loading) = (Resume::Begin(job), loading);
     }
 
     /// Resumes the script. Returns the reply when done, or `None` when it yields.
@@ -108,7 +90,7 @@ impl RunningScript {
         let hub = Rc::clone(&session.hub);
         let interpreter = || RefMut::map(hub.scripts.borrow_mut(), |all| &mut all.interpreter);
         let mut step = match std::mem::replace(&mut self.resume, Resume::Continue) {
-            Resume::Begin(run) => interpreter().begin(run),
+            Resume::Begin(job) => interpreter().begin(session.user().unwrap_or_default(), job),
             Resume::Continue => interpreter().proceed(),
             Resume::Command(words, protocol) => Step::Called { words, protocol },
             Resume::Paused(command, protocol, mut reply) => {
@@ -144,12 +126,42 @@ impl RunningScript {
                 }
                 Step::Paused if world.should_yield() => return None,
                 Step::Paused => interpreter().proceed(),
+                Step::Compiled => self.after_compiling(None, session, world)?,
+                Step::Registered(library) => self.after_compiling(Some(library), session, world)?,
                 Step::Done(reply) => {
                     session.set_database(self.database);
                     return Some(reply);
                 }
             }
         }
+    }
+
+    /// Stores what was compiled or starts the next job; `None` if that must wait for another turn.
+    fn after_compiling(
+        &mut self,
+        library: Option<Library>,
+        session: &Session,
+        world: &mut dyn World,
+    ) -> Option<Step> {
+        let loading = self.loading.take().expect("only loading asks for compiling");
+        let (scripts, mut reply) = (&mut *session.hub.scripts.borrow_mut(), Vec::new());
+        let (user, catalog) = (session.user().unwrap_or_default(), &mut scripts.catalog);
+        let writer = &mut Writer::new(&mut reply, session.protocol());
+        let loader = Loader { user, catalog, store: ScriptStore::new(world), writer };
+        match loading.advance(library, loader) {
+            Ok(Sequel::Run(run)) => return Some(scripts.interpreter.begin(user, Job::Run(run))),
+            Ok(Sequel::Compile(job, loading)) if world.should_yield() => {
+                self.begin(job, Some(loading));
+                return None;
+            }
+            Ok(Sequel::Compile(job, loading)) => {
+                self.loading = Some(loading);
+                return Some(scripts.interpreter.begin(user, job));
+            }
+            Ok(Sequel::Answered) => {}
+            Err(refusal) => refusal.write("", writer),
+        }
+        Some(Step::Done(reply))
     }
 
     /// Checks and starts a command that the script calls. Also returns whether it is a write.
@@ -169,6 +181,7 @@ impl RunningScript {
                 return (crate::Step::Reply, false);
             }
         };
+        monitoring::note_script_command(session, args, now);
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());
         session.note(command, now.instant);

@@ -3,16 +3,15 @@
 //! With one primary per shard, the source code is looked up first and sent along, because the
 //! executing node may not own the stored scripts.
 
-use std::rc::Rc;
-
 use api::{Level, Operation, Outcome};
 use codec::Coded;
 use lua::Sha;
 
+use super::catalog::{self, NO_FUNCTION};
 use super::format::ForwardedCommand;
 use super::script_store::{self, FUNCTIONS, SCRIPTS};
 use super::scripts::{NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef};
-use super::{call_of, pending, relay_reply, send, spans_all};
+use super::{call_of, pending, relay_reply, send, spans_all, with_monitoring};
 use crate::Step;
 use crate::args::KeysAndRest;
 use crate::continuation::{Next, Then};
@@ -47,10 +46,10 @@ pub(crate) fn send_script(
         request.session.script_command = Some(script_command);
         return Ok(Step::Reply);
     }
-    let mut forwarded = ForwardedCommand::of(request);
+    let mut forwarded = with_monitoring(request, ForwardedCommand::of(request));
     let shard = |key: &[u8]| shard_of(key, request.view.shard_count);
     match script_command {
-        ScriptCommand::Manage(key, _) => {
+        ScriptCommand::Manage(key, _) | ScriptCommand::Load(key, _) => {
             forwarded.only_shard = (!spans_all(request)).then(|| shard(key));
             Ok(send(request, key.to_vec(), &forwarded, true))
         }
@@ -90,6 +89,8 @@ pub fn script_operation(
     let only_shard = shard_count.map(|count| shard_of(key, count));
     let forwarded = ForwardedCommand {
         user: DEFAULT_USER.into(),
+        address: String::new(),
+        is_monitored: false,
         database: Database(database),
         is_resp3: false,
         levels: levels.into(),
@@ -98,7 +99,8 @@ pub fn script_operation(
         origin: None,
         tracks_reads: false,
         event_classes: None,
-        libraries: Vec::new(),
+        library: None,
+        evaluated: None,
         checks: Vec::new(),
         commands: vec![words],
     };
@@ -113,8 +115,12 @@ fn send_with_text(
     key: Vec<u8>,
     mut forwarded: ForwardedCommand,
 ) -> Step {
-    let (hub, name) = (Rc::clone(&request.session.hub), request.args[1].to_vec());
-    let caller = request.caller();
+    let (caller, name) = (request.caller(), request.args[1].to_vec());
+    let relay = relay_reply(request, &forwarded);
+    let storing = (options.by == ScriptRef::Text).then(|| ForwardedCommand {
+        only_shard: Some(shard_of(SCRIPTS, request.view.shard_count)),
+        ..ForwardedCommand::without_commands(request)
+    });
     let sha = match options.by {
         ScriptRef::Text => Some(Sha::of(&name)),
         ScriptRef::Sha | ScriptRef::Function => Sha::parse(&name),
@@ -122,19 +128,19 @@ fn send_with_text(
     let field = sha.map_or_else(Vec::new, |sha| sha.as_str().as_bytes().to_vec());
     let lookup = match options.by {
         ScriptRef::Function => script_store::call(FUNCTIONS, Operation::MapAll),
-        _ => script_store::call(SCRIPTS, Operation::MapGet { fields: vec![field.clone()] }),
+        _ => script_store::call(SCRIPTS, Operation::MapGet { fields: vec![field] }),
     };
     let then = Then::next(move |outcomes, _| {
         let mut store = None;
         match (options.by, outcomes) {
-            (ScriptRef::Function, [outcome]) => {
-                let mut scripts = hub.catalog.borrow_mut();
-                scripts.sync_libraries(script_store::texts_of(outcome.clone()));
-
-                let name = String::from_utf8_lossy(&name);
-                let code = scripts.interpreter.library_of(&name).map(|found| found.code.clone());
-                forwarded.libraries.push(code.ok_or(Refusal::text("ERR Function not found"))?);
+            (ScriptRef::Function, [Outcome::Pairs(libraries)]) => {
+                let found = libraries.iter().find(|(library, bytes)| {
+                    let library = catalog::decode(library, bytes);
+                    library.is_some_and(|library| catalog::position(&library, &name).is_some())
+                });
+                forwarded.library = Some(found.ok_or(NO_FUNCTION)?.clone());
             }
+            (ScriptRef::Function, _) => return Err(NO_FUNCTION),
             (ScriptRef::Sha, [Outcome::Optionals(texts)]) => {
                 let text = texts.first().cloned().flatten().ok_or(NO_SCRIPT)?;
                 let words = &mut forwarded.commands[0];
@@ -142,14 +148,16 @@ fn send_with_text(
                 words[1] = text;
             }
             (ScriptRef::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
-                let fields = vec![(field, name)];
-                store = Some(script_store::call(SCRIPTS, Operation::MapSet { fields }));
+                store = storing.map(|storing| {
+                    let storing = ForwardedCommand { evaluated: Some(name), ..storing };
+                    call_of(&caller, SCRIPTS.to_vec(), &storing, true)
+                });
             }
             (ScriptRef::Text, _) => {}
             _ => return Err(NO_SCRIPT),
         }
         let script = call_of(&caller, key, &forwarded, !options.is_readonly);
-        Ok(Next::Call([script].into_iter().chain(store).collect(), relay_reply()))
+        Ok(Next::Call([script].into_iter().chain(store).collect(), relay))
     });
     Step::Calls { calls: vec![lookup], pending: pending(request, then) }
 }

@@ -3,83 +3,26 @@
 //! A script's commands take the normal path, as its user; its writes, never the script itself, are
 //! replicated when it ends.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use lua::{Callee, Flags, Interpreter, Sha};
+use lua::{Callee, Flags, Interpreter, Job, Run, Script, Sha};
 use resp::Writer;
 
+use super::catalog::{Catalog, NO_FUNCTION};
 use super::execution::World;
+use super::loading::{Loader, Loading, Sequel};
 use super::running_script::RunningScript;
-use super::script_store::{FUNCTIONS, SCRIPTS, ScriptStore};
+use super::script_forwarding::arguments;
+use super::script_store::{FUNCTIONS, ScriptStore};
+use crate::args::owned;
 use crate::refusal::Refusal;
 use crate::session::Session;
 
-/// `EVAL` stores its script only while fewer than this many are stored.
-const STORED_COUNT_MAX: i64 = 10_000;
-
-/// A node's interpreter, with its cache of the cluster's libraries.
+/// A node's interpreter, and its copy of the cluster's libraries.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
     pub(crate) interpreter: Interpreter,
-    /// The version of the stored libraries that is loaded.
-    version: Option<i64>,
-}
-
-impl Scripts {
-    pub(crate) fn compile(&mut self, sha: &Sha, body: &[u8]) -> Result<(), Refusal> {
-        self.interpreter.compile(sha, body).map_err(Refusal::generic)
-    }
-
-    /// Loads the libraries that were sent with a forwarded command.
-    pub(super) fn take_libraries(&mut self, libraries: &[Vec<u8>]) {
-        for code in libraries {
-            let mut loaded = self.interpreter.libraries().values();
-            if !loaded.any(|library| library.code == *code) {
-                self.version = None;
-                // A later call to a missing function reports the error.
-                let _ = self.interpreter.load(code, true, || false);
-            }
-        }
-    }
-
-    /// Loads and unloads libraries to match `texts`.
-    pub(super) fn sync_libraries(&mut self, texts: Vec<(Vec<u8>, Vec<u8>)>) {
-        let texts: BTreeMap<String, Vec<u8>> = texts
-            .into_iter()
-            .map(|(name, text)| (String::from_utf8_lossy(&name).into_owned(), text))
-            .collect();
-        let loaded = self.interpreter.libraries().iter();
-        let old: Vec<String> = loaded
-            .filter(|(name, library)| texts.get(*name) != Some(&library.code))
-            .map(|(name, _)| name.clone())
-            .collect();
-        old.iter().for_each(|name| _ = self.interpreter.unload(name));
-        for (name, text) in &texts {
-            if !self.interpreter.libraries().contains_key(name) {
-                // Two datacenters may have loaded the same function name: the first one wins.
-                let _ = self.interpreter.load(text, true, || false);
-            }
-        }
-    }
-
-    /// Returns the interpreter, after reloading the libraries if they have changed.
-    pub(crate) fn with_libraries(
-        &mut self,
-        store: &mut ScriptStore<'_>,
-    ) -> Result<&mut Interpreter, Refusal> {
-        let version = store.version()?;
-        if self.version != Some(version) {
-            self.sync_libraries(store.all()?);
-            self.version = Some(version);
-        }
-        Ok(&mut self.interpreter)
-    }
-
-    /// Forces a reload of the stored libraries before their next use.
-    pub(crate) fn invalidate_libraries(&mut self) {
-        self.version = None;
-    }
+    pub(crate) catalog: Catalog,
 }
 
 /// A `SCRIPT` or `FUNCTION` subcommand on the executing node.
@@ -92,6 +35,9 @@ pub(crate) struct Management<'a, 'w> {
 
 /// The handler of such a subcommand.
 pub(crate) type Manage = fn(Management<'_, '_>) -> Result<(), Refusal>;
+
+/// The parser of a subcommand that brings scripts or libraries.
+pub(crate) type Load = fn(&[&[u8]]) -> Result<Loading, Refusal>;
 
 /// How a script or a function is run.
 #[derive(Clone, Copy, Debug)]
@@ -113,76 +59,129 @@ pub(crate) enum ScriptRef {
 pub(crate) enum ScriptCommand {
     /// `EVAL`, `FCALL` and their variants.
     Run(RunOptions),
-    /// `SCRIPT LOAD`, `FUNCTION LIST` and so on, with the key of their map.
+    /// `SCRIPT LOAD`, `FUNCTION LOAD` and `FUNCTION RESTORE`, with the key of their map.
+    Load(&'static [u8], Load),
+    /// `SCRIPT FLUSH`, `FUNCTION LIST` and so on, with the key of their map.
     Manage(&'static [u8], Manage),
 }
 
+/// The name and the stored form of a library that came with a call.
+pub(super) type ForwardedLibrary = (Vec<u8>, Vec<u8>);
+
 impl ScriptCommand {
-    /// Runs the subcommand, or starts the script.
+    /// Runs the subcommand, or starts the job.
     pub(super) fn start(
         self,
         session: &mut Session,
-        words: &[&[u8]],
+        (words, library): (&[&[u8]], Option<&ForwardedLibrary>),
         world: &mut dyn World,
         writer: &mut Writer<'_>,
-    ) -> Option<RunningScript> {
+    ) -> Result<Option<RunningScript>, Refusal> {
         let hub = Rc::clone(&session.hub);
-        let mut scripts = hub.scripts.borrow_mut();
-        let started = match self {
-            Self::Manage(key, manage) => {
-                let (scripts, store) = (&mut *scripts, ScriptStore::new(key, world));
-                manage(Management { scripts, store, args: words, writer }).map(|()| None)
+        let (scripts, mut store) = (&mut *hub.scripts.borrow_mut(), ScriptStore::new(world));
+        let (mut running, loading) = match self {
+            Self::Manage(_, manage) => {
+                return manage(Management { scripts, store, args: words, writer }).map(|()| None);
+            }
+            Self::Load(key, parse) => {
+                let by = if key == FUNCTIONS { ScriptRef::Function } else { ScriptRef::Text };
+                let options = RunOptions { is_readonly: true, by };
+                (RunningScript::new(session, String::new(), options), parse(words)?)
             }
             Self::Run(options) => {
-                let found = scripts.find(options.by, words[1], session.only_shard.is_none(), world);
-                found.and_then(|(callee, flags)| {
-                    RunningScript::new(session, options, callee, flags, words).map(Some)
-                })
+                let stored = session.only_shard.is_none().then_some(&mut store);
+                let found = match options.by {
+                    ScriptRef::Function => {
+                        find_function(&mut scripts.catalog, words[1], library, stored)
+                    }
+                    by => find_script(by, words[1], stored),
+                }?;
+                let (mut running, run) = prepare(session, options, &found, words)?;
+                let (Callee::Script(script), true) = (found.callee, found.is_new) else {
+                    running.begin(Job::Run(run), None);
+                    return Ok(Some(running));
+                };
+                (running, Loading::Evaluated(script, run))
             }
         };
-        started.unwrap_or_else(|refusal| {
-            refusal.write("", writer);
-            None
-        })
+        let (user, catalog) = (session.user().unwrap_or_default(), &mut scripts.catalog);
+        let Sequel::Compile(job, loading) =
+            loading.start(Loader { user, catalog, store, writer })?
+        else {
+            return Ok(None);
+        };
+        running.begin(job, Some(loading));
+        Ok(Some(running))
     }
 }
 
-impl Scripts {
-    /// Resolves a script or function. `has_store` is true if the stored scripts can be read here.
-    fn find(
-        &mut self,
-        by: ScriptRef,
-        name: &[u8],
-        has_store: bool,
-        world: &mut dyn World,
-    ) -> Result<(Callee, Option<Flags>), Refusal> {
-        let sha = match by {
-            ScriptRef::Function => {
-                if has_store {
-                    self.with_libraries(&mut ScriptStore::new(FUNCTIONS, world))?;
-                }
-                let found = self.interpreter.function(&String::from_utf8_lossy(name));
-                let found = found.ok_or(Refusal::text("ERR Function not found"))?;
-                return Ok((Callee::Function(found.name.clone()), Some(found.flags)));
-            }
-            ScriptRef::Sha => Sha::parse(name).ok_or(NO_SCRIPT)?,
-            ScriptRef::Text => Sha::of(name),
-        };
-        let mut store = ScriptStore::new(SCRIPTS, world);
-        let field = sha.as_str().as_bytes().to_vec();
-        let stored = if has_store { store.get(vec![field.clone()])?.pop().flatten() } else { None };
-        if by == ScriptRef::Sha {
-            self.compile(&sha, &stored.ok_or(NO_SCRIPT)?)?;
-        } else {
-            self.compile(&sha, name)?;
-            if has_store && stored.is_none() && store.count()? < STORED_COUNT_MAX {
-                // On failure the script still runs; clients resend it after `NOSCRIPT`.
-                let _ = store.set(&field, name);
-            }
+/// The script or function that a command names.
+struct Found {
+    callee: Callee,
+    flags: Option<Flags>,
+    /// It is a script that this node should store.
+    is_new: bool,
+}
+
+/// `store` is `None` where it cannot be read; the command then brings what it needs.
+fn find_function(
+    catalog: &mut Catalog,
+    name: &[u8],
+    forwarded: Option<&ForwardedLibrary>,
+    store: Option<&mut ScriptStore<'_>>,
+) -> Result<Found, Refusal> {
+    let (library, index) = match store {
+        Some(store) => catalog.find(name, store)?,
+        None => catalog.find_forwarded(name, forwarded.ok_or(NO_FUNCTION)?)?,
+    };
+    let (name, flags) = (library.functions[index].name.clone(), library.functions[index].flags);
+    Ok(Found { callee: Callee::Function(library, name), flags: Some(flags), is_new: false })
+}
+
+fn find_script(
+    by: ScriptRef,
+    name: &[u8],
+    store: Option<&mut ScriptStore<'_>>,
+) -> Result<Found, Refusal> {
+    let sha = if by == ScriptRef::Sha { Sha::parse(name).ok_or(NO_SCRIPT)? } else { Sha::of(name) };
+    let stored = store.map(|store| store.script(sha.as_str().as_bytes())).transpose()?;
+    let is_new = stored == Some(None);
+    let body = stored.flatten().or_else(|| (by == ScriptRef::Text).then(|| name.to_vec()));
+    let script = Script::new(sha, body.ok_or(NO_SCRIPT)?).map_err(Refusal::generic)?;
+    Ok(Found { flags: script.flags(), callee: Callee::Script(Rc::new(script)), is_new })
+}
+
+/// Checks the flags and splits the arguments.
+fn prepare(
+    session: &mut Session,
+    RunOptions { is_readonly, by }: RunOptions,
+    Found { callee, flags, .. }: &Found,
+    words: &[&[u8]],
+) -> Result<(RunningScript, Run), Refusal> {
+    let (keys, arguments) = arguments(words, by)?;
+    if let Some(flags) = flags {
+        if flags.no_cluster && session.only_shard.is_some() {
+            let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
+            return Err(Refusal::text(text));
         }
-        let flags = self.interpreter.script(&sha).flatten();
-        Ok((Callee::Script(sha), flags))
+        if is_readonly && !flags.no_writes {
+            let text = "ERR Can not execute a script with write flag using *_ro command.";
+            return Err(Refusal::text(text));
+        }
     }
+    let name = match callee {
+        Callee::Script(script) => script.sha().as_str().to_owned(),
+        Callee::Function(_, name) => name.clone(),
+    };
+    let run = Run {
+        callee: callee.clone(),
+        keys: owned(keys),
+        arguments: owned(arguments),
+        protocol: session.protocol(),
+        seed: session.seed(),
+    };
+    let is_readonly = is_readonly || flags.is_some_and(|flags| flags.no_writes);
+    Ok((RunningScript::new(session, name, RunOptions { is_readonly, by }), run))
 }
 
 pub(super) const NO_SCRIPT: Refusal =

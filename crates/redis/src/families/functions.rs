@@ -1,13 +1,14 @@
 //! `FCALL` and `FUNCTION`. Libraries are replicated like ordinary data.
 
-use std::collections::BTreeMap;
-
 use lua::Library;
 use resp::Writer;
 
 use super::scripts::{reading_row, run, running_row};
 use crate::args::is_keyword;
-use crate::atomic::{FUNCTIONS, Manage, Management, ScriptCommand, ScriptRef, send_script};
+use crate::atomic::{
+    FUNCTIONS, Libraries, Loading, Manage, Management, Policy, ScriptCommand, ScriptRef, Source,
+    send_script,
+};
 use crate::command::{Command, Flag, row};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
@@ -49,10 +50,10 @@ pub(crate) const COMMANDS: &[Command] = &[
             "Create a function with the given arguments (name, code, description)",
         )
         .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-        .run(|request| manage(request, load)),
+        .run(|request| send_script(request, ScriptCommand::Load(FUNCTIONS, load))),
         writing_row("restore", -3, "Restore all the functions on the given payload")
             .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-            .run(|request| manage(request, restore)),
+            .run(|request| send_script(request, ScriptCommand::Load(FUNCTIONS, restore))),
         subcommand("stats", 2, "Return information about the function currently running")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
             .run(statistics),
@@ -65,10 +66,10 @@ fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal
 
 fn delete(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     let name = String::from_utf8_lossy(call.args[2]);
-    if !call.scripts.with_libraries(&mut call.store)?.libraries().contains_key(&*name) {
+    if !call.scripts.catalog.current(&mut call.store)?.contains_key(&*name) {
         return Err(Refusal::text("ERR Library not found"));
     }
-    call.store.remove(call.args[2])?;
+    call.store.remove_library(call.args[2])?;
     call.writer.ok();
     Ok(())
 }
@@ -83,25 +84,19 @@ fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         _ => return Err(request.subcommand_syntax()),
     }
     manage(request, |mut call| {
-        call.store.clear()?;
+        call.store.clear_libraries()?;
         call.writer.ok();
         Ok(())
     })
 }
 
-fn load(mut call: Management<'_, '_>) -> Result<(), Refusal> {
-    let (code, options) = call.args[2..].split_last().expect("the arity is checked");
+fn load(args: &[&[u8]]) -> Result<Loading, Refusal> {
+    let (code, options) = args[2..].split_last().expect("the arity is checked");
     if let Some(unknown) = options.iter().find(|word| !is_keyword(word, "replace")) {
         return Err(Refusal::quoting("ERR Unknown option given: ", unknown, ""));
     }
-    let interpreter = call.scripts.with_libraries(&mut call.store)?;
-    let name = interpreter.load(code, !options.is_empty(), || call.store.should_yield());
-    let name = name.map_err(Refusal::generic)?;
-    // Forces a reload, which also drops the library if the write below fails.
-    call.scripts.invalidate_libraries();
-    call.store.set(name.as_bytes(), code)?;
-    call.writer.bulk(name.as_bytes());
-    Ok(())
+    let policy = if options.is_empty() { Policy::Append } else { Policy::Replace };
+    Ok(Loading::libraries(vec![code.to_vec()], policy, Source::Load))
 }
 
 fn list(mut call: Management<'_, '_>) -> Result<(), Refusal> {
@@ -117,7 +112,7 @@ fn list(mut call: Management<'_, '_>) -> Result<(), Refusal> {
             return Err(Refusal::quoting("ERR Unknown argument ", option, ""));
         }
     }
-    let libraries = call.scripts.with_libraries(&mut call.store)?.libraries();
+    let libraries = call.scripts.catalog.current(&mut call.store)?;
     let is_wanted =
         |name: &str| pattern.is_none_or(|pattern| glob::matches(pattern, name.as_bytes()));
     let found: Vec<_> = libraries.iter().filter(|(name, _)| is_wanted(name)).collect();
@@ -146,17 +141,17 @@ fn write_library(name: &str, library: &Library, has_code: bool, writer: &mut Wri
 }
 
 fn dump(mut call: Management<'_, '_>) -> Result<(), Refusal> {
-    let libraries = call.scripts.with_libraries(&mut call.store)?.libraries().values();
+    let libraries = call.scripts.catalog.current(&mut call.store)?.values();
     call.writer.bulk(&dump::encode_libraries(libraries.map(|library| &library.code[..])));
     Ok(())
 }
 
-fn restore(mut call: Management<'_, '_>) -> Result<(), Refusal> {
-    let (is_replaced, is_flushed) = match &call.args[3..] {
-        [] => (false, false),
-        [policy] if is_keyword(policy, "append") => (false, false),
-        [policy] if is_keyword(policy, "replace") => (true, false),
-        [policy] if is_keyword(policy, "flush") => (false, true),
+fn restore(args: &[&[u8]]) -> Result<Loading, Refusal> {
+    let policy = match &args[3..] {
+        [] => Policy::Append,
+        [policy] if is_keyword(policy, "append") => Policy::Append,
+        [policy] if is_keyword(policy, "replace") => Policy::Replace,
+        [policy] if is_keyword(policy, "flush") => Policy::Flush,
         [_] => {
             let text =
                 "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
@@ -169,37 +164,18 @@ fn restore(mut call: Management<'_, '_>) -> Result<(), Refusal> {
             ));
         }
     };
-    let codes = dump::decode_libraries(call.args[2]).map_err(|damage| match damage {
+    let codes = dump::decode_libraries(args[2]).map_err(|damage| match damage {
         dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
         dump::DumpError::Body => Refusal::text("ERR given type is not a function"),
     })?;
-    let interpreter = call.scripts.with_libraries(&mut call.store)?;
-    if is_flushed {
-        let all: Vec<String> = interpreter.libraries().keys().cloned().collect();
-        all.iter().for_each(|name| _ = interpreter.unload(name));
-    }
-    let loaded =
-        codes.iter().map(|code| interpreter.load(code, is_replaced, || call.store.should_yield()));
-    let loaded: Result<Vec<String>, _> = loaded.collect();
-    // Forces a reload, which drops all restored libraries if one failed to load.
-    call.scripts.invalidate_libraries();
-    // Redis quotes the library name in this error for `LOAD`, but not for `RESTORE`.
-    let names = loaded.map_err(|problem| Refusal::generic(problem.replace('\'', "")))?;
-    if is_flushed {
-        call.store.clear()?;
-    }
-    for (name, code) in names.iter().zip(&codes) {
-        call.store.set(name.as_bytes(), code)?;
-    }
-    call.writer.ok();
-    Ok(())
+    Ok(Loading::libraries(codes, policy, Source::Restore))
 }
 
 /// While a function blocks all clients, this node answers from its own state.
 fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let Some((script, since)) = request.session.hub.busy(request.now.instant) else {
         return manage(request, |mut call| {
-            let libraries = call.scripts.with_libraries(&mut call.store)?.libraries();
+            let libraries = call.scripts.catalog.current(&mut call.store)?;
             call.writer.map(2);
             call.writer.field("running_script").null();
             write_engines(libraries, call.writer);
@@ -216,11 +192,11 @@ fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args: Vec<&[u8]> = script.command.split(|byte| *byte == b' ').collect();
     writer.field("command").bulks(args);
     writer.field("duration_ms").count(request.now.instant.0.saturating_sub(since.0));
-    write_engines(request.session.hub.scripts.borrow().interpreter.libraries(), writer);
+    write_engines(request.session.hub.scripts.borrow().catalog.known(), writer);
     Ok(Step::Reply)
 }
 
-fn write_engines(libraries: &BTreeMap<String, Library>, writer: &mut Writer<'_>) {
+fn write_engines(libraries: &Libraries, writer: &mut Writer<'_>) {
     writer.field("engines").map(1);
     writer.field("LUA").map(2);
     writer.field("libraries_count").count(libraries.len());

@@ -10,7 +10,7 @@ use crate::command::{ADMIN, Command, row};
 use crate::command_timer::has_secret;
 use crate::continuation::Then;
 use crate::families::command_info::HELP;
-use crate::hub::{ClientAction, Push};
+use crate::hub::{ClientAction, ClientHub, Push};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::session::Session;
@@ -62,13 +62,43 @@ fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 /// Reports a command to `MONITOR` clients, unless it holds passwords.
 pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
-    let monitors = session.hub.monitors.borrow();
     let is_monitor = || args.first().is_some_and(|name| is_keyword(name, "monitor"));
-    if monitors.is_empty() || has_secret(args) || is_monitor() {
-        return;
+    if !(session.hub.monitors.borrow().is_empty() || has_secret(args) || is_monitor()) {
+        show(&session.hub, &monitor_line(session, &session.info.peer, args, now));
     }
+}
+
+/// The `MONITOR` lines of a forwarded command's scripts. They travel back with its reply.
+#[derive(Debug, Default)]
+pub(crate) struct ScriptLines {
+    pub(crate) lines: Vec<Vec<u8>>,
+    size: usize,
+}
+
+/// Notes a command of a script for the monitors of its client's node, up to a megabyte of them.
+pub(crate) fn note_script_command(session: &mut Session, args: &[&[u8]], now: Now) {
+    const SIZE_MAX: usize = 1024 * 1024;
+    let Some(mut noted) = session.script_lines.take() else { return };
+    if noted.size <= SIZE_MAX && !has_secret(args) {
+        noted.size += args.iter().map(|arg| arg.len() + 16).sum::<usize>();
+        let shown: &[&[u8]] = if noted.size <= SIZE_MAX { args } else { &[b"..."] };
+        noted.lines.push(monitor_line(session, "lua", shown, now));
+    }
+    session.script_lines = Some(noted);
+}
+
+/// Sends a line to the monitors of a node.
+pub(crate) fn show(hub: &ClientHub, line: &[u8]) {
+    let line = Rc::<[u8]>::from(line);
+    for client in hub.monitors.borrow().iter() {
+        hub.work.spend_step(line.len(), 0);
+        hub.add_action(ClientAction::Push(*client, Push::Command(Rc::clone(&line))));
+    }
+}
+
+fn monitor_line(session: &Session, peer: &str, args: &[&[u8]], now: Now) -> Vec<u8> {
     let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
-    let (database, peer) = (session.database().0, &session.info.peer);
+    let database = session.database().0;
     let mut line = format!("{seconds}.{micros:06} [{database} {peer}]").into_bytes();
     for arg in args {
         line.extend_from_slice(b" \"");
@@ -83,11 +113,7 @@ pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
         }
         line.push(b'"');
     }
-    let line: Rc<[u8]> = line.into();
-    for client in monitors.iter() {
-        session.hub.work.spend_step(line.len(), 0);
-        session.hub.add_action(ClientAction::Push(*client, Push::Command(Rc::clone(&line))));
-    }
+    line
 }
 
 fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

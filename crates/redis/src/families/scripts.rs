@@ -2,11 +2,13 @@
 //!
 //! Scripts that were loaded or run are replicated like ordinary data, so every node can use them.
 
-use lua::Sha;
+use std::rc::Rc;
+
+use lua::{Script, Sha};
 
 use crate::args::is_keyword;
 use crate::atomic::{
-    Manage, Management, RunOptions, SCRIPTS, ScriptCommand, ScriptRef, send_script,
+    Loading, Manage, Management, RunOptions, SCRIPTS, ScriptCommand, ScriptRef, send_script,
 };
 use crate::command::{Command, Flag, row};
 use crate::families::command_info::HELP;
@@ -64,7 +66,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             .run(|_| Ok(Step::Query(Query::KillScript { is_function: false }))),
         subcommand("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-            .run(|request| manage(request, load)),
+            .run(|request| send_script(request, ScriptCommand::Load(SCRIPTS, load))),
     ]),
 ];
 
@@ -80,19 +82,16 @@ fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal
     send_script(request, ScriptCommand::Manage(SCRIPTS, manage))
 }
 
-fn load(mut call: Management<'_, '_>) -> Result<(), Refusal> {
-    let sha = Sha::of(call.args[2]);
-    call.scripts.compile(&sha, call.args[2])?;
-    call.store.set(sha.as_str().as_bytes(), call.args[2])?;
-    call.writer.bulk(sha.as_str().as_bytes());
-    Ok(())
+fn load(args: &[&[u8]]) -> Result<Loading, Refusal> {
+    let script = Script::new(Sha::of(args[2]), args[2].to_vec()).map_err(Refusal::generic)?;
+    Ok(Loading::Script(Rc::new(script)))
 }
 
 fn exists(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     let names = call.args[2..].iter().map(|name| name.to_ascii_lowercase()).collect();
-    let texts = call.store.get(names)?;
-    call.writer.array(texts.len());
-    texts.iter().for_each(|text| call.writer.integer(i64::from(text.is_some())));
+    let found = call.store.are_stored(names)?;
+    call.writer.array(found.len());
+    found.into_iter().for_each(|is_stored| call.writer.integer(i64::from(is_stored)));
     Ok(())
 }
 
@@ -103,7 +102,7 @@ fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         _ => return Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
     manage(request, |mut call| {
-        call.store.clear()?;
+        call.store.clear_scripts()?;
         call.scripts.interpreter.forget_scripts();
         call.writer.ok();
         Ok(())

@@ -127,7 +127,7 @@ fn memory_lines(request: &Request<'_, '_>) -> Lines {
     vec![
         format!("used_memory:{}", hub.usage.bytes.get()),
         format!("number_of_cached_scripts:{}", scripts.interpreter.scripts_count()),
-        format!("number_of_libraries:{}", scripts.interpreter.libraries().len()),
+        format!("number_of_libraries:{}", scripts.catalog.known().len()),
         format!("mem_clients_normal:{}", hub.memory.size()),
         format!("maxmemory:{}", settings.get("maxmemory").unwrap_or_default()),
         format!("maxmemory_policy:{}", settings.get("maxmemory-policy").unwrap_or_default()),

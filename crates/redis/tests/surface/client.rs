@@ -39,7 +39,11 @@ impl Client {
     }
 
     pub(crate) fn begin(&mut self, line: &str) -> Begun {
-        let args = words(line);
+        self.begin_args(line, &words(line))
+    }
+
+    /// Starts a command; `line` names it in failures.
+    fn begin_args(&mut self, line: &str, args: &[Vec<u8>]) -> Begun {
         let args: Vec<_> = args.iter().map(Vec::as_slice).collect();
         let mut out = Vec::new();
         let protocol = self.session.protocol();
@@ -132,7 +136,25 @@ impl Client {
     /// Does the same, and returns the bytes as they are.
     pub(crate) fn reply_to(&mut self, line: &str, node: &mut Lone) -> Vec<u8> {
         let read_at_once = self.point_read(line, node);
-        let (mut calls, mut pending) = match self.begin(line) {
+        let begun = self.begin(line);
+        self.complete(line, begun, read_at_once, node)
+    }
+
+    /// Runs a command that has no fast path, with arguments that do not fit on a line.
+    pub(crate) fn reply_to_args(&mut self, args: &[&str], node: &mut Lone) -> Vec<u8> {
+        let words: Vec<Vec<u8>> = args.iter().map(|arg| Vec::from(*arg)).collect();
+        let begun = self.begin_args(args[0], &words);
+        self.complete(args[0], begun, None, node)
+    }
+
+    fn complete(
+        &self,
+        line: &str,
+        begun: Begun,
+        read_at_once: Option<Vec<u8>>,
+        node: &mut Lone,
+    ) -> Vec<u8> {
+        let (mut calls, mut pending) = match begun {
             Begun::Replied(out) | Begun::Closed(out) => return out,
             Begun::Called(calls, pending) => (calls, pending),
             Begun::Asked(question) => panic!("{line} asks the driver {question:?}"),

@@ -16,6 +16,7 @@ mod real;
 mod repeats;
 mod replies;
 mod rights;
+mod scripts;
 mod shapes;
 mod transcript;
 mod users;

@@ -3,13 +3,15 @@
 use mlua::{Lua, Value};
 
 use super::{Settings, depth_max};
+use crate::budget::{Budget, VALUE_WORK};
 use crate::libraries::LibraryError;
 
 pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Value, LibraryError> {
     if text.len() >= 2 && text[..2].contains(&0) {
         return Err("JSON parser does not support UTF-16 or UTF-32".into());
     }
-    let mut decoder = Decoder { lua, text, at: 0, depth: 0, settings };
+    let budget = Budget::of(lua);
+    let mut decoder = Decoder { lua, budget: &budget, text, at: 0, depth: 0, settings };
     let value = decoder.value()?;
     match decoder.next_byte() {
         None => Ok(value),
@@ -19,6 +21,7 @@ pub(super) fn decode(lua: &Lua, text: &[u8], settings: &Settings) -> Result<Valu
 
 struct Decoder<'a> {
     lua: &'a Lua,
+    budget: &'a Budget,
     text: &'a [u8],
     at: usize,
     depth: usize,
@@ -35,6 +38,7 @@ impl Decoder<'_> {
     }
 
     fn value(&mut self) -> Result<Value, LibraryError> {
+        self.budget.spend(VALUE_WORK)?;
         let first = self.next_byte();
         let rest = &self.text[self.at..];
         let words = [
@@ -49,7 +53,7 @@ impl Decoder<'_> {
             }
         }
         match first {
-            Some(b'"') => Ok(Value::String(self.lua.create_string(self.string()?)?)),
+            Some(b'"') => Ok(Value::String(self.budget.string(self.lua, &self.string()?)?)),
             Some(b'[') => self.table(b']'),
             Some(b'{') => self.table(b'}'),
             _ => self.number(),
@@ -91,7 +95,7 @@ impl Decoder<'_> {
         if self.next_byte() != Some(b'"') {
             return Err(self.unexpected("object key string"));
         }
-        let key = Value::String(self.lua.create_string(self.string()?)?);
+        let key = Value::String(self.budget.string(self.lua, &self.string()?)?);
         if self.skip(b':') { Ok(key) } else { Err(self.unexpected("colon")) }
     }
 

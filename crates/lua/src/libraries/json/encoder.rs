@@ -1,18 +1,21 @@
 //! Lua values to JSON.
 
-use mlua::{Lua, Table, Value};
+use mlua::{Table, Value};
 
 use super::{InvalidNumbers, Settings, depth_max};
-use crate::budget::Budget;
+use crate::budget::{Budget, SCANNED_SIZE, VALUE_WORK};
 use crate::libraries::LibraryError;
 use crate::number::{as_index, general, truncate};
 
+/// A long string is escaped in pieces, with pauses between them.
+const PIECE_SIZE: usize = 4096;
+
 pub(super) fn encode(
-    lua: &Lua,
+    budget: &Budget,
     value: &Value,
     settings: &Settings,
 ) -> Result<Vec<u8>, LibraryError> {
-    let mut encoder = Encoder { out: Vec::new(), settings, budget: Budget::new(lua) };
+    let mut encoder = Encoder { out: Vec::new(), settings, budget };
     encoder.put(value, 0)?;
     Ok(encoder.out)
 }
@@ -20,7 +23,7 @@ pub(super) fn encode(
 struct Encoder<'a> {
     out: Vec<u8>,
     settings: &'a Settings,
-    budget: Budget<'a>,
+    budget: &'a Budget,
 }
 
 impl Encoder<'_> {
@@ -33,7 +36,7 @@ impl Encoder<'_> {
             Value::Boolean(value) => out.extend_from_slice(if *value { b"true" } else { b"false" }),
             Value::Integer(value) => put_number(out, *value as f64, self.settings)?,
             Value::Number(value) => put_number(out, *value, self.settings)?,
-            Value::String(text) => put_text(out, &text.as_bytes()),
+            Value::String(text) => put_text(out, &text.as_bytes(), self.budget)?,
             Value::Table(table) => self.put_table(table, depth + 1)?,
             other => return Err(cannot_serialise(other, "type not supported")),
         }
@@ -46,7 +49,7 @@ impl Encoder<'_> {
                 "Cannot serialise, excessive nesting ({depth})"
             )));
         }
-        let count = array_count(table, self.settings)?;
+        let count = array_count(table, self.settings, self.budget)?;
         if count > 0 {
             for index in 1..=count {
                 self.out.push(if index == 1 { b'[' } else { b',' });
@@ -62,7 +65,7 @@ impl Encoder<'_> {
                 self.out.push(b',');
             }
             match &key {
-                Value::String(text) => put_text(&mut self.out, &text.as_bytes()),
+                Value::String(text) => put_text(&mut self.out, &text.as_bytes(), self.budget)?,
                 Value::Integer(_) | Value::Number(_) => {
                     self.out.push(b'"');
                     self.put(&key, depth)?;
@@ -81,7 +84,7 @@ impl Encoder<'_> {
 }
 
 /// The last index of an array; 0 for an empty table and for one with other keys.
-fn array_count(table: &Table, settings: &Settings) -> Result<i64, LibraryError> {
+fn array_count(table: &Table, settings: &Settings, budget: &Budget) -> Result<i64, LibraryError> {
     let (mut last, mut count, mut is_array) = (0_i64, 0_i64, true);
     table.for_each(|key: Value, _: Value| {
         match as_index(&key) {
@@ -91,7 +94,7 @@ fn array_count(table: &Table, settings: &Settings) -> Result<i64, LibraryError> 
             }
             None => is_array = false,
         }
-        Ok(())
+        budget.spend(VALUE_WORK)
     })?;
     if !is_array {
         return Ok(0);
@@ -119,8 +122,19 @@ fn put_number(out: &mut Vec<u8>, value: f64, settings: &Settings) -> Result<(), 
     Ok(())
 }
 
-fn put_text(out: &mut Vec<u8>, text: &[u8]) {
+fn put_text(out: &mut Vec<u8>, text: &[u8], budget: &Budget) -> mlua::Result<()> {
     out.push(b'"');
+    for piece in text.chunks(PIECE_SIZE) {
+        let size_before = out.len();
+        put_escaped(out, piece);
+        budget.count((out.len() - size_before) / SCANNED_SIZE);
+        budget.step(out.len())?;
+    }
+    out.push(b'"');
+    Ok(())
+}
+
+fn put_escaped(out: &mut Vec<u8>, text: &[u8]) {
     for byte in text {
         match byte {
             b'"' => out.extend_from_slice(b"\\\""),
@@ -135,7 +149,6 @@ fn put_text(out: &mut Vec<u8>, text: &[u8]) {
             other => out.push(*other),
         }
     }
-    out.push(b'"');
 }
 
 fn cannot_serialise(value: &Value, why: &str) -> LibraryError {

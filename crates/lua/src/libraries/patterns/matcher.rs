@@ -1,14 +1,11 @@
 //! A backtracking matcher for Lua patterns.
 
-use mlua::Lua;
-
-use crate::libraries::{LibraryError, check_killed};
+use crate::budget::{Budget, COPIED_SIZE, SCANNED_SIZE};
+use crate::libraries::LibraryError;
 
 const CAPTURES_COUNT_MAX: usize = 32;
 /// The recursion limit. Each repeated item and each capture takes one level.
 const DEPTH_MAX: usize = 4000;
-/// The number of steps between yields.
-const STEPS_COUNT: u32 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Capture {
@@ -26,11 +23,10 @@ pub(super) struct Matched {
 }
 
 pub(super) struct Matcher<'a> {
-    lua: &'a Lua,
+    budget: &'a Budget,
     text: &'a [u8],
     pattern: &'a [u8],
     captures: Vec<Capture>,
-    steps_left: u32,
     depth: usize,
 }
 
@@ -38,9 +34,8 @@ pub(super) struct Matcher<'a> {
 type End = Result<Option<usize>, LibraryError>;
 
 impl<'a> Matcher<'a> {
-    pub(super) const fn new(lua: &'a Lua, text: &'a [u8], pattern: &'a [u8]) -> Self {
-        let captures = Vec::new();
-        Self { lua, text, pattern, captures, steps_left: STEPS_COUNT, depth: 0 }
+    pub(super) const fn new(budget: &'a Budget, text: &'a [u8], pattern: &'a [u8]) -> Self {
+        Self { budget, text, pattern, captures: Vec::new(), depth: 0 }
     }
 
     /// Matches from an offset on.
@@ -54,13 +49,8 @@ impl<'a> Matcher<'a> {
         Ok(Some(Matched { start, end, captures }))
     }
 
-    fn step(&mut self) -> Result<(), LibraryError> {
-        self.steps_left -= 1;
-        if self.steps_left == 0 {
-            self.steps_left = STEPS_COUNT;
-            check_killed(self.lua)?;
-        }
-        Ok(())
+    fn step(&self) -> Result<(), LibraryError> {
+        Ok(self.budget.spend(1)?)
     }
 
     /// Matches the rest of the pattern with the rest of the text.
@@ -170,11 +160,12 @@ impl<'a> Matcher<'a> {
             return Err("invalid capture index".into());
         };
         let wanted = &self.text[*start..*end];
+        self.budget.count(wanted.len() / COPIED_SIZE);
         Ok(self.text[at..].starts_with(wanted).then_some(at + wanted.len()))
     }
 
     /// Matches `%b`: a balanced pair of delimiters.
-    fn balanced(&mut self, at: usize, item: usize) -> End {
+    fn balanced(&self, at: usize, item: usize) -> End {
         let (Some(open), Some(close)) = (self.pattern.get(item), self.pattern.get(item + 1)) else {
             return Err("unbalanced pattern".into());
         };
@@ -239,7 +230,10 @@ impl<'a> Matcher<'a> {
                 let first = at;
                 loop {
                     match self.pattern.get(at) {
-                        Some(b']') if at > first => return Ok(at + 1),
+                        Some(b']') if at > first => {
+                            self.budget.count((at - item) / SCANNED_SIZE);
+                            return Ok(at + 1);
+                        }
                         Some(b'%') => at += 2,
                         Some(_) => at += 1,
                         None => return Err("malformed pattern (missing ']')".into()),
@@ -264,6 +258,7 @@ impl<'a> Matcher<'a> {
     fn is_in_set(&self, byte: u8, start: usize, end: usize) -> bool {
         let set = &self.pattern[start + 1..end - 1];
         let (set, is_negated) = set.strip_prefix(b"^").map_or((set, false), |rest| (rest, true));
+        self.budget.count(set.len() / SCANNED_SIZE);
         let mut rest = set;
         while let Some((&first, behind)) = rest.split_first() {
             let is_found = match (first, behind) {

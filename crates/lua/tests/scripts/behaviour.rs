@@ -1,39 +1,8 @@
-//! Scripts run against canned command replies.
+//! What scripts see of Lua and of commands.
 
-use lua::{Callee, Interpreter, Run, Sha, Step};
-use resp::Protocol;
+use lua::Interpreter;
 
-/// Runs a script to its end; `reply` answers what it calls.
-fn run_with(
-    interpreter: &mut Interpreter,
-    body: &str,
-    mut reply: impl FnMut(&[Vec<u8>]) -> Vec<u8>,
-) -> String {
-    let sha = Sha::of(body.as_bytes());
-    if let Err(problem) = interpreter.compile(&sha, body.as_bytes()) {
-        return format!("!{problem}");
-    }
-    let run = Run {
-        callee: Callee::Script(sha),
-        keys: vec![b"k1".to_vec(), b"k2".to_vec()],
-        arguments: vec![b"a1".to_vec()],
-        protocol: Protocol::Resp2,
-        seed: 1,
-    };
-    let mut step = interpreter.begin(run);
-    loop {
-        step = match step {
-            Step::Called { words, .. } => interpreter.answer(reply(&words)),
-            Step::AclCheck(_) => interpreter.answer(b":1\r\n".to_vec()),
-            Step::Logged { .. } | Step::Paused => interpreter.proceed(),
-            Step::Done(reply) => return String::from_utf8_lossy(&reply).into_owned(),
-        }
-    }
-}
-
-fn run(body: &str) -> String {
-    run_with(&mut Interpreter::default(), body, |_| b"+OK\r\n".to_vec())
-}
+use crate::{run, run_with};
 
 #[test]
 fn values_become_replies() {
@@ -75,7 +44,7 @@ fn errors_include_their_location() {
         ("redis.call = 1", "Attempt to modify a readonly table"),
         ("rawset(redis, 'call', 1)", "Attempt to modify a readonly table"),
         ("cjson.decode('[1,')", "Expected value but found T_END at character 4"),
-        ("bad script", "!Error compiling script (new function): user_script:1: '=' expected"),
+        ("bad script", "-ERR Error compiling script (new function): user_script:1: '=' expected"),
         (
             "return loadstring(string.dump(function() return 1 end))()",
             "attempt to call a nil value",
@@ -171,87 +140,6 @@ fn patterns_match_as_in_lua() {
 }
 
 #[test]
-fn no_script_runs_for_ever_or_breaks_the_stack() {
-    let mut interpreter = Interpreter::default();
-    let endless = [
-        "while true do end",
-        "while true do pcall(function() while true do end end) end",
-        "local function f() return pcall(f) end while true do f() end",
-        "coroutine.wrap(function() while true do end end)()",
-        "while true do redis.call('ping') end",
-        "local function f() while true do end end xpcall(f, f)",
-        "local t = {} t[1] = t t[2] = t return t",
-        "local t = {} for i = 1, 9 do t[i] = t end return cmsgpack.pack(t)",
-        "cjson.encode_sparse_array(false, 0) return cjson.encode({[1e15] = 1})",
-        "while true do string.rep('', 2^31 - 1) end",
-        "return ('a'):rep(80):match(('a?'):rep(80) .. 'b')",
-    ];
-    for body in endless {
-        let sha = Sha::of(body.as_bytes());
-        interpreter.compile(&sha, body.as_bytes()).unwrap();
-        let run = Run {
-            callee: Callee::Script(sha),
-            keys: Vec::new(),
-            arguments: Vec::new(),
-            protocol: Protocol::Resp2,
-            seed: 1,
-        };
-        let mut step = interpreter.begin(run);
-        for _ in 0..20 {
-            step = match step {
-                Step::Called { .. } => interpreter.answer(b"+PONG\r\n".to_vec()),
-                Step::Paused => interpreter.proceed(),
-                other => panic!("{body}: {other:?}"),
-            };
-        }
-        while !matches!(step, Step::Done(_)) {
-            step = interpreter.kill("killed");
-        }
-        assert_eq!(step, Step::Done(b"-ERR killed\r\n".to_vec()), "{body}");
-    }
-    let deep = [
-        "local function f(...) return coroutine.wrap(f)(...) end return f()",
-        "local function f(s) return (s:gsub('.', f)) end return f('x')",
-        "local function f(s) return coroutine.wrap(function() return (s:gsub('.', f)) end)() end \
-         return f('x')",
-        "return ('a'):rep(80000):match(('a?'):rep(40000))",
-        "local t = {} for i = 1, 100000 do t = {t} end return t",
-        "local t = {} for i = 1, 100000 do t = {t} end return cjson.encode(t)",
-        "return cjson.decode(('['):rep(100000))",
-        "return cmsgpack.unpack(('\\145'):rep(100000))",
-        "return loadstring('return ' .. ('('):rep(100000) .. '1' .. (')'):rep(100000))",
-        "local t = setmetatable({}, {__index = function(t, k) return t[k] end}) return t.x",
-        "local t = {} for i = 1, 8100 do t[i] = 'x' .. i end return {unpack(t)}",
-        "local t = {} for i = 1, 20000 do t[i] = {'x' .. i} end return #cjson.encode(t)",
-        "return #string.format('%5000d', 1)",
-    ];
-    for body in deep {
-        let reply = run_with(&mut interpreter, body, |_| b"+OK\r\n".to_vec());
-        assert!(!reply.is_empty(), "{body}");
-        println!("{} -> {}", &body[..body.len().min(60)], &reply[..reply.len().min(100)]);
-    }
-    assert_eq!(run_with(&mut interpreter, "return 1", |_| Vec::new()), ":1\r\n");
-}
-
-#[test]
-fn a_repeated_string_is_not_copied_without_bound() {
-    let many = "local s = ('a'):rep(1e3):rep(1e4) local t = {} for i = 1, 1000 do t[i] = s end";
-    let copies = [
-        "return t",
-        "cjson.encode(t)",
-        "cjson.decode(unpack(t))",
-        "cmsgpack.pack(t)",
-        "struct.pack(('s'):rep(1000), unpack(t))",
-        "redis.call('exists', unpack(t))",
-        "redis.log(0, unpack(t))",
-        "s:gsub('.+', ('%0'):rep(1000))",
-    ];
-    for copy in copies {
-        assert!(run(&format!("{many} {copy}")).contains("not enough memory"), "{copy}");
-    }
-}
-
-#[test]
 fn guarded_functions_behave_as_in_lua() {
     let body = "local t = {3, 1} table.insert(t, 2) table.insert(t, 1, 9) table.sort(t) \
                 table.remove(t, 1) table.sort(t, function(a, b) return a > b end) table.remove(t) \
@@ -263,34 +151,29 @@ fn guarded_functions_behave_as_in_lua() {
 }
 
 #[test]
-fn a_late_turn_aborts_no_load_and_an_aborted_load_breaks_no_function() {
-    let mut interpreter = Interpreter::default();
-    let good = "#!lua name=good\nfor i = 1, 5000 do end \
-                redis.register_function('f', function() return tonumber('7') end)";
-    let mut should_yield = true;
-    interpreter.load(good.as_bytes(), false, || std::mem::take(&mut should_yield)).unwrap();
-    assert!(interpreter.load(b"#!lua name=bad\nwhile true do end", false, || true).is_err());
-    let (keys, arguments) = (Vec::new(), Vec::new());
-    let run = Run {
-        callee: Callee::Function("f".into()),
-        keys,
-        arguments,
-        protocol: Protocol::Resp2,
-        seed: 1,
-    };
-    assert_eq!(interpreter.begin(run), Step::Done(b":7\r\n".to_vec()));
-}
-
-#[test]
-fn one_kill_ends_a_script_wherever_it_waits() {
-    for call in ["redis.call, 'ping'", "redis.log, 0, 'x'", "redis.acl_check_cmd, 'ping'"] {
-        let body = format!("pcall({call}) return 1");
-        let (mut interpreter, sha) = (Interpreter::default(), Sha::of(body.as_bytes()));
-        interpreter.compile(&sha, body.as_bytes()).unwrap();
-        let (callee, keys, arguments) = (Callee::Script(sha), Vec::new(), Vec::new());
-        let step =
-            interpreter.begin(Run { callee, keys, arguments, protocol: Protocol::Resp2, seed: 1 });
-        assert!(!matches!(step, Step::Done(_) | Step::Paused), "{body}: {step:?}");
-        assert_eq!(interpreter.kill("killed"), Step::Done(b"-ERR killed\r\n".to_vec()), "{body}");
+fn counted_functions_behave_as_in_lua() {
+    let expected = [
+        ("table.concat({1, 'b', 2.5}, ', ')", "1, b, 2.5"),
+        ("table.concat({'a', 'b', 'c'}, 0, 2) .. table.concat({'a'}, '', 2, 1)", "b0c"),
+        ("select(2, pcall(table.concat, {{}}))", "invalid value (table) at index 1"),
+        ("('ab'):rep('2') .. ('x'):rep(-1) .. string.rep(1, 2.9)", "abab11"),
+        ("('aB'):upper() .. ('aB'):lower() .. ('aB'):reverse() .. string.char(65)", "ABabBaA"),
+        ("math.max(1, '3', 2) .. math.min(2, -0.5)", "3-0.5"),
+        ("string.format('%d', {})", "user_script:1: bad argument #2 to 'format' (number expected"),
+        ("table.maxn({[7.5] = 1, x = 1})", "7.5"),
+        ("table.foreach({a = 'b'}, function(k, v) return k .. v end)", "ab"),
+        ("table.foreachi({5, 6}, function(i, v) return i == 2 and v .. 'th' or nil end)", "6th"),
+        ("('a b'):gfind('%a ')()", "a "),
+        ("select(2, loadstring('x x', '=mine'))", "mine:1: '=' expected near 'x'"),
+        ("select(2, loadstring('x x'))", "[string \"x x\"]:1: '=' expected"),
+        ("loadstring('return ARGV[1]')()", "a1"),
+        ("select(2, pcall(coroutine.resume, 1))", "coroutine expected"),
+    ];
+    for (expression, text) in expected {
+        let reply = run(&format!("return tostring(({expression}))"));
+        assert!(reply.contains(text), "{expression}: {reply}");
     }
+    let long = "local t = {} for i = 1, 20000 do t[i] = i end table.insert(t, 2, 'new') \
+                return table.concat({table.remove(t, 1), #t, t[1], t[2], t[#t]}, ' ')";
+    assert_eq!(run(long), "$19\r\n1 20000 new 2 20000\r\n");
 }

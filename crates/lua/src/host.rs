@@ -1,0 +1,240 @@
+//! The host functions: what `prelude.lua` gets from Rust to build the sandbox with.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use mlua::{BString, Lua, LuaString, MultiValue, Table, Value};
+use resp::Protocol;
+
+use crate::budget::{Budget, COPIED_SIZE, MEMORY_MAX, VALUE_WORK, arguments_size};
+use crate::compiler::Compiler;
+use crate::header::check_name;
+use crate::interpreter::{Input, Step};
+use crate::libraries::{self, JsonSettings, LibraryError, Raised, Shape, host_function, raise};
+use crate::number::truncate;
+use crate::replies::{self, Answer};
+use crate::{Flags, Function, Sha, allowed};
+
+/// The Redis version reported to scripts.
+const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
+
+/// What a library registers is copied out of Lua's memory.
+const FUNCTIONS_COUNT_MAX: usize = 10_000;
+
+/// What the host functions of one state share with its runtime.
+pub(crate) struct Shared {
+    pub(crate) budget: Rc<Budget>,
+    pub(crate) compiler: Compiler,
+    pub(crate) json: Rc<Cell<JsonSettings>>,
+    pub(crate) rng: RefCell<fastrand::Rng>,
+    pub(crate) protocol: Cell<Protocol>,
+    /// The functions of the library that is loading, by lowercase name.
+    pub(crate) registered: RefCell<BTreeMap<String, Function>>,
+}
+
+/// Builds the table that `prelude.lua` is called with.
+pub(crate) fn table(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
+    let host = lua.create_table()?;
+    let own = libraries::all(lua, &shared.json)?;
+    let redis = redis_functions(lua, shared)?;
+    add_suspending_functions(lua, shared, &redis)?;
+    own.set("redis", redis)?;
+    host.set("own", own)?;
+    host.set("allowed", lua.create_function(|lua, own| allowed::select(lua, &own))?)?;
+    host.set("patterns", libraries::patterns::library(lua)?)?;
+    host.set("guard", lua.load(include_str!("guards.lua")).set_name("=prelude").into_function()?)?;
+    host.set("memory_max", MEMORY_MAX)?;
+    host.set("null", Value::NULL)?;
+    host.set("version", VERSION.0)?;
+    host.set("version_number", VERSION.1)?;
+    // Finds the innermost stack frame in user code.
+    let place = lua.create_function(|lua, ()| {
+        for level in 1..16 {
+            let found = lua.inspect_stack(level, |frame| {
+                let source = frame.source().source.map(|source| source.to_string());
+                (source.unwrap_or_default(), frame.current_line())
+            });
+            if let Some((source, Some(line))) = found
+                && source.starts_with("@user_")
+            {
+                return Ok((Some(source), Some(line)));
+            }
+        }
+        Ok((None, None))
+    })?;
+    host.set("place", place)?;
+    let state = Rc::clone(shared);
+    host.set("random", lua.create_function(move |_, ()| Ok(state.rng.borrow_mut().f64()))?)?;
+    let state = Rc::clone(shared);
+    let seed = host_function(lua, move |_, seed: f64| {
+        state.rng.borrow_mut().seed(seed.to_bits());
+        Ok(())
+    })?;
+    host.set("seed", seed)?;
+    let raised = lua.create_function(|lua, ()| {
+        let raised = lua.remove_app_data::<Raised>();
+        Ok(raised.map(|Raised(text, shape)| (text, shape == Shape::Reply)).unzip())
+    })?;
+    host.set("raised", raised)?;
+    let budget = Rc::clone(&shared.budget);
+    let spend = lua.create_function(move |lua, work: usize| {
+        budget.hook.watch(lua)?;
+        budget.hook.follow(lua)?;
+        budget.spend(work)
+    })?;
+    host.set("spend", spend)?;
+    let compiler = shared.compiler.clone();
+    let compile = move |lua: &Lua, (code, name, globals): (LuaString, LuaString, Table)| {
+        let compiled = compiler.compile(lua, (&code.as_bytes(), &name.as_bytes()), globals)?;
+        Ok(compiled.map_or_else(|problem| (None, Some(problem)), |chunk| (Some(chunk), None)))
+    };
+    host.set("compile", lua.create_function(compile)?)?;
+    let shared = Rc::clone(shared);
+    host.set("register", lua.create_function(move |_, args| Ok(register(&shared, args).err()))?)?;
+    Ok(host)
+}
+
+/// Adds the functions of `redis` that wait for the caller of the interpreter.
+fn add_suspending_functions(lua: &Lua, shared: &Rc<Shared>, redis: &Table) -> mlua::Result<()> {
+    for name in ["call", "pcall"] {
+        let shared = Rc::clone(shared);
+        let function = lua.create_function(move |lua, args| match call(lua, &shared, &args)? {
+            Answer::Value(value) => Ok(value),
+            Answer::Status(text) => table_of(lua, "ok", &text),
+            Answer::Error(text) if name == "pcall" => table_of(lua, "err", &text),
+            Answer::Error(text) => Err(raise(lua, &text, Shape::Reply)),
+        })?;
+        redis.set(name, function)?;
+    }
+    let budget = Rc::clone(&shared.budget);
+    let may_run = lua.create_function(move |lua, args| may_run(lua, &budget, &args))?;
+    redis.set("acl_check_cmd", may_run)?;
+    let budget = Rc::clone(&shared.budget);
+    redis.set("log", lua.create_function(move |lua, args| log(lua, &budget, &args))?)
+}
+
+fn table_of(lua: &Lua, name: &str, text: &[u8]) -> mlua::Result<Value> {
+    let table = lua.create_table_with_capacity(0, 1)?;
+    table.raw_set(name, lua.create_string(text)?)?;
+    Ok(Value::Table(table))
+}
+
+/// Yields a command to the caller and converts its reply.
+fn call(lua: &Lua, shared: &Shared, args: &MultiValue) -> mlua::Result<Answer> {
+    let (budget, protocol) = (&*shared.budget, shared.protocol.get());
+    let words = match words(budget, args) {
+        Ok(words) => words,
+        Err(problem) => return Ok(Answer::Error(problem.into())),
+    };
+    let Input::Answer(reply) = budget.suspend(Step::Called { words, protocol })? else {
+        return Ok(Answer::Error("ERR the command was not answered".into()));
+    };
+    // Without a limit `mlua` converts much faster. The conversion checks the heap itself.
+    lua.set_memory_limit(0)?;
+    let answer = replies::read(lua, budget, &reply, protocol);
+    lua.set_memory_limit(MEMORY_MAX)?;
+    answer
+}
+
+fn words(budget: &Budget, args: &MultiValue) -> Result<Vec<Vec<u8>>, &'static str> {
+    if args.is_empty() {
+        return Err("ERR Please specify at least one argument for this redis lib call");
+    }
+    let size = arguments_size(args).map_err(|_| "ERR not enough memory for these arguments")?;
+    budget.count(args.len() * VALUE_WORK + size / COPIED_SIZE);
+    let words = args.iter().map(replies::argument).collect::<Option<_>>();
+    words.ok_or("ERR Lua redis lib command arguments must be strings or integers")
+}
+
+/// Whether the user of a script may run a command.
+fn may_run(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<bool> {
+    let words = words(budget, args).map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
+    match budget.suspend(Step::AclCheck(words))? {
+        Input::Answer(reply) if reply.starts_with(b":") => Ok(reply.starts_with(b":1")),
+        Input::Answer(reply) => {
+            let text = reply.strip_prefix(b"-").unwrap_or(&reply).trim_ascii();
+            Err(raise(lua, text, Shape::Reply))
+        }
+        _ => Err(raise(lua, b"ERR the request was not answered", Shape::Reply)),
+    }
+}
+
+fn log(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<()> {
+    let refused = |text: &str| Err(raise(lua, text.as_bytes(), Shape::Reply));
+    if args.len() < 2 {
+        return refused("ERR redis.log() requires two arguments or more.");
+    }
+    let level = args
+        .front()
+        .and_then(|level| level.as_integer().or_else(|| level.as_number().map(truncate)));
+    let Some(level) = level else {
+        return refused("ERR First argument must be a number (log level).");
+    };
+    let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
+        return refused("ERR Invalid debug level.");
+    };
+    budget.count(args.len() * VALUE_WORK + arguments_size(args)? / COPIED_SIZE);
+    let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();
+    budget.suspend(Step::Logged { level, text: words.join(&b' ') }).map(|_| ())
+}
+
+/// The functions of `redis` that call no command.
+fn redis_functions(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
+    let redis = lua.create_table()?;
+    let state = Rc::clone(shared);
+    let set_protocol = host_function(lua, move |_, args: MultiValue| {
+        let [version] = args.iter().collect::<Vec<_>>()[..] else {
+            return Err(LibraryError::Reply("ERR redis.setresp() requires one argument.".into()));
+        };
+        state.protocol.set(match version.as_integer() {
+            Some(2) => Protocol::Resp2,
+            Some(3) => Protocol::Resp3,
+            _ => return Err(LibraryError::Reply("ERR RESP version must be 2 or 3.".into())),
+        });
+        Ok(())
+    })?;
+    redis.set("setresp", set_protocol)?;
+    let sha1hex = host_function(lua, |_, args: MultiValue| {
+        let [text] = args.iter().collect::<Vec<_>>()[..] else {
+            return Err(LibraryError::Reply("ERR wrong number of arguments".into()));
+        };
+        let text = replies::argument(text).unwrap_or_default();
+        Ok(Sha::of(&text).as_str().to_owned())
+    })?;
+    redis.set("sha1hex", sha1hex)?;
+    // Only validates its argument: a script's writes are always replicated.
+    let set_replicated = host_function(lua, |_, args: MultiValue| {
+        let [flags] = args.iter().collect::<Vec<_>>()[..] else {
+            return Err(LibraryError::Reply("ERR redis.set_repl() requires two arguments.".into()));
+        };
+        if !flags.as_integer().is_some_and(|flags| (0..4).contains(&flags)) {
+            let text = "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or \
+                        REPL_NONE.";
+            return Err(LibraryError::Reply(text.into()));
+        }
+        Ok(())
+    })?;
+    redis.set("set_repl", set_replicated)?;
+    Ok(redis)
+}
+
+/// Notes a function of a library by its name, description and flags.
+fn register(
+    shared: &Shared,
+    (name, description, names): (BString, Option<BString>, Vec<String>),
+) -> Result<(), String> {
+    let name = String::from_utf8_lossy(&name).into_owned();
+    check_name(&name)?;
+    let flags = Flags::from_names(&names).ok_or("unknown flag given")?;
+    let mut registered = shared.registered.borrow_mut();
+    if registered.contains_key(&name.to_ascii_lowercase()) {
+        return Err("Function already exists in the library".into());
+    }
+    if registered.len() >= FUNCTIONS_COUNT_MAX {
+        return Err("the library has too many functions".into());
+    }
+    let description = description.map(|text| String::from_utf8_lossy(&text).into_owned());
+    registered.insert(name.to_ascii_lowercase(), Function { name, description, flags });
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! Scripts run against canned command replies.
+
+mod advisories;
+mod behaviour;
+mod limits;
+
+use std::rc::Rc;
+
+use lua::{Callee, Interpreter, Job, Run, Script, Sha, Step};
+use resp::Protocol;
+
+fn script(body: &str) -> Callee {
+    Callee::Script(Rc::new(
+        Script::new(Sha::of(body.as_bytes()), body.into()).expect("a valid shebang"),
+    ))
+}
+
+fn job(callee: Callee) -> Job {
+    Job::Run(Run {
+        callee,
+        keys: vec![b"k1".to_vec(), b"k2".to_vec()],
+        arguments: vec![b"a1".to_vec()],
+        protocol: Protocol::Resp2,
+        seed: 1,
+    })
+}
+
+/// Continues a run to its end; `reply` answers what it calls.
+fn finish(
+    interpreter: &mut Interpreter,
+    mut step: Step,
+    mut reply: impl FnMut(&[Vec<u8>]) -> Vec<u8>,
+) -> String {
+    loop {
+        step = match step {
+            Step::Called { words, .. } => interpreter.answer(reply(&words)),
+            Step::AclCheck(_) => interpreter.answer(b":1\r\n".to_vec()),
+            Step::Logged { .. } | Step::Paused => interpreter.proceed(),
+            Step::Done(reply) => return String::from_utf8_lossy(&reply).into_owned(),
+            Step::Compiled | Step::Registered(_) => panic!("{step:?} ends no run"),
+        }
+    }
+}
+
+fn run_with(
+    interpreter: &mut Interpreter,
+    body: &str,
+    reply: impl FnMut(&[Vec<u8>]) -> Vec<u8>,
+) -> String {
+    let step = interpreter.begin("ann", job(script(body)));
+    finish(interpreter, step, reply)
+}
+
+fn run(body: &str) -> String {
+    run_with(&mut Interpreter::default(), body, |_| b"+OK\r\n".to_vec())
+}
