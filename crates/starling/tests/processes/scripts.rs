@@ -4,6 +4,10 @@ use crate::cluster::{Cluster, TIMEOUT};
 use crate::races::{ask, show};
 use crate::waiting::until;
 
+/// An endless loop that catches errors, in coroutines and around them.
+const ELUSIVE: &str = "local function spin() while true do end end \
+    while true do pcall(function() coroutine.resume(coroutine.create(spin)) spin() end) end";
+
 #[test]
 fn scripts_and_functions_reach_a_node_that_was_away_and_deleted_ones_stay_deleted() {
     let mut cluster = Cluster::start();
@@ -38,7 +42,7 @@ fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
     }
     let (mut looping, mut other) = (cluster.client(2), cluster.client(3));
     for (script, killed, ended) in [
-        ("while true do end", "OK", "Script killed by user"),
+        (ELUSIVE, "OK", "Script killed by user"),
         ("redis.call('SET', 'k', 1) while true do end", "-UNKILLABLE", "time limit"),
     ] {
         looping.send(&["EVAL", script, "0"]).unwrap();
@@ -53,6 +57,27 @@ fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
         assert!(reply.contains(ended), "{reply}");
     }
     assert_eq!(ask(&mut other, "GET k"), "1");
+}
+
+#[test]
+fn what_one_node_has_run_or_loaded_serves_at_the_others() {
+    for lines in ["", "primaries = \"spread\""] {
+        let cluster = Cluster::start_with(lines);
+        let mut client = cluster.client(1);
+        let code = "#!lua name=l\nredis.register_function('f', function(keys) return keys[1] end)";
+        assert_eq!(show(&client.call(&["FUNCTION", "LOAD", code]).unwrap()), "l");
+        let deep = "return string.gfind(('a'):rep(2e6), ('a?'):rep(2e6))()";
+        let reply = show(&client.call(&["EVAL_RO", deep, "0"]).unwrap());
+        assert!(reply.contains("pattern too complex"), "{reply}");
+        for (node, key) in [(1, "a"), (2, "b"), (3, "c")] {
+            let body = format!("return'{key}'");
+            assert_eq!(ask(&mut client, &format!("EVAL {body} 1 {key}")), key);
+            let sha = ask(&mut client, &format!("EVAL return(redis.sha1hex(ARGV[1])) 0 {body}"));
+            let mut other = cluster.client(node);
+            assert_eq!(ask(&mut other, &format!("EVALSHA {sha} 1 {key}")), key, "{lines}");
+            assert_eq!(ask(&mut other, &format!("FCALL f 1 {key}")), key, "{lines}");
+        }
+    }
 }
 
 #[test]
