@@ -32,7 +32,7 @@ pub trait World {
     /// Executes a call synchronously.
     fn call(&mut self, call: Call) -> Outcome;
 
-    /// Whether execution should yield. True once per time slice.
+    /// Whether execution should yield. True once per share of work.
     fn should_yield(&mut self) -> bool;
 
     /// Writes a line into the node's log: 0 for debugging to 3 for warnings.

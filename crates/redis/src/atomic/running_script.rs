@@ -101,6 +101,7 @@ impl RunningScript {
             Resume::End(why) => interpreter().kill(why),
         };
         loop {
+            hub.work.spend(interpreter().take_work());
             step = match step {
                 Step::Called { words, protocol } => {
                     self.calls_count = self.calls_count.wrapping_add(1);

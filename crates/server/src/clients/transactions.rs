@@ -25,6 +25,9 @@ const SLICE_WORK: u64 = 50 * Work::PHASE;
 /// logged, so a crash between two turns can leave it partly applied.
 const FIRST_TURN_SLICES: u32 = 4;
 
+/// A script's log line is cut off here, as in Redis.
+const LOG_LINE_SIZE_MAX: usize = 1024;
+
 /// How often peers are notified of a busy script.
 const ANNOUNCE_MICROS: u64 = 200_000;
 
@@ -94,6 +97,7 @@ impl World for NodeWorld<'_> {
     }
 
     fn log(&mut self, level: u8, text: &[u8]) {
+        let text = &text[..text.len().min(LOG_LINE_SIZE_MAX)];
         let text = String::from_utf8_lossy(text).replace(['\r', '\n'], " ");
         let log = self.clients.shared.config.log;
         match level {
