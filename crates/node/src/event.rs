@@ -126,6 +126,9 @@ pub struct AtomicCommand {
     pub id: TransactionId,
     /// The command, as encoded by the surface that received it.
     pub command: Vec<u8>,
+    /// The only shard that it may use: it was sent to the primary of all shards, and there is none
+    /// any more.
+    pub confined_to: Option<u16>,
     /// The session, if the client is connected to this node.
     pub(crate) session: Option<SessionId>,
     pub(crate) reply_to: ReplyTo,

@@ -50,6 +50,9 @@ impl Surface {
                 let shared = (&self.hub, &self.guard);
                 let read = Execution::read(&command.command, shared, now);
                 let mut execution = read.expect("all machines run one release");
+                if let Some(shard) = command.confined_to {
+                    execution.confine(shard, setup.shards);
+                }
                 let mut here = Here { node, clock };
                 let reply = execution.resume(now, &view, &mut here);
                 let reply = reply.expect("no other work is waiting");

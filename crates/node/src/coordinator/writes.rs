@@ -23,6 +23,7 @@ use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
 use crate::mutation::calls::promised_level;
+use crate::primaries::has_one_primary;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner.
@@ -34,14 +35,22 @@ impl Coordinator {
         call: &Call,
     ) {
         if let Operation::Atomic { command, is_write, spans_all } = &call.operation {
+            let is_split = cx.has_primaries() && !has_one_primary(cx);
+            let confined_to = (*spans_all && is_split).then_some(shard);
             // Its shards are not known in advance, and a partial run could not be rolled back.
             let mut shards = 0..cx.topology.shard_count();
-            if *is_write && *spans_all && !shards.all(|shard| cx.serves(shard)) {
+            if *is_write && *spans_all && !is_split && !shards.all(|shard| cx.serves(shard)) {
                 return self.fail(reply_to.requester, CallError::NoOwner);
             }
             let (id, command, session) =
                 (self.transactions.new_id(), command.clone(), call.session);
-            return cx.out.commands.push(AtomicCommand { id, command, session, reply_to });
+            return cx.out.commands.push(AtomicCommand {
+                id,
+                command,
+                confined_to,
+                session,
+                reply_to,
+            });
         }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);

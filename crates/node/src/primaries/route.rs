@@ -7,14 +7,14 @@ use api::streams::StreamOperation;
 use api::{Call, CallOrder, Level, Operation, Staleness};
 use causality::NodeId;
 
-use super::{Primaries, SILENCE_MS, is_majority, near};
+use super::{Primaries, SILENCE_MS, has_one_primary, is_majority, near, near_peers};
 use crate::cluster::levels::Requirement;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
 use crate::mutation::Mutation;
 
 /// After how long without a claim calls wait for the next one, or for another primary.
-const DOUBT_MS: u64 = 450;
+pub(super) const DOUBT_MS: u64 = 450;
 
 /// How long after a primary's link breaks calls wait before they are sent through a proxy.
 const BROKEN_MS: u64 = 100;
@@ -53,7 +53,7 @@ impl Primaries {
         if self.leads(cx.now, shard) {
             return match cx.serves(shard) {
                 // Shards are handed over one by one, and a transaction needs all of them.
-                true if is_atomic && !self.leads_all(cx.now) => Route::Later,
+                true if is_atomic && !self.leads_all(cx.now) && may_unite(cx) => Route::Later,
                 true if is_atomic && self.is_reconciling(cx.now) => Route::Later,
                 true => Route::Here,
                 false if self.has_successor(cx, shard) => Route::Later,
@@ -101,6 +101,12 @@ impl Primaries {
         };
         (0..cx.topology.shard_count()).map(owners).collect()
     }
+}
+
+/// Whether one node may soon be primary of all shards: in this node's view, or in that of a peer
+/// which has learnt of a change first. If not, a transaction is confined to the shard of its key.
+fn may_unite(cx: &Context) -> bool {
+    has_one_primary(cx) || near_peers(cx).into_iter().any(|peer| !cx.shares_view(peer))
 }
 
 fn without_primary(cx: &Context, shard: u16, call: &Call) -> Route {

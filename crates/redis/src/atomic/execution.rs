@@ -10,6 +10,7 @@ use resp::{Protocol, Writer};
 
 use super::command::RunningCommand;
 use super::format::{ForwardedCommand, MonitoredReply};
+use super::key_shards;
 use super::running_script::RunningScript;
 use super::script_store::ScriptStore;
 use super::scripts::ForwardedLibrary;
@@ -21,11 +22,14 @@ use crate::keyspec::Keys;
 use crate::refusal::write_failure;
 use crate::reply::bound_reply;
 use crate::session::{ClientId, Session};
+use crate::slot::shard_of;
 use crate::users::Guard;
 use crate::whole_value::checked_batch;
 use crate::{ClusterView, Now, Origin, begin, table};
 
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
+const PRIMARIES_SPLIT: &str =
+    "TRYAGAIN the keys got different primaries while the command was under way; nothing was run";
 
 /// The services of the executing node.
 pub trait World {
@@ -101,6 +105,28 @@ impl Execution {
             command: Vec::new(),
             reply,
         })
+    }
+
+    /// Confines a command that was sent for all shards to one, before it starts. One that needs
+    /// others is refused as a whole.
+    pub fn confine(&mut self, shard: u16, shard_count: u16) {
+        self.session.only_shard = Some(shard);
+        let is_in_shard = |key: &[u8]| shard_of(key, shard_count) == shard;
+        let fits = |words: &Vec<Vec<u8>>| {
+            let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            table::find(&args).is_ok_and(|command| {
+                let is_lone_script = command.name.starts_with("eval") && self.queued.len() == 1;
+                (is_lone_script || key_shards(command, &args, shard_count).is_some())
+                    && command.keys_in(&args).all(is_in_shard)
+            })
+        };
+        if self.queued.iter().all(fits) && self.checks.iter().all(|one| is_in_shard(&one.key)) {
+            return;
+        }
+        self.queued.clear();
+        self.checks.clear();
+        self.reply.clear();
+        Writer::new(&mut self.reply, self.session.protocol()).error(PRIMARIES_SPLIT);
     }
 
     /// Returns the keyspace event classes enabled on the client's node.

@@ -25,6 +25,8 @@ pub(crate) struct Lone {
     pub(crate) time_out_at: Option<usize>,
     /// Calls that need room are refused.
     pub(crate) is_full: bool,
+    /// Forwarded commands are confined to this shard.
+    pub(crate) confined_to: Option<u16>,
 }
 
 /// One access to a key.
@@ -79,6 +81,7 @@ impl Lone {
             opportunities_count: 0,
             time_out_at: None,
             is_full: false,
+            confined_to: None,
         }
     }
 
@@ -133,6 +136,9 @@ impl Lone {
             let shared = (&self.hub, &self.guard);
             let mut carried =
                 Execution::read(&command.command, shared, now).expect("it was written here");
+            if let Some(shard) = self.confined_to {
+                carried.confine(shard, view.shard_count);
+            }
             let mut pauses = 0..;
             let reply = loop {
                 match carried.resume(now, &view, self) {

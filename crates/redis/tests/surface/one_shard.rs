@@ -2,7 +2,8 @@
 
 use api::Operation;
 
-use crate::client::{Begun, Client};
+use crate::client::{Begun, Client, NOW};
+use crate::lone::Lone;
 
 /// Whether the last of the commands goes to its shard's primary as a unit.
 fn is_forwarded(lines: &str) -> bool {
@@ -45,5 +46,28 @@ fn large_commands_are_forwarded_to_run_in_slices() {
         for name in ["MSET", "MGET", "DEL"] {
             assert_eq!(is_forwarded(&format!("{name} {}", keys.join(" "))), expected, "{name}");
         }
+    }
+}
+
+#[test]
+fn a_command_for_all_shards_that_is_confined_to_one_runs_whole_or_not_at_all() {
+    for (lines, expected) in [
+        ("MSETNX {t}a 1 {t}b 2", ":1"),
+        ("MULTI; INCR {t}a; INCR {t}b; EXEC", "*2"),
+        ("EVAL return(redis.call([[incr]],KEYS[1])) 1 {t}a", ":1"),
+        ("MSETNX {t}a 1 b 2", "-TRYAGAIN"),
+        ("MULTI; INCR {t}a; INCR b; EXEC", "-TRYAGAIN"),
+        ("MULTI; INCR {t}a; DBSIZE; EXEC", "-TRYAGAIN"),
+        ("EVAL return(redis.call([[incr]],KEYS[1])) 2 {t}a b", "-TRYAGAIN"),
+    ] {
+        let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+        client.view.has_one_primary = true;
+        let shards = placement::ShardCount::new(client.view.shard_count.into()).unwrap();
+        node.confined_to = Some(shards.shard_of_key(b"t").0);
+        let replies: Vec<_> =
+            lines.split("; ").map(|line| client.reply_to(line, &mut node)).collect();
+        assert!(replies.last().unwrap().starts_with(expected.as_bytes()), "{lines}: {replies:?}");
+        let is_written = client.reply_to("EXISTS {t}a", &mut node) == b":1\r\n";
+        assert_eq!(is_written, expected != "-TRYAGAIN", "{lines}");
     }
 }

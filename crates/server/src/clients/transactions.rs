@@ -126,7 +126,10 @@ impl Clients {
         let guard = self.shared.metadata.accounts.guard();
         for command in commands {
             match Execution::read(&command.command, (&self.hub, &guard), at) {
-                Some(run) => {
+                Some(mut run) => {
+                    if let Some(shard) = command.confined_to {
+                        run.confine(shard, self.shared.config.shard_count);
+                    }
                     let running = Running { command, run, since: None, announced_at: None };
                     self.transactions.borrow_mut().push_back(running);
                 }
