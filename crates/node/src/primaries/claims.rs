@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use wire::RequestId;
 
 use super::messages::{PrimaryMessage, Term};
+use super::route::DOUBT_MS;
 use super::{
     CatchUpTarget, FORGOTTEN_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy,
     is_majority, is_sole, near, near_peers, send_message,
@@ -279,11 +280,16 @@ impl Primaries {
     pub(super) fn follow(&mut self, cx: &mut Context, shard: u16, term: Term) {
         let Some(state) = self.state_mut(shard) else { return };
         let before = std::mem::replace(&mut state.term, term);
-        let was_released = matches!(state.vacancy, Vacancy::Released(..));
+        // A primary that hands a shard over answers everything, and one voted out may not. The news
+        // of a handover may come from the successor first; one just heard is not voted out.
+        let will_answer = match state.vacancy {
+            Vacancy::Released(..) => true,
+            Vacancy::No => cx.now < state.heard.plus(DOUBT_MS),
+            Vacancy::Gone(_) => false,
+        };
         (state.heard, state.vacancy) = (cx.now, Vacancy::No);
         self.leave(cx, shard);
-        // A primary that hands a shard over has answered everything; one voted out may not.
-        if before.count > 0 && before.node != term.node && !was_released {
+        if before.count > 0 && before.node != term.node && !will_answer {
             cx.emit(Effect::PrimaryReplaced { former: before.node, shard });
         }
         self.schedule_now();
