@@ -45,8 +45,6 @@ pub(crate) enum Effect {
     ViewChanged,
     /// A peer has announced the same view as this node's, so its answers count.
     ViewConfirmed,
-    /// This node gives up being primary of a shard that it no longer owns.
-    Released { shard: u16 },
     /// This node is no longer primary of a shard.
     Deposed { shard: u16 },
     /// Another node was voted out as primary, and may never answer what was forwarded to it.

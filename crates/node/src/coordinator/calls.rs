@@ -82,21 +82,6 @@ impl Calls {
         led.map(|(_, waiting)| waiting.shard)
     }
 
-    /// Turns a shard's pending primary writes into writes without a primary.
-    pub(crate) fn demote_writes(&mut self, shard: u16) {
-        let led: Vec<wire::RequestId> = self
-            .led(shard)
-            .filter_map(|(request, phase)| {
-                matches!(phase, Phase::Replicating(_)).then_some(request)
-            })
-            .collect();
-        for request in led {
-            if let Some(waiting) = self.waiting.get_mut(request) {
-                waiting.reply_to.ack_policy = AckPolicy::NoPrimary;
-            }
-        }
-    }
-
     /// Whose acknowledgements count for a call.
     pub(crate) fn ack_policy(&self, request: wire::RequestId) -> AckPolicy {
         self.waiting.get(request).map_or(AckPolicy::All, |waiting| waiting.reply_to.ack_policy)

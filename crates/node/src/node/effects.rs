@@ -67,7 +67,6 @@ impl Node<dyn Store> {
                 self.coordinator.reroute_calls(&mut self.cx);
             }
             Effect::ViewConfirmed => coordinator.recheck_calls(cx),
-            Effect::Released { shard } => coordinator.calls.demote_writes(shard),
             Effect::Deposed { shard } => coordinator.abandon_primary_calls(cx, shard),
             Effect::PrimaryReplaced { former, shard } => {
                 coordinator.lose_forwards_of(cx, former, shard);

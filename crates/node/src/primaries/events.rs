@@ -85,9 +85,8 @@ impl Primaries {
         send_message(cx, peer, &PrimaryMessage::Terms { terms: terms.into_iter().collect() });
     }
 
-    /// Becomes primary where this node is the sole owner, and releases shards that it has lost.
+    /// Becomes primary where this node is the sole owner, and hands over shards that it has lost.
     pub(crate) fn on_view_changed(&mut self, cx: &mut Context) {
-        let mut given_up = Vec::new();
         for shard in 0..u16::try_from(self.shards.len()).unwrap_or(u16::MAX) {
             let (count, me, now) = (self.highest + 1, cx.config.me, cx.now);
             let Some(state) = self.state_mut(shard) else { return };
@@ -95,11 +94,8 @@ impl Primaries {
                 state.term = Term { count, node: me };
                 (state.heard, state.vacancy) = (cx.now, Vacancy::No);
                 self.lead(cx, shard, now);
-            } else if state.is_primary() && !cx.topology.is_reader(shard, me) {
-                given_up.push(shard);
             }
         }
-        self.release(cx, &given_up);
         self.renew_leases(cx);
         self.schedule_now();
     }

@@ -2,7 +2,8 @@
 //! pending ones, and names its successor.
 //!
 //! The first owner in the order of candidates gets its shards back when it has been linked for a
-//! while. A node that stops gives all of them away, and so does one that cannot serve them.
+//! while. A node that stops gives all of them away, and so does one that cannot serve them or no
+//! longer owns them.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,6 @@ use causality::{Instant, NodeId};
 use super::messages::{NO_NODE, PrimaryMessage, Term};
 use super::{Primaries, Role, ShardPrimary, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
-use crate::effect::Effect;
 use crate::shard_set::ShardSet;
 
 /// How long an owner must have been linked and serving before it gets its shards back.
@@ -34,6 +34,10 @@ impl Primaries {
     /// healthy for [`FAILBACK_MS`] by `now`.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
         let me = cx.config.me;
+        if !cx.topology.is_reader(shard, me) {
+            // It cannot keep the shard, whether or not another owner is ready.
+            return Some(cx.topology.candidates(shard).first().copied().unwrap_or(NO_NODE));
+        }
         let is_eligible = |node: &NodeId| {
             if *node == me {
                 return !self.is_leaving && cx.serves(shard);
@@ -101,20 +105,6 @@ impl Primaries {
         self.in_sync.retain(|(_, shard)| !released.values().any(|shards| shards.contains(*shard)));
         for ((count, to), shards) in released {
             announce_release(cx, count, Some(to), shards);
-        }
-    }
-
-    /// Immediately gives up shards that this node no longer owns. Its pending writes are answered
-    /// once enough owners that follow no other primary have them.
-    pub(super) fn release(&mut self, cx: &mut Context, shards: &[u16]) {
-        for shard in shards {
-            cx.emit(Effect::Released { shard: *shard });
-            let to = cx.topology.candidates(*shard).first().copied();
-            let Some(state) = self.state_mut(*shard) else { continue };
-            let count = state.term.count;
-            state.vacancy = Vacancy::Released(cx.now, to);
-            self.leave(cx, *shard);
-            announce_release(cx, count, to, ShardSet::from_iter([*shard]));
         }
     }
 

@@ -10,6 +10,7 @@
 mod checks;
 mod clients;
 mod machine;
+mod planned;
 mod returning;
 mod sim;
 

@@ -58,6 +58,12 @@ pub fn call(key: Vec<u8>, operation: Operation) -> Call {
     }
 }
 
+/// A call with the default order and levels.
+pub fn ordered(key: Vec<u8>, operation: Operation) -> Call {
+    let (read, write) = (Level::LocalOne, Level::LocalQuorum);
+    Call { read, write, order: CallOrder::Primary, ..call(key, operation) }
+}
+
 impl Clients {
     /// Generates a random call.
     pub fn ask(&mut self, rng: &mut Rng) -> (RequestId, Call) {

@@ -1,9 +1,12 @@
 //! A machine: a disk that outlives its processes, and a process while it is up.
 
+use api::{Operation, Outcome};
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
 use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Mutation, Node, Origin, Outbox};
 use storage::{Crash, DurableStore, FlushPolicy, Options, SimDisk};
 use wire::Roster;
+
+use super::clients::ordered;
 
 pub type Body = DurableStore;
 
@@ -13,7 +16,23 @@ pub struct Settings {
     /// Copies in each datacenter.
     pub replication: u8,
     pub exchange_interval_ms: u64,
+    pub request_timeout_ms: u64,
+    pub gossip_interval_ms: u64,
+    pub has_primaries: bool,
     pub mutation: Option<Mutation>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            replication: 3,
+            exchange_interval_ms: 500,
+            request_timeout_ms: 800,
+            gossip_interval_ms: GossipConfig::default().interval_ms,
+            has_primaries: false,
+            mutation: None,
+        }
+    }
 }
 
 pub struct Machine {
@@ -106,6 +125,7 @@ impl Machine {
         let process = self.process.as_mut()?;
         let mut out = Outbox::default();
         action(process, &mut out);
+        run_commands(process, Instant(now.0), &mut out);
         if end_turn(process, now, out.is_checkpoint_due).is_some() {
             return Some(out);
         }
@@ -124,16 +144,31 @@ impl Machine {
             replication: self.settings.replication,
             cluster: 7,
             secret: ContextKey::new([1; 16]),
-            request_timeout_ms: 800,
+            request_timeout_ms: self.settings.request_timeout_ms,
             exchange_interval_ms: self.settings.exchange_interval_ms,
-            coordination: node::CoordinationConfig::default(),
+            coordination: node::CoordinationConfig {
+                has_primaries: self.settings.has_primaries,
+                ..node::CoordinationConfig::default()
+            },
             verification: node::VerificationConfig::default(),
             gossip: GossipConfig {
+                interval_ms: self.settings.gossip_interval_ms,
                 contacts: vec![(self.id, format!("r{id}"), format!("p{id}"))],
                 origin: self.admitted.clone().map_or(Origin::Founder, Origin::Admitted),
                 ..GossipConfig::default()
             },
         }
+    }
+}
+
+/// Runs the transactions of a turn. A command is the key of a counter to increment.
+fn run_commands(process: &mut Node<Body>, now: Instant, out: &mut Outbox) {
+    while !out.commands.is_empty() {
+        let command = out.commands.remove(0);
+        let increment = ordered(command.command.clone(), Operation::Increment { by: 1 });
+        let outcome = process.run_in_transaction(now, &increment);
+        assert!(matches!(outcome, Outcome::Integer(_)), "{outcome:?}");
+        process.finish_transaction(now, command, Vec::new(), out);
     }
 }
 

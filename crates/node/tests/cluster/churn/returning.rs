@@ -72,7 +72,7 @@ fn call(key: u8, operation: Operation) -> Call {
 
 /// A cluster grown from one founder, whose configuration lists no peers.
 fn grown_from_one() -> Sim {
-    let settings = Settings { replication: 3, exchange_interval_ms: 500, mutation: None };
+    let settings = Settings::default();
     let founder = MemberConfig { id: NodeId(1), datacenter: "dc0".into(), rack: "r".into() };
     let mut sim = Sim::found(&[founder], settings, Rng::with_seed(5));
     sim.run_for(3_000).unwrap();

@@ -60,8 +60,11 @@ pub struct Sim {
     links: BTreeSet<(NodeId, NodeId)>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     broken: Option<String>,
-    checked: Option<Outcome>,
+    /// The outcomes of the checkers' calls.
+    checked: BTreeMap<RequestId, Outcome>,
     pub settings: Settings,
+    /// Draws the latency of a message.
+    pub latency_ms: fn(&mut Rng) -> u64,
     sent: u64,
 }
 
@@ -73,6 +76,7 @@ impl Sim {
             replication: [1, 2, 3, 3, 3][rng.usize(..5)],
             exchange_interval_ms: [500, 2_000, 4_000][rng.usize(..3)],
             mutation,
+            ..Settings::default()
         };
         let member = |id: u32| MemberConfig {
             id: NodeId(id),
@@ -102,8 +106,9 @@ impl Sim {
             links: BTreeSet::new(),
             cuts: BTreeSet::new(),
             broken: None,
-            checked: None,
+            checked: BTreeMap::new(),
             settings,
+            latency_ms: |rng| rng.u64(1..30),
             sent: 0,
         };
         for at in 0..sim.machines.len() {
@@ -179,13 +184,22 @@ impl Sim {
         Ok(())
     }
 
-    /// Sends a checker's call and waits for the reply.
-    pub fn call_and_wait(&mut self, at: usize, call: Call) -> Result<Outcome, String> {
-        self.checked = None;
+    /// Sends a checker's call.
+    pub fn call(&mut self, at: usize, call: Call) -> RequestId {
         let request = RequestId(CHECK_BIT | self.tally.events);
         self.event(at, Event::Called { request, call });
+        request
+    }
+
+    pub fn take_outcome(&mut self, request: RequestId) -> Option<Outcome> {
+        self.checked.remove(&request)
+    }
+
+    /// Sends a checker's call and waits for the reply.
+    pub fn call_and_wait(&mut self, at: usize, call: Call) -> Result<Outcome, String> {
+        let request = self.call(at, call);
         for _ in 0..200 {
-            if let Some(outcome) = self.checked.take() {
+            if let Some(outcome) = self.take_outcome(request) {
                 return Ok(outcome);
             }
             self.run_for(10)?;
@@ -522,13 +536,13 @@ impl Sim {
                 continue;
             }
             let last = self.arrivals.entry((from, to)).or_default();
-            *last = self.now.plus(self.rng.u64(1..30)).max(*last);
+            *last = self.now.plus((self.latency_ms)(&mut self.rng)).max(*last);
             self.sent += 1;
             self.flights.insert((*last, self.sent), (from, to, message));
         }
         for node::Reply { request, outcome, .. } in out.replies {
             if request.0 & CHECK_BIT != 0 {
-                self.checked = Some(outcome);
+                self.checked.insert(request, outcome);
             } else if let Err(broken) = self.clients.answered(request, &outcome) {
                 self.broken = Some(broken);
             }
