@@ -21,6 +21,7 @@ mod net;
 mod peers;
 mod serve;
 mod shared;
+mod throttle;
 pub mod tls;
 mod turns;
 

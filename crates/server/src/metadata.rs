@@ -12,7 +12,7 @@
 
 mod accounts;
 mod keyspaces;
-mod logins;
+pub(crate) mod logins;
 pub(crate) mod passwords;
 
 use std::cell::{Cell, RefCell};

@@ -32,6 +32,7 @@ use crate::net::open_files::Connections;
 use crate::peers::Peers;
 use crate::serve::joining::{Join, JoinError};
 use crate::shared::Shared;
+use crate::throttle::Throttle;
 use crate::tls::renewal;
 use crate::tls::{Tls, TlsError};
 use crate::turns::caller::Caller;
@@ -268,6 +269,7 @@ fn open(
             clients: Weak::clone(clients),
             memory: Rc::new(redis::MemoryBudget::new(config.clients_memory)),
             metadata,
+            admissions: Throttle::new("cluster secret in a request to join", config.log),
             tls,
             profile: Profile::default(),
             space: FreeSpace::default(),

@@ -21,6 +21,7 @@ use crate::disk::space::FreeSpace;
 use crate::disk::store::Store;
 use crate::metadata::Metadata;
 use crate::peers::Peers;
+use crate::throttle::Throttle;
 use crate::tls::Tls;
 use crate::turns::Profile;
 use crate::turns::caller::Caller;
@@ -42,6 +43,8 @@ pub(crate) struct Shared {
     /// What is held for Redis and HTTP connections.
     pub(crate) memory: Rc<MemoryBudget>,
     pub(crate) metadata: Metadata,
+    /// Throttles the proofs of nodes that ask to join.
+    pub(crate) admissions: Rc<Throttle>,
     /// `None` if nothing is encrypted.
     pub(crate) tls: Option<Rc<Tls>>,
     /// Written only by the turns.

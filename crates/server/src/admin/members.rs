@@ -9,6 +9,8 @@
 //!
 //! Answers are JSON. Nothing is decided here: the node checks, forecasts and refuses.
 
+use std::net::IpAddr;
+
 use api::hexadecimal;
 use causality::{ContextKey, Incarnation, Instant, NodeId};
 use codec::Coded;
@@ -58,17 +60,17 @@ pub(crate) fn proof(key: &ContextKey, request: &str) -> String {
 
 impl Shared {
     /// Runs a subcommand of `STARLING NODE`. An error starts with its code.
-    pub(crate) fn members(&self, args: &[String]) -> Result<Value, String> {
+    pub(crate) async fn members(&self, from: IpAddr, args: &[String]) -> Result<Value, String> {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         let (verb, rest) = args.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE")?;
         match verb.to_ascii_uppercase().as_str() {
             "LIST" if rest.is_empty() => Ok(self.list()),
-            "PLAN" => self.plan(&self.change(rest)?),
-            _ => self.begin(&self.change(&args)?),
+            "PLAN" => self.plan(&self.change(from, rest).await?),
+            _ => self.begin(&self.change(from, &args).await?),
         }
     }
 
-    fn change(&self, args: &[&str]) -> Result<MemberChange, String> {
+    async fn change(&self, from: IpAddr, args: &[&str]) -> Result<MemberChange, String> {
         let verb = args.first().map(|verb| verb.to_ascii_uppercase()).unwrap_or_default();
         match (verb.as_str(), &args[1.min(args.len())..]) {
             ("LEAVE", [id]) => Ok(MemberChange::Leave(node_id(id)?)),
@@ -76,7 +78,7 @@ impl Shared {
             ("REMOVE", [id, force]) if force.eq_ignore_ascii_case("force") => {
                 Ok(MemberChange::Remove(node_id(id)?, Loss::Accepted))
             }
-            ("ADMIT", [request, proof]) => self.admission(request, proof),
+            ("ADMIT", [request, proof]) => self.admission(from, request, proof).await,
             _ => Err(
                 "ERR unknown subcommand: expected LIST, PLAN, LEAVE id, REMOVE id [FORCE] or ADMIT"
                     .into(),
@@ -84,12 +86,17 @@ impl Shared {
         }
     }
 
-    fn admission(&self, text: &str, given: &str) -> Result<MemberChange, String> {
+    async fn admission(
+        &self,
+        from: IpAddr,
+        text: &str,
+        given: &str,
+    ) -> Result<MemberChange, String> {
         if !self.peers.lets_nodes_join() {
             let text = "ERR set `cluster_secret` at every node before another one joins";
             return Err(text.into());
         }
-        if proof(&self.config.context_key(), text) != given {
+        if !self.admissions.check(from, || proof(&self.config.context_key(), text) == given).await {
             return Err("ERR its cluster secret does not match".into());
         }
         let request: Request =

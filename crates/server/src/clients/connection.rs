@@ -39,6 +39,8 @@ const ANONYMOUS_SIZE_MAX: usize = 48 * 1024;
 /// The most writes to a socket at once. Output has several parts only with shared payloads.
 const WRITES_COUNT_MAX: usize = 64;
 
+const WITHDRAWN: &str = "TRYAGAIN the connection ended before its secret was checked";
+
 /// A connected client, shared by its own task and the node's turns.
 #[derive(Debug)]
 pub(crate) struct Client {
@@ -52,6 +54,8 @@ pub(crate) struct Client {
     /// Wakes the task: there is more to send, or reading may go on.
     changed: Rc<Signal>,
     account: Account,
+    /// Ends a wait for the throttle: the node closes the connection.
+    closed: Signal,
 }
 
 /// What the task of a connection waits for.
@@ -95,6 +99,7 @@ impl Client {
             is_queued: Cell::new(false),
             changed,
             account,
+            closed: Signal::default(),
         })
     }
 
@@ -216,6 +221,7 @@ impl Client {
     /// Stops accepting commands. The connection closes once the open ones are answered.
     pub(crate) fn close(&self) {
         self.state.borrow_mut().close();
+        self.closed.notify();
         self.changed.notify();
     }
 
@@ -411,7 +417,14 @@ impl Client {
     pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, query: Query) {
         let (client, shared) = (Rc::clone(self), Rc::clone(&clients.shared));
         spawn_local(async move {
-            let answer = queries::answer_later(&shared, client.address, query).await;
+            // An attempt that waits for the throttle must not outlast its connection.
+            let is_throttled = matches!(query, Query::Login { .. } | Query::Members(_));
+            let answer = tokio::select! {
+                biased;
+                answer = queries::answer_later(&shared, client.address, query) => answer,
+                () = client.socket.abandoned(), if is_throttled => Err(WITHDRAWN.into()),
+                () = client.closed.notified(), if is_throttled => Err(WITHDRAWN.into()),
+            };
             {
                 let State { session, replies, has_slow_request, .. } =
                     &mut *client.state.borrow_mut();

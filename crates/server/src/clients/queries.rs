@@ -7,6 +7,7 @@ use redis::{Now, Query, Session, UsersChange};
 use resp::Writer;
 
 use crate::admin::trace;
+use crate::metadata::logins::LastLogin;
 use crate::metadata::passwords;
 use crate::shared::Shared;
 
@@ -37,10 +38,6 @@ pub(super) fn answer_now(
             Ok(()) => writer.ok(),
             Err(error) => writer.error_fmt(format_args!("ERR {error}")),
         },
-        Query::Members(words) => match shared.members(words) {
-            Ok(answer) => writer.bulk(answer.to_string().as_bytes()),
-            Err(error) => writer.error(error),
-        },
         _ => return false,
     }
     true
@@ -65,11 +62,10 @@ pub(super) async fn answer_later(
             shared.end_script(is_function).await.map(|()| Answer::Done)
         }
         Query::Login { user, password } => {
-            let is_right = accounts.log_in(from, &user, password.bytes()).await;
-            Ok(Answer::Login(
-                is_right.ok_or("ERR too many password checks are pending, try again")?,
-            ))
+            let connection = (from, &LastLogin::default());
+            Ok(Answer::Login(accounts.log_in(connection, &user, password.bytes()).await))
         }
+        Query::Members(words) => Ok(Answer::Text(shared.members(from, &words).await?.to_string())),
         Query::Password { digits } => Ok(Answer::Text(passwords::random_digits(digits))),
         Query::ChangeUsers(UsersChange::Set { name, words }) => {
             accounts.set(&name, words).await.map(|()| Answer::Done)
@@ -80,7 +76,7 @@ pub(super) async fn answer_later(
         Query::ChangeConsistency { keyspace, changes } => {
             keyspaces.change(keyspace, &changes).await.map(|()| Answer::Done)
         }
-        Query::Status | Query::Last | Query::Token | Query::AdoptToken(_) | Query::Members(_) => {
+        Query::Status | Query::Last | Query::Token | Query::AdoptToken(_) => {
             Err("ERR this request cannot be answered here".into())
         }
     }

@@ -4,6 +4,7 @@
 //! the calls and queries that will run, so no route bypasses it. Only health, and pages that hold
 //! no data, are public; no other handler runs before the client is authenticated.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 
 use api::{Batch, ListEnd, ListOperation, Operation, StringOperation, ZsetOperation};
@@ -12,13 +13,19 @@ use http::{Problem, Query, Request, Step};
 use redis::{AccessRequest, Account};
 
 use super::Http;
+use crate::metadata::logins::LastLogin;
+use crate::net::socket::Socket;
 
 /// What a connection reveals about its client.
-pub(super) struct ClientIdentity {
+pub(super) struct ClientIdentity<'a> {
     /// The user name from the client's verified certificate.
     pub(super) certified: Option<String>,
     pub(super) address: IpAddr,
     pub(super) account: Account,
+    pub(super) socket: &'a Socket,
+    pub(super) last_login: LastLogin,
+    /// Its place was given to another connection while it waited for the throttle.
+    pub(super) is_evicted: Cell<bool>,
 }
 
 impl Http {
@@ -63,7 +70,7 @@ impl Http {
     pub(super) async fn user_of(
         &self,
         request: &Request,
-        client: &ClientIdentity,
+        client: &ClientIdentity<'_>,
     ) -> Result<String, Problem> {
         self.authenticate(request, client).await.inspect(|user| client.account.log_in(user))
     }
@@ -72,21 +79,25 @@ impl Http {
     async fn authenticate(
         &self,
         request: &Request,
-        client: &ClientIdentity,
+        client: &ClientIdentity<'_>,
     ) -> Result<String, Problem> {
         if let Some(header) = request.header("authorization") {
             let wrong = || Problem::unauthorized("the credentials are wrong");
             let (name, password) = http::credentials(header).ok_or_else(wrong)?;
-            return match self
-                .shared
-                .metadata
-                .accounts
-                .log_in(client.address, &name, &password)
-                .await
-            {
-                Some(true) => Ok(name),
-                None => Err(Problem::busy("too many password checks are pending")),
-                Some(false) => Err(wrong()),
+            let connection = (client.address, &client.last_login);
+            let registration = self.evictable.enter(client.address);
+            let withdrawn = || Problem::busy("too many password checks are pending");
+            return tokio::select! {
+                // An eviction wins, because the connection's place is already given away.
+                biased;
+                () = registration.evicted() => {
+                    client.is_evicted.set(true);
+                    Err(withdrawn())
+                }
+                is_right = self.shared.metadata.accounts.log_in(connection, &name, &password) => {
+                    if is_right { Ok(name.clone()) } else { Err(wrong()) }
+                }
+                () = client.socket.abandoned() => Err(withdrawn()),
             };
         }
         let guard = self.shared.metadata.accounts.guard();

@@ -77,24 +77,24 @@ pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io
     };
     drop(registration);
     let certified = http.shared.tls.as_ref().and_then(|tls| tls.user_of(&socket));
-    let evicted = Rc::new(Notify::new());
+    let (evicted, socket) = (Rc::new(Notify::new()), &socket);
     let signal = Rc::clone(&evicted);
     let account = http.shared.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify_one());
-    let client = ClientIdentity { certified, address, account };
-    serve_requests(http, socket, &client, &evicted).await
+    let (last_login, is_evicted) = Default::default();
+    let client = ClientIdentity { certified, address, account, socket, last_login, is_evicted };
+    serve_requests(http, &client, &evicted).await
 }
 
 async fn serve_requests(
     http: &Http,
-    socket: Socket,
-    client: &ClientIdentity,
+    client: &ClientIdentity<'_>,
     evicted: &Notify,
 ) -> io::Result<()> {
-    let mut input = Input::new(&client.account);
+    let (socket, mut input) = (client.socket, Input::new(&client.account));
     loop {
         let registration = http.evictable.enter(client.address);
         let next = tokio::select! {
-            next = next(http, &socket, client, &mut input) => next?,
+            next = next(http, socket, client, &mut input) => next?,
             () = evicted.notified() => return Err(io::Error::other(OverBudget::All)),
             () = registration.evicted() => Next::End,
         };
@@ -104,19 +104,19 @@ async fn serve_requests(
             Next::End => return Ok(()),
             Next::Refusal(problem) => {
                 input.clear();
-                write(&socket, &problem.response(), Shape::Whole, Persistence::Close).await?;
+                write(socket, &problem.response(), Shape::Whole, Persistence::Close).await?;
                 return linger(socket, &mut input).await;
             }
         };
-        let keeps = request.keeps_alive() && !http.is_closing.get();
-        let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let shape = if request.method == Method::Head { Shape::Head } else { Shape::Whole };
         let Some(response) = http.respond(&request, client).await else {
             // A stream has no end, so it must not keep the memory of its request.
             let shape = if request.is_http_1_1 { Shape::Stream } else { Shape::Endless };
             drop((request, input));
-            return event_stream::stream(http, &socket, shape).await;
+            return event_stream::stream(http, socket, shape).await;
         };
+        let keeps = request.keeps_alive() && !http.is_closing.get() && !client.is_evicted.get();
+        let ending = if keeps { Persistence::Keep } else { Persistence::Close };
         let mut response = http::compress(&request, response);
         if keeps && !request.is_http_1_1 {
             // An HTTP/1.0 client waits for the end of the connection otherwise.
@@ -129,7 +129,7 @@ async fn serve_requests(
         response.encode(shape, ending, &mut out);
         drop((response, request));
         tokio::select! {
-            written = write_all(&socket, &out, Instant::now() + WRITE_TIMEOUT) => written?,
+            written = write_all(socket, &out, Instant::now() + WRITE_TIMEOUT) => written?,
             () = evicted.notified() => return Err(io::Error::other(OverBudget::All)),
         }
         if ending == Persistence::Close {
@@ -148,14 +148,14 @@ pub(super) fn reject(socket: &TcpStream) {
 }
 
 /// Discards further input before closing. Otherwise a TCP reset could destroy the error response.
-async fn linger(socket: Socket, input: &mut Input) -> io::Result<()> {
+async fn linger(socket: &Socket, input: &mut Input) -> io::Result<()> {
     socket.shut_down()?;
     let deadline = Instant::now() + LINGER_TIMEOUT;
     for _ in 0..LINGER_READS_COUNT_MAX {
         input.bytes.clear();
         input.bytes.reserve(READ_SIZE);
         let is_readable = matches!(timeout_at(deadline, socket.readable()).await, Ok(Ok(())));
-        if !is_readable || !input.read(&socket)? {
+        if !is_readable || !input.read(socket)? {
             break;
         }
     }
@@ -166,7 +166,7 @@ async fn linger(socket: Socket, input: &mut Input) -> io::Result<()> {
 async fn next(
     http: &Http,
     socket: &Socket,
-    client: &ClientIdentity,
+    client: &ClientIdentity<'_>,
     input: &mut Input,
 ) -> io::Result<Next> {
     let limits = Limits { head_size_max: HEAD_SIZE_MAX, body_size_max: http.request_size_max };

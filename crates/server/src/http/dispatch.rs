@@ -30,7 +30,7 @@ impl Http {
     pub(super) async fn respond(
         &self,
         request: &Request,
-        client: &ClientIdentity,
+        client: &ClientIdentity<'_>,
     ) -> Option<Response> {
         let step = self.begin(request, client).await;
         let step = step.unwrap_or_else(|problem| Step::Reply(problem.response()));
@@ -45,7 +45,7 @@ impl Http {
     }
 
     /// Authenticates the client, then runs the route's handler, then checks the permissions.
-    async fn begin(&self, request: &Request, client: &ClientIdentity) -> Result<Step, Problem> {
+    async fn begin(&self, request: &Request, client: &ClientIdentity<'_>) -> Result<Step, Problem> {
         let route = http::find_route(request, &self.guard)?;
         loop {
             let user = match route.is_public() {

@@ -1,5 +1,6 @@
 //! The users of the cluster at one node.
 
+use std::cell::Cell;
 use std::net::IpAddr;
 use std::rc::Rc;
 
@@ -7,7 +8,8 @@ use api::{Operation, Outcome};
 use redis::{Guard, User, Users};
 use tokio::task::spawn_blocking;
 
-use super::logins::Logins;
+use super::logins::{Attempt, LastLogin, Logins};
+use super::passwords::Work;
 use super::{Record, passwords};
 use crate::config::Config;
 
@@ -18,6 +20,7 @@ pub(crate) struct Accounts {
     /// The user `default`, unless the cluster stores its own.
     default: User,
     logins: Logins,
+    refusal: Cell<Work>,
 }
 
 impl Accounts {
@@ -26,8 +29,10 @@ impl Accounts {
         let default = password.map_or_else(User::unrestricted, |password| {
             User::with_password(passwords::hash(password.bytes()))
         });
-        let accounts = Self { guard: Rc::default(), record, default, logins: Logins::new() };
-        accounts.guard.set(accounts.users());
+        let logins = Logins::new(config.log);
+        let accounts =
+            Self { guard: Rc::default(), record, default, logins, refusal: Cell::default() };
+        accounts.adopt_users();
         accounts
     }
 
@@ -35,19 +40,25 @@ impl Accounts {
         Rc::clone(&self.guard)
     }
 
-    /// Checks a user's password, or returns `None` if too many checks are pending.
-    pub(crate) async fn log_in(&self, from: IpAddr, user: &str, password: &[u8]) -> Option<bool> {
+    /// Checks a user's password. That may wait for long, while others guess.
+    pub(crate) async fn log_in(
+        &self,
+        (from, last): (IpAddr, &LastLogin),
+        user: &str,
+        password: &[u8],
+    ) -> bool {
         if self.guard.active(user).is_some_and(|found| found.needs_no_password()) {
-            return Some(true);
+            return true;
         }
         let hashes =
             || self.guard.active(user).map_or_else(Vec::new, |one| one.passwords().to_vec());
         loop {
-            let checked = hashes();
-            let is_right = self.logins.check(from, user, checked.clone(), password).await?;
+            let (checked, refusal) = (hashes(), self.refusal.get());
+            let attempt = Attempt { user, password, hashes: checked.clone(), refusal };
+            let is_right = self.logins.check(from, last, attempt).await;
             // The password may have been revoked while the check waited.
             if !is_right || checked == hashes() {
-                return Some(is_right);
+                return is_right;
             }
         }
     }
@@ -79,7 +90,9 @@ impl Accounts {
         let (hashes, password) = (user.passwords().to_vec(), password.as_bytes().to_vec());
         let find = move || {
             let mut hashes = hashes.into_iter();
-            hashes.find(|one| passwords::matches_any(std::slice::from_ref(one), &password))
+            hashes.find(|one| {
+                passwords::matches_any(std::slice::from_ref(one), &password, Work::default())
+            })
         };
         let found = spawn_blocking(find).await.ok()?;
         Some(format!("!{}", found.unwrap_or_default()))
@@ -96,13 +109,13 @@ impl Accounts {
     /// Loads the users.
     pub(super) async fn reload(&self) -> Result<(), String> {
         if self.record.reload().await? {
-            self.guard.set(self.users());
+            self.adopt_users();
         }
         Ok(())
     }
 
     /// Parses the users. One with invalid rules gets no permissions.
-    fn users(&self) -> Users {
+    fn adopt_users(&self) {
         let read = |(name, rules): (String, String)| {
             let user = User::parse(&rules).unwrap_or_else(|error| {
                 self.record
@@ -112,6 +125,8 @@ impl Accounts {
             });
             (name, user)
         };
-        Users::new(self.record.known().into_iter().map(read), self.default.clone())
+        let users = Users::new(self.record.known().into_iter().map(read), self.default.clone());
+        self.refusal.set(Work::of_refusal(users.iter().map(|(_, user)| user.passwords())));
+        self.guard.set(users);
     }
 }

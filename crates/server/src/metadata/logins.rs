@@ -1,192 +1,152 @@
-//! The queue of password checks, which are slow and run one at a time on another thread.
+//! Checks of passwords, which are slow and run one at a time on another thread.
 //!
-//! Addresses take turns, so one that guesses passwords delays another's login by one check. Logins
-//! with the same credentials share a check, so a connection pool can open all at once. Correct
-//! credentials are cached under a per-process key.
+//! Right credentials are cached under a per-process key, so a pool of connections waits for one
+//! hash. The cache answers only in a turn of the throttle.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
+use std::sync::Arc;
 
 use ring::hmac;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::passwords;
-use crate::net::evictable::network_of;
+use super::passwords::{self, Work};
+use crate::log::Log;
+use crate::throttle::Throttle;
 use crate::tls::random;
 
-/// The most pending checks per address; only one once so many are pending in all.
-const CHECKS_OF_ADDRESS_MAX: usize = 8;
-const CHECKS_MANY: usize = 256;
-/// The most logins that wait.
-const LOGINS_MAX: usize = 4_096;
-/// The size of the cache of correct credentials.
+/// The size of the cache of right credentials.
 const KNOWN_MAX: usize = 1_024;
+
+/// Identifies credentials without revealing them: an HMAC of user, stored hashes and password.
+type Tag = [u8; 32];
 
 /// Checks passwords.
 pub(super) struct Logins {
     key: hmac::Key,
-    /// The tags of correct credentials.
-    known: RefCell<BTreeSet<Vec<u8>>>,
-    /// A check ends when no login waits for it any more.
-    pending: RefCell<Vec<Weak<Check>>>,
-    /// Held by the check that runs.
-    running: Mutex<()>,
+    throttle: Rc<Throttle>,
+    /// The tags of right credentials.
+    known: RefCell<BTreeSet<Tag>>,
+    /// Held by the thread that hashes.
+    hashing: Arc<Mutex<()>>,
 }
 
-/// A pending check of some credentials.
-struct Check {
-    tag: Vec<u8>,
-    network: IpAddr,
-    /// Shared by the checks of a network, and held by the one whose turn is next.
-    turn: Rc<Mutex<()>>,
-    is_right: OnceCell<bool>,
+/// The credentials that a connection sent last, if they were right. Repeating them needs no turn:
+/// that tells the connection nothing new.
+#[derive(Default)]
+pub(crate) struct LastLogin(Cell<Option<Tag>>);
+
+/// A password, and what it is compared with.
+pub(super) struct Attempt<'a> {
+    pub(super) user: &'a str,
+    pub(super) password: &'a [u8],
+    /// None for an unknown or disabled user.
+    pub(super) hashes: Vec<String>,
+    /// What a refusal takes, the same for all users.
+    pub(super) refusal: Work,
 }
 
 impl Logins {
-    pub(super) fn new() -> Self {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, &random::<32>());
+    pub(super) fn new(log: Log) -> Self {
         Self {
-            key,
+            key: hmac::Key::new(hmac::HMAC_SHA256, &random::<32>()),
+            throttle: Throttle::new("password", log),
             known: RefCell::default(),
-            pending: RefCell::default(),
-            running: Mutex::default(),
+            hashing: Arc::default(),
         }
     }
 
-    /// Whether a password matches one of a user's hashes; `None` if too many checks are pending.
-    pub(super) async fn check(
-        &self,
-        from: IpAddr,
-        user: &str,
-        hashes: Vec<String>,
-        password: &[u8],
-    ) -> Option<bool> {
-        // Before the cache: otherwise a guess beyond the limit would be tested at no cost.
-        let network = network_of(from);
-        let turn = self.turn_of(network)?;
-        let tag = self.tag(user, &hashes, password);
-        if self.known.borrow().contains(&tag) {
-            return Some(true);
-        }
-        let check = self.enqueue(Check { tag, network, turn, is_right: OnceCell::new() })?;
-        Some(*check.is_right.get_or_init(|| self.run(&check, hashes, password)).await)
-    }
-
-    /// Returns the lock at which a network's checks queue; `None` if it has too many.
-    fn turn_of(&self, network: IpAddr) -> Option<Rc<Mutex<()>>> {
-        let mut pending = self.pending.borrow_mut();
-        pending.retain(|check| check.strong_count() > 0);
-        let checks = pending.iter().filter_map(Weak::upgrade);
-        let mut own = checks.filter(|check| check.network == network);
-        let count_max = if pending.len() < CHECKS_MANY { CHECKS_OF_ADDRESS_MAX } else { 1 };
-        (own.clone().count() < count_max)
-            .then(|| own.next().map_or_else(Rc::default, |check| Rc::clone(&check.turn)))
-    }
-
-    /// Adds a check, or returns the pending one of the same credentials.
-    fn enqueue(&self, check: Check) -> Option<Rc<Check>> {
-        let mut pending = self.pending.borrow_mut();
-        if pending.iter().map(Weak::strong_count).sum::<usize>() >= LOGINS_MAX {
-            return None;
-        }
-        let same = pending.iter().filter_map(Weak::upgrade).find(|one| one.tag == check.tag);
-        Some(same.unwrap_or_else(|| {
-            let check = Rc::new(check);
-            pending.push(Rc::downgrade(&check));
-            check
-        }))
-    }
-
-    async fn run(&self, check: &Check, hashes: Vec<String>, password: &[u8]) -> bool {
-        let _turn = check.turn.lock().await;
-        let _running = self.running.lock().await;
-        let password = password.to_vec();
-        let compared = spawn_blocking(move || passwords::matches_any(&hashes, &password)).await;
-        let is_right = compared.unwrap_or(false);
-        if is_right {
-            let mut known = self.known.borrow_mut();
-            if known.len() >= KNOWN_MAX {
-                known.clear();
+    /// Whether a password matches one of its user's hashes.
+    pub(super) async fn check(&self, from: IpAddr, last: &LastLogin, attempt: Attempt<'_>) -> bool {
+        let tag = self.tag(&attempt);
+        if last.0.take() != Some(tag) {
+            let turn = self.throttle.turn(from).await;
+            let is_right = self.is_known(&tag) || self.hash(tag, attempt).await;
+            if !turn.end(|| is_right) {
+                return false;
             }
-            known.insert(check.tag.clone());
         }
-        is_right
+        last.0.set(Some(tag));
+        true
     }
 
-    /// Identifies credentials without revealing them: an HMAC of user, stored hashes and password.
-    fn tag(&self, user: &str, hashes: &[String], password: &[u8]) -> Vec<u8> {
+    async fn hash(&self, tag: Tag, Attempt { password, hashes, refusal, .. }: Attempt<'_>) -> bool {
+        let hashing = Arc::clone(&self.hashing).lock_owned().await;
+        if self.is_known(&tag) {
+            return true;
+        }
+        let password = password.to_vec();
+        // The lock goes along, so that it is held even if this future is dropped.
+        let compare = move || (passwords::matches_any(&hashes, &password, refusal), hashing);
+        let Ok((true, _hashing)) = spawn_blocking(compare).await else { return false };
+        let mut known = self.known.borrow_mut();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert(tag);
+        true
+    }
+
+    fn is_known(&self, tag: &Tag) -> bool {
+        self.known.borrow().contains(tag)
+    }
+
+    fn tag(&self, Attempt { user, password, hashes, .. }: &Attempt<'_>) -> Tag {
         let mut context = hmac::Context::with_key(&self.key);
         let parts = hashes.iter().map(String::as_bytes).chain([user.as_bytes(), password]);
         for part in parts {
             context.update(&part.len().to_le_bytes());
             context.update(part);
         }
-        context.sign().as_ref().to_vec()
+        context.sign().as_ref().try_into().expect("the size of SHA-256")
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::task::{LocalSet, spawn_local};
+    use std::time::Duration;
+
+    use causality::NodeId;
+    use tokio::task::LocalSet;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
+    use crate::log::{Format, Level};
 
     /// The SHA-256 of `foobared`.
     const HASH: &str = "1b58ee375b42e41f0e48ef2ff27d10a5b1f6924a9acdcdba7cae868e7adce6bf";
 
-    /// Starts logins in order, each from a host with a password. Returns the results in the order
-    /// of completion.
-    async fn results_of(attempts: impl Iterator<Item = (u8, String)>) -> Vec<Option<bool>> {
-        let (logins, results) = (Rc::new(Logins::new()), Rc::new(RefCell::new(Vec::new())));
-        let tasks = LocalSet::new();
-        let entered = tasks.enter();
-        // No check runs before all logins are queued.
-        let gate = logins.running.lock().await;
-        for (host, password) in attempts {
-            let (logins, results) = (Rc::clone(&logins), Rc::clone(&results));
-            spawn_local(async move {
-                let (from, hashes) = (IpAddr::from([10, 0, 0, host]), vec![HASH.into()]);
-                let result = logins.check(from, "default", hashes, password.as_bytes()).await;
-                results.borrow_mut().push(result);
-            });
-        }
-        drop(entered);
-        tasks.run_until(tasks.spawn_local(async {})).await.unwrap();
-        drop(gate);
-        tasks.await;
-        results.take()
+    async fn check(logins: &Logins, last: &LastLogin, password: &str) -> bool {
+        let (password, hashes) = (password.as_bytes(), vec![HASH.into()]);
+        let attempt = Attempt { user: "default", password, hashes, refusal: Work::default() };
+        logins.check(IpAddr::from([10, 0, 0, 1]), last, attempt).await
     }
 
-    #[tokio::test]
-    async fn an_address_that_guesses_delays_another_by_one_check() {
-        let guesses = (0..10).map(|number| (1, format!("guess {number}")));
-        let results = results_of(guesses.chain([(2, "foobared".into())])).await;
-        assert_eq!(results[..4], [None, None, Some(false), Some(true)]);
-        assert_eq!(results[4..], [Some(false); CHECKS_OF_ADDRESS_MAX - 1]);
-    }
-
-    #[tokio::test]
-    async fn an_address_over_its_limit_cannot_test_guesses_against_the_cache() {
-        let (logins, from) = (Logins::new(), IpAddr::from([10, 0, 0, 1]));
-        let log_in = || logins.check(from, "default", vec![HASH.into()], b"foobared");
-        assert_eq!(log_in().await, Some(true));
-        let guess = |number: usize| {
-            let (tag, turn) = (number.to_le_bytes().into(), Rc::default());
-            logins.enqueue(Check { tag, network: from, turn, is_right: OnceCell::new() })
+    #[tokio::test(start_paused = true)]
+    async fn the_cache_is_no_oracle_for_a_guesser_who_hangs_up() {
+        let logins =
+            Logins::new(Log { level: Level::Error, format: Format::Text, node: NodeId(1) });
+        let (pooled, begun) = (LastLogin::default(), Instant::now());
+        let at_once = async |last: &LastLogin, password| {
+            timeout(Duration::from_millis(1), check(&logins, last, password)).await.ok()
         };
-        let guesses: Vec<_> = (0..CHECKS_OF_ADDRESS_MAX).map(guess).collect();
-        assert_eq!(log_in().await, None);
-        drop(guesses);
-        assert_eq!(log_in().await, Some(true));
-    }
+        let run = async {
+            assert!(check(&logins, &pooled, "foobared").await);
+            assert!(check(&logins, &LastLogin::default(), "foobared").await);
+            assert_eq!(Instant::now(), begun, "right passwords are not charged");
 
-    #[tokio::test]
-    async fn logins_with_the_same_credentials_share_a_check_up_to_a_limit() {
-        let results = results_of((0..=LOGINS_MAX).map(|_| (1, "foobared".into()))).await;
-        assert_eq!(results[0], None);
-        assert_eq!(results[1..], [Some(true); LOGINS_MAX]);
+            let hashing = logins.hashing.lock().await;
+            assert_eq!(at_once(&LastLogin::default(), "wrong").await, None);
+            assert_eq!(at_once(&LastLogin::default(), "foobared").await, None);
+            assert_eq!(at_once(&pooled, "foobared").await, Some(true));
+            assert_eq!(at_once(&pooled, "wrong").await, None);
+            assert_eq!(at_once(&pooled, "foobared").await, None, "one guess ends the privilege");
+            assert!(check(&logins, &pooled, "foobared").await, "it is delayed, not refused");
+            drop(hashing);
+        };
+        LocalSet::new().run_until(run).await;
     }
 }

@@ -5,6 +5,7 @@
 //! HASH                                   SHA-256 in 64 digits, as Redis keeps it; also accepted
 //! ```
 
+use std::hint::black_box;
 use std::num::NonZeroU32;
 
 use api::hexadecimal;
@@ -29,23 +30,46 @@ pub(crate) fn hash(password: &[u8]) -> String {
     format!("{METHOD}:{ITERATIONS}:{}:{}", hexadecimal::encode(&salt), hexadecimal::encode(&hash))
 }
 
-/// Returns whether a password matches any stored hash. Takes just as long if none is stored.
-pub(crate) fn matches_any(hashes: &[String], password: &[u8]) -> bool {
-    if hashes.is_empty() {
-        // Hash anyway, so that timing does not reveal that no hash is stored.
-        let _ = verify(&format!("{METHOD}:{ITERATIONS}:00:00"), password);
-        return false;
+/// An amount of hashing, in iterations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Work(u32);
+
+impl Work {
+    /// What a refusal takes: as much as for the user whose hashes take longest, and one ordinary
+    /// hash at least.
+    pub(super) fn of_refusal<'a>(users: impl Iterator<Item = &'a [String]>) -> Self {
+        users.map(Self::of).fold(Self(ITERATIONS), Self::max)
     }
-    hashes.iter().any(|hashes| verify(hashes, password) == Some(true))
+
+    /// What it takes to compare a password with all these hashes.
+    fn of(hashes: &[String]) -> Self {
+        let counts = hashes.iter().filter_map(|hash| iterations(hash.split(':').nth(1)?));
+        Self(counts.fold(0, |sum, count| sum.saturating_add(count.get())))
+    }
+}
+
+/// Returns whether a password matches any stored hash. A mismatch takes the work of a `refusal`,
+/// so that its time does not tell which hashes a user has, or whether there is such a user.
+pub(super) fn matches_any(hashes: &[String], password: &[u8], refusal: Work) -> bool {
+    let is_right = hashes.iter().any(|hash| verify(hash, password) == Some(true));
+    if !is_right && let Some(rest) = NonZeroU32::new(refusal.0.saturating_sub(Work::of(hashes).0)) {
+        let mut hash = [0; HASH_SIZE];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, rest, &[0; SALT_SIZE], password, &mut hash);
+        black_box(hash);
+    }
+    is_right
+}
+
+fn iterations(text: &str) -> Option<NonZeroU32> {
+    NonZeroU32::new(text.parse::<u32>().ok()?.min(ITERATIONS_MAX))
 }
 
 /// `None` if the stored hash is malformed.
 fn verify(hashes: &str, password: &[u8]) -> Option<bool> {
     let parts: Vec<&str> = hashes.split(':').collect();
     match parts[..] {
-        [METHOD, iterations, salt, hash] => {
-            let iterations: u32 = iterations.parse().ok()?;
-            let iterations = NonZeroU32::new(iterations.min(ITERATIONS_MAX))?;
+        [METHOD, count, salt, hash] => {
+            let iterations = iterations(count)?;
             let (salt, hash) = (hexadecimal::parse(salt)?, hexadecimal::parse(hash)?);
             let algorithm = pbkdf2::PBKDF2_HMAC_SHA512;
             Some(pbkdf2::verify(algorithm, iterations, &salt, password, &hash).is_ok())
@@ -72,6 +96,18 @@ pub(crate) fn random_digits(count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn matches_any(hashes: &[String], password: &[u8]) -> bool {
+        super::matches_any(hashes, password, Work::default())
+    }
+
+    #[test]
+    fn a_refusal_takes_as_long_as_for_the_slowest_user() {
+        let slow = |count: u32| format!("{METHOD}:{count}:00:00");
+        let users = [vec![], vec!["00".repeat(32)], vec![slow(7)], vec![slow(ITERATIONS), slow(5)]];
+        let refusal = |count| Work::of_refusal(users.iter().take(count).map(Vec::as_slice));
+        assert_eq!([refusal(3), refusal(4)], [Work(ITERATIONS), Work(ITERATIONS + 5)]);
+    }
 
     #[test]
     fn a_password_is_recognised_and_others_are_not() {

@@ -112,6 +112,17 @@ impl Socket {
         matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
     }
 
+    /// Returns when the other end has hung up, but not within the first second: a client may close
+    /// its half of the connection and still wait for replies.
+    pub(crate) async fn abandoned(&self) {
+        loop {
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            if self.is_abandoned() {
+                return;
+            }
+        }
+    }
+
     /// Waits until something may be written; only one task at a time may.
     pub(crate) async fn writable(&self) -> io::Result<()> {
         poll_fn(|context| self.tcp.poll_write_ready(context)).await

@@ -16,6 +16,7 @@
 use std::cell::Cell;
 use std::hash::Hasher as _;
 use std::io;
+use std::rc::Rc;
 
 use causality::{Incarnation, NodeId};
 use siphasher::sip128::{Hasher128 as _, SipHasher24};
@@ -27,6 +28,7 @@ use wire::{
 
 use crate::config::Config;
 use crate::net::socket::{Binding, Socket};
+use crate::throttle::Throttle;
 use crate::tls::random;
 
 /// The size limit of a frame before authentication.
@@ -39,6 +41,8 @@ pub(super) struct Handshaker {
     pub(super) incarnation: Cell<Incarnation>,
     cluster: ClusterId,
     secret: String,
+    /// Throttles the proofs of nodes that connect.
+    throttle: Rc<Throttle>,
 }
 
 /// An authenticated peer, and the connection to it.
@@ -104,6 +108,7 @@ impl Handshaker {
             incarnation: Cell::new(incarnation),
             cluster: ClusterId(config.cluster),
             secret: config.secret.clone(),
+            throttle: Throttle::new("cluster secret at the peer port", config.log),
         }
     }
 
@@ -159,7 +164,15 @@ impl Handshaker {
             framed.send(&proven).await?;
         }
         let expected = self.prove(ours.challenge, theirs.node, self.me, binding);
-        if framed.receive_hello().await?.proof != expected {
+        let given = framed.receive_hello().await?.proof;
+        let is_right = match side {
+            // This node sets the pace itself.
+            Side::Connects => given == expected,
+            Side::Accepts => {
+                self.throttle.check(framed.socket.peer_addr()?.ip(), || given == expected).await
+            }
+        };
+        if !is_right {
             return Err(HandshakeError::Secret);
         }
         if side == Side::Accepts {

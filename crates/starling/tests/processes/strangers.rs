@@ -9,8 +9,10 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, free_addresses, starling};
+use crate::cluster::{Cluster, TIMEOUT, free_addresses, starling};
 use crate::lone::{Lone, PASSWORD};
+use crate::spreading::now;
+use crate::waiting::until;
 use crate::web::{ask, get};
 
 fn socket(address: &str) -> TcpStream {
@@ -97,6 +99,56 @@ fn password_guessing_delays_others_only_briefly() {
     let reply = client.call(&["AUTH", PASSWORD]).unwrap();
     assert!(!reply.is_error(), "{reply:?}");
     drop(guesses);
+}
+
+/// Sends a line on a connection of its own.
+fn send(address: &str, line: &str) -> TcpStream {
+    let mut socket = socket(address);
+    socket.write_all(line.as_bytes()).unwrap();
+    socket
+}
+
+#[test]
+fn a_guesser_locks_out_nobody_at_its_own_address() {
+    let (_directory, node) = Lone::guarded("clients_count_max = 40\n");
+    let guess = |number| {
+        let head = format!("Authorization: Bearer default:wrong{number}\r\n");
+        let request = format!("GET /metrics HTTP/1.1\r\nHost: localhost\r\n{head}\r\n");
+        [send(&node.address, &format!("AUTH wrong{number}\r\n")), send(&node.http, &request)]
+    };
+    let _guesses: Vec<_> = (0..100).map(guess).collect();
+    let logged_count = || node.log().matches("wrong password from 127.0.0.1").count();
+    until("a guess is refused", TIMEOUT, || (logged_count() > 0).then_some(()));
+    let login = send(&node.address, &format!("AUTH {PASSWORD}\r\nQUIT\r\n"));
+    assert_eq!(rest(login), "+OK\r\n+OK\r\n");
+    let header = format!("Authorization: Bearer default:{PASSWORD}\r\n");
+    assert_eq!(ask(node.http.parse().unwrap(), "GET /metrics", &header, b"").status, 200);
+    assert!(logged_count() <= 3);
+}
+
+#[test]
+fn no_wrong_secret_is_refused_quickly() {
+    let (_directory, node) =
+        Lone::guarded("cluster_secret = \"0123456789abcdef0123456789abcdef\"\n");
+    let cheap = format!("AUTH {PASSWORD}\r\nACL SETUSER cheap on #{}\r\nQUIT\r\n", "0".repeat(64));
+    assert_eq!(rest(send(&node.address, &cheap)), "+OK\r\n".repeat(3));
+    let took = |line: &str, count, expected: &str| {
+        let begun = now();
+        let replies =
+            rest(send(&node.address, &(format!("{line}\r\n").repeat(count) + "QUIT\r\n")));
+        assert_eq!(replies.matches(expected).count(), count, "{replies}");
+        begun.elapsed()
+    };
+    // The first guess meets no throttle, and must take the time of a slow hash all the same.
+    assert!(took("AUTH cheap wrong", 1, "WRONGPASS") > Duration::from_millis(20));
+    for (line, expected) in [
+        ("AUTH cheap wrong", "WRONGPASS"),
+        ("HELLO 2 AUTH nobody wrong", "WRONGPASS"),
+        ("STARLING NODE ADMIT {} 00", "secret does not match"),
+    ] {
+        assert!(took(line, 4, expected) >= Duration::from_millis(300), "{line}");
+    }
+    assert_eq!(node.log().matches("wrong cluster secret in a request to join").count(), 1);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
+use crate::log::{Format, Level, Log};
 
 fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
     Handshaker {
@@ -11,6 +12,10 @@ fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
         incarnation: Cell::new(Incarnation(7)),
         cluster: ClusterId(cluster),
         secret: secret.into(),
+        throttle: Throttle::new(
+            "",
+            Log { level: Level::Error, format: Format::Text, node: NodeId(me) },
+        ),
     }
 }
 
@@ -40,7 +45,8 @@ fn new_peer(a: &Handshaker, b: &Handshaker) -> Both {
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::LocalSet::new().block_on(&runtime, future)
 }
 
 #[test]
@@ -61,6 +67,20 @@ fn foreign_peers_are_rejected() {
     check_refused(new_peer(&us, &handshaker(2, 8, "s")), "another cluster");
     check_refused(new_peer(&us, &handshaker(2, 9, "t")), "secret");
     check_refused(new_peer(&us, &handshaker(4, 9, "s")), "node 4 is not expected");
+}
+
+#[test]
+fn wrong_proofs_are_throttled_and_lock_no_member_out() {
+    let (us, begun) = (handshaker(1, 9, "s"), tokio::time::Instant::now());
+    run(async {
+        for secret in ["a", "b", "c", "s"] {
+            let ((dialled, accepted), other) = (sockets().await, handshaker(2, 9, secret));
+            let dialled = other.handshake(dialled.into(), Side::Connects, expect);
+            let both = tokio::join!(dialled, us.handshake(accepted.into(), Side::Accepts, expect));
+            assert_eq!(both.1.is_ok(), secret == "s");
+        }
+    });
+    assert!(begun.elapsed().as_millis() >= 300);
 }
 
 #[test]

@@ -1,0 +1,119 @@
+//! The throttle that every check of a secret passes: of passwords, and of the cluster's secret.
+//!
+//! Invariants: a secret is compared, also with a cache, only during a [`Turn`], so an attempt that
+//! hangs up while it waits has learnt nothing; a turn is charged unless the secret was right.
+//! [`schedule`] decides the order. Each kind of check has its own throttle, so that guesses at a
+//! client port keep no member from linking.
+
+mod schedule;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use tokio::sync::oneshot;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep_until};
+
+use crate::log::Log;
+use crate::net::evictable::network_of;
+use schedule::{COST, Schedule, Ticket};
+
+/// Limits the rate of wrong guesses at one kind of secret.
+#[derive(Debug)]
+pub(crate) struct Throttle {
+    /// What the log calls the secret.
+    what: &'static str,
+    log: Log,
+    schedule: RefCell<Schedule>,
+    waiting: RefCell<BTreeMap<Ticket, oneshot::Sender<()>>>,
+    /// Whether a task gives out the turns that follow failures.
+    has_timer: Cell<bool>,
+}
+
+/// The right to test one secret.
+#[derive(Debug)]
+pub(crate) struct Turn<'a> {
+    throttle: &'a Throttle,
+    from: IpAddr,
+    ticket: Ticket,
+    began: Option<Instant>,
+    is_right: bool,
+}
+
+impl Throttle {
+    pub(crate) fn new(what: &'static str, log: Log) -> Rc<Self> {
+        let (schedule, waiting, has_timer) = Default::default();
+        Rc::new(Self { what, log, schedule, waiting, has_timer })
+    }
+
+    /// Makes a quick comparison in its turn.
+    pub(crate) async fn check(self: &Rc<Self>, from: IpAddr, compare: impl Fn() -> bool) -> bool {
+        self.turn(from).await.end(compare)
+    }
+
+    /// Waits for a turn. Dropping the future withdraws the attempt.
+    pub(crate) async fn turn(self: &Rc<Self>, from: IpAddr) -> Turn<'_> {
+        let ticket = self.schedule.borrow_mut().enter(network_of(from));
+        let (sender, granted) = oneshot::channel();
+        self.waiting.borrow_mut().insert(ticket, sender);
+        let mut turn = Turn { throttle: self, from, ticket, began: None, is_right: false };
+        self.grant();
+        if self.waiting.borrow().contains_key(&ticket) && !self.has_timer.replace(true) {
+            spawn_local(Rc::clone(self).keep_granting());
+        }
+        granted.await.expect("a sender is kept until it has sent, or its turn is dropped");
+        turn.began = Some(Instant::now());
+        turn
+    }
+
+    async fn keep_granting(self: Rc<Self>) {
+        while !self.waiting.borrow().is_empty() {
+            let paid_at = self.schedule.borrow().next_deadline();
+            sleep_until(paid_at.unwrap_or_else(|| Instant::now() + COST)).await;
+            self.grant();
+        }
+        self.has_timer.set(false);
+    }
+
+    fn grant(&self) {
+        let (now, mut schedule) = (Instant::now(), self.schedule.borrow_mut());
+        while let Some(ticket) = schedule.next(now) {
+            let sender = self.waiting.borrow_mut().remove(&ticket);
+            // Without a receiver, the turn is being dropped.
+            let _ = sender.expect("a queued attempt has a sender").send(());
+        }
+    }
+}
+
+impl Turn<'_> {
+    /// Ends the turn with the result of its comparison, and returns that.
+    pub(crate) fn end(mut self, compare: impl FnOnce() -> bool) -> bool {
+        self.is_right = compare();
+        let Throttle { what, log, schedule, .. } = self.throttle;
+        // No name is logged: it may be a password that was typed in the wrong place.
+        if !self.is_right
+            && let Some(count) = schedule.borrow_mut().report(Instant::now())
+        {
+            let from = self.from;
+            log.warn(format_args!("wrong {what} from {from}; {count} since the last such line"));
+        }
+        self.is_right
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let (network, mut schedule) = (network_of(self.from), self.throttle.schedule.borrow_mut());
+        if self.throttle.waiting.borrow_mut().remove(&self.ticket).is_some() {
+            schedule.leave(network, self.ticket);
+        } else if self.is_right {
+            schedule.succeed(network);
+        } else {
+            schedule.fail(network, self.began.unwrap_or_else(Instant::now));
+        }
+        drop(schedule);
+        self.throttle.grant();
+    }
+}
