@@ -18,10 +18,11 @@ use crate::event::KeyOf;
 /// The most expired keys reported per shard at once.
 const ENDED_MAX: usize = 4_096;
 
-/// The size of the data in this node's shards.
+/// The size of the clients' data in this node's shards. The cluster's own keyspace is left out: it
+/// has its own limits, and no eviction could shrink it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataSize {
-    /// Keys of all keyspaces; expired ones count until their rows are gone.
+    /// Expired keys count until their rows are gone.
     pub key_count: u64,
     /// The bytes of names and values.
     pub bytes: u64,
@@ -45,8 +46,8 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn data_size(&self) -> DataSize {
         self.cx.replicas.values().fold(DataSize::default(), |sum, replica| DataSize {
-            key_count: sum.key_count + replica.key_count(),
-            bytes: sum.bytes + replica.data_bytes(),
+            key_count: sum.key_count + replica.key_count() - replica.key_count_of(Keyspace::OWN),
+            bytes: sum.bytes + replica.client_bytes(),
         })
     }
 

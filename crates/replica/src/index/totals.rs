@@ -28,6 +28,8 @@ const MANY_KEYS: u64 = 256;
 pub(crate) struct Totals {
     keys: BTreeMap<Keyspace, u64>,
     bytes: u64,
+    /// The part of `bytes` that is in the cluster's own keyspace, by the stem of the key.
+    own_bytes: BTreeMap<Vec<u8>, u64>,
     /// Cells that hold floors of counters.
     floors: u64,
     /// Cells that clears do not cover: counters and their floors.
@@ -102,8 +104,13 @@ impl Totals {
     }
 
     /// Records a change of the size of a cell.
-    pub(crate) const fn note_bytes(&mut self, before: u64, after: u64) {
+    pub(crate) fn note_bytes(&mut self, key: KeyAddress<'_>, before: u64, after: u64) {
         self.bytes = (self.bytes + after).saturating_sub(before);
+        if key.keyspace == Keyspace::OWN {
+            let stem = key.key.split(|byte| *byte == b'{').next().unwrap_or_default();
+            let bytes = (self.own_bytes.remove(stem).unwrap_or(0) + after).saturating_sub(before);
+            self.own_bytes.extend((bytes > 0).then(|| (stem.to_vec(), bytes)));
+        }
     }
 }
 
@@ -130,7 +137,7 @@ impl TotalsBuilder {
         if cell.live.is_empty() {
             return;
         }
-        self.totals.bytes += bytes_of(address, cell);
+        self.totals.note_bytes(key, 0, bytes_of(address, cell));
         match address.family() {
             Some(Family::Register) => self.has_register = true,
             _ => self.metadata.raise(column[0]),
@@ -204,6 +211,19 @@ impl Replica {
     #[must_use]
     pub const fn data_bytes(&self) -> u64 {
         self.totals.bytes
+    }
+
+    /// Like [`Self::data_bytes`], without the cluster's own keyspace.
+    #[must_use]
+    pub fn client_bytes(&self) -> u64 {
+        self.totals.bytes.saturating_sub(self.totals.own_bytes.values().sum())
+    }
+
+    /// Like [`Self::data_bytes`], for the keys of the cluster's own keyspace that have this stem:
+    /// what precedes the first `{`.
+    #[must_use]
+    pub fn own_bytes(&self, stem: &[u8]) -> u64 {
+        self.totals.own_bytes.get(stem).copied().unwrap_or(0)
     }
 
     /// Returns whether a key exists before an edit; `None` if the edit cannot change that.

@@ -62,7 +62,7 @@ impl Replica {
         self.tree.subtract_many(key_hash, Digest(scanned.digest), scanned.version_count);
         self.state.digest = self.state.digest.wrapping_sub(scanned.digest);
         self.state.element_count = self.state.element_count.saturating_sub(scanned.version_count);
-        self.totals.note_bytes(scanned.bytes, 0);
+        self.totals.note_bytes(key, scanned.bytes, 0);
         self.totals.note_key(key.keyspace, Listed::No);
         self.resize = None;
         self.ranks.clear();

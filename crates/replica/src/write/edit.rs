@@ -194,7 +194,7 @@ impl Replica {
             store.delete(at)?;
         }
         self.sum_edit(address, key_hash, edit);
-        self.totals.note_bytes(edit.before.bytes, edit.after.bytes);
+        self.totals.note_bytes(address.key, edit.before.bytes, edit.after.bytes);
         self.conflict_log.note(&edit.conflicts);
         if edit.before.live != edit.after.live {
             self.count_cell(store, address, group, edit.after)?;

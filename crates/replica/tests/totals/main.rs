@@ -152,12 +152,12 @@ fn key_counts_match_a_scan() {
             left.check(now, &format!("seed {seed}, step {step}, left"));
             right.check(now, &format!("seed {seed}, step {step}, right"));
         }
-        let bytes = left.replica.data_bytes();
+        let bytes = (left.replica.data_bytes(), left.replica.client_bytes());
         left.replica.save_state(&mut left.store).unwrap();
         let me = left.replica.actor();
         left.replica = Replica::open(0, me, Settings::default(), &mut left.store).unwrap();
         left.check(now, &format!("seed {seed}, opened again"));
-        assert_eq!(left.replica.data_bytes(), bytes, "seed {seed}");
+        assert_eq!((left.replica.data_bytes(), left.replica.client_bytes()), bytes, "seed {seed}");
     }
 }
 

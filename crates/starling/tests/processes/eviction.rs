@@ -9,6 +9,8 @@ use crate::client::Client;
 use crate::local_cluster::Up;
 use crate::lone::Lone;
 use crate::spreading::{now, number};
+use crate::waiting::until;
+use crate::web::ask;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -85,4 +87,27 @@ fn keys_are_evicted_only_if_configured_and_are_counted() {
     let left = number(&mut client, &["DBSIZE"]);
     assert!(left > 30, "too many evicted: {left} are left");
     assert_eq!(evicted_count(&mut client), 300 - left);
+}
+
+#[test]
+fn scripts_and_receipts_evict_no_key() {
+    let lone =
+        Lone::start(r#"redis_parameters = ["maxmemory 50kb", "maxmemory-policy allkeys-lru"]"#);
+    let (mut client, large) = (lone.client(), "v".repeat(20_000));
+    for number in 0..4 {
+        let script = format!("return {number} --{large}");
+        assert!(!client.call(&["SCRIPT", "LOAD", &script]).unwrap().is_error());
+        client.call(&["RPUSH", "queue", &large]).unwrap();
+        let (line, once) = (
+            "POST /v1/keyspaces/db0/keys/queue/list/pop",
+            format!("Idempotency-Key: {number}\r\n"),
+        );
+        let popped = ask(lone.http.parse().unwrap(), line, &once, br#"{"end":"front"}"#);
+        assert!(popped.body.len() > large.len(), "{}", popped.text());
+    }
+    (0..60).for_each(|number| assert!(client.set(&format!("k{number}"), &large[..1_000])));
+    let left = until("keys are evicted", TIMEOUT, || {
+        Some(number(&mut client, &["DBSIZE"])).filter(|count| *count <= 51)
+    });
+    assert!(left > 30, "too many evicted: {left} are left");
 }
