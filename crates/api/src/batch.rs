@@ -14,9 +14,19 @@ pub struct Batch {
     /// The operations, in execution order.
     pub parts: Vec<Part>,
     /// Identifies the batch among those on its call's key, so that a retry is not executed again.
-    pub idempotency_key: Option<Vec<u8>>,
+    pub idempotency_key: Option<IdempotencyKey>,
 }
 coded_struct!(Batch { checks, parts, idempotency_key });
+
+/// The name under which a user may repeat a batch. Each user has names of its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IdempotencyKey {
+    /// Who has sent the batch.
+    pub user: String,
+    /// What the user calls it.
+    pub name: Vec<u8>,
+}
+coded_struct!(IdempotencyKey { user, name });
 
 /// A precondition: the key has not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -66,6 +66,9 @@ pub enum CallError {
     /// kept.
     #[error("the request was already executed, but its reply was too large to store")]
     AnswerNotKept,
+    /// The user's receipts have reached their limit. Nothing was written.
+    #[error("the answers kept for this user's idempotency keys have reached `receipt_bytes_max`")]
+    TooManyReceipts,
     /// Too few owners answered in time. A write may still spread: the state is unknown, not
     /// unchanged.
     #[error(
@@ -172,6 +175,7 @@ coded_enum!(CallError {
     41 => Storage(text),
     42 => TooManyReads,
     43 => TooManyWrites,
+    44 => TooManyReceipts,
 });
 
 impl From<TypeError> for CallError {

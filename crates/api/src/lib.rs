@@ -24,7 +24,7 @@ pub mod streams;
 mod strings;
 mod zset;
 
-pub use batch::{Batch, Check, Part};
+pub use batch::{Batch, Check, IdempotencyKey, Part};
 pub use call::{Call, CallOrder};
 pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;

@@ -41,7 +41,7 @@ fn operations() -> Vec<Operation> {
         Operation::Version,
         Operation::Watch,
         Operation::Batch(Batch {
-            idempotency_key: Some(bytes("once")),
+            idempotency_key: Some(IdempotencyKey { user: "ann".into(), name: bytes("once") }),
             checks: vec![Check { keyspace: Keyspace(2), key: bytes("c"), version: -7 }],
             parts: vec![
                 Part { keyspace: Keyspace(1), key: bytes("k"), operation: Operation::Delete },

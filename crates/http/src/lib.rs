@@ -178,10 +178,11 @@ pub fn find_route(request: &Request, guard: &OriginPolicy) -> Result<Matched, Pr
 pub fn begin(
     request: &Request,
     Matched { route, values }: &Matched,
+    user: &str,
     now: Millis,
     default_consistency: &KeyspaceConsistency,
 ) -> Step {
-    let routed = route::RoutedRequest { route, request, values, now, default_consistency };
+    let routed = route::RoutedRequest { route, request, values, user, now, default_consistency };
     let begun = (route.run)(&routed);
     begun.unwrap_or_else(|problem| Step::Reply(problem.response()))
 }

@@ -253,6 +253,7 @@ impl From<CallError> for Problem {
             CallError::Busy
             | CallError::HeldUp
             | CallError::Full { .. }
+            | CallError::TooManyReceipts
             | CallError::Elsewhere(_) => Self::busy(&detail),
             CallError::TooLarge { .. }
             | CallError::TooManyReads

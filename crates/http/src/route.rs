@@ -63,6 +63,8 @@ pub(crate) struct RoutedRequest<'a> {
     pub(crate) request: &'a Request,
     /// The path parameters, in order.
     pub(crate) values: &'a [Vec<u8>],
+    /// Who asks; empty on a public route.
+    pub(crate) user: &'a str,
     pub(crate) now: Millis,
     pub(crate) default_consistency: &'a KeyspaceConsistency,
 }

@@ -88,6 +88,8 @@ pub struct CoordinationConfig {
     pub command_reads_max: usize,
     /// How many elements one operation may write or remove individually.
     pub command_writes_max: usize,
+    /// The bytes of one user's receipts at this node at which new idempotency keys are refused.
+    pub receipt_bytes_max: u64,
     /// Whether a write crosses once to each remote datacenter, where a relay passes it on.
     pub relays: bool,
     /// What owners do when a read finds them stale.
@@ -113,6 +115,7 @@ impl Default for CoordinationConfig {
             call_bytes_max: 256 << 20,
             command_reads_max: 2_000_000,
             command_writes_max: 100_000,
+            receipt_bytes_max: 256 << 20,
             relays: true,
             read_repair: ReadRepair::Blocking,
             read_repair_per_mille: 0,

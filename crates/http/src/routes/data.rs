@@ -206,7 +206,8 @@ pub(crate) fn call(routed: &RoutedRequest<'_>, operation: Operation) -> Result<C
         false => (parameter::read_level(routed, defaults)?, api::Level::One),
     };
     let key = routed.value(1).to_vec();
-    let operation = match (parameter::idempotency_key(routed)?, operation) {
+    let of_user = |name| api::IdempotencyKey { user: routed.user.to_owned(), name };
+    let operation = match (parameter::idempotency_key(routed)?.map(of_user), operation) {
         (None, operation) => operation,
         (idempotency_key, Operation::Batch(batch)) => {
             Operation::Batch(Batch { idempotency_key, ..batch })

@@ -35,7 +35,7 @@ fn begin(line: &str, headers: &[&str], body: &[u8]) -> Step {
     let request = request(line, headers, body);
     let guard = OriginPolicy { is_on_loopback: true, ..OriginPolicy::default() };
     match http::find_route(&request, &guard) {
-        Ok(route) => http::begin(&request, &route, NOW, &KeyspaceConsistency::default()),
+        Ok(route) => http::begin(&request, &route, "default", NOW, &KeyspaceConsistency::default()),
         Err(problem) => Step::Reply(problem.response()),
     }
 }

@@ -3,8 +3,11 @@
 //! Its receipt, a hash of the batch and the outcome, is a string that expires, in the cluster's own
 //! keyspace and in the batch's shard. It is replicated in one message with what the batch wrote, so
 //! the next primary knows it.
+//!
+//! Each user's receipts have a stem of their own, by which replicas count their bytes. At the limit
+//! new idempotency keys are refused; no receipt is dropped before its time.
 
-use api::{Batch, Call, CallError, Lifetime, Operation, Outcome, SetCondition};
+use api::{Batch, Call, CallError, IdempotencyKey, Lifetime, Operation, Outcome, SetCondition};
 use cells::Keyspace;
 use codec::{Coded, put_slice};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -29,9 +32,10 @@ pub(super) fn execute_once(
     at: (u16, ReplicaKind),
     call: &Call,
     batch: &Batch,
-    idempotency_key: &[u8],
+    IdempotencyKey { user, name }: &IdempotencyKey,
 ) -> Result<Executed, CallError> {
-    let key = receipt_key(cx, call, idempotency_key);
+    let stem = format!("receipt:{:016x}", xxh3_64(user.as_bytes())).into_bytes();
+    let key = receipt_key(cx, call, &stem, name);
     let on_receipt =
         |operation| Call { keyspace: Keyspace::OWN, key: key.clone(), operation, ..*call };
     let hash = xxh3_64(&batch.to_bytes()).to_be_bytes();
@@ -41,6 +45,7 @@ pub(super) fn execute_once(
             let outcome = Outcome::from_bytes(kept);
             (outcome.map_err(|error| CallError::Storage(error.to_string()))?, Vec::new())
         }
+        _ if is_full(cx, at.0, &stem) => return Err(CallError::TooManyReceipts),
         _ => execute_batch(cx, primaries, at, call, batch)?,
     };
     let lost = Outcome::Failed(CallError::AnswerNotKept);
@@ -55,8 +60,15 @@ pub(super) fn execute_once(
     Ok((outcome, ops))
 }
 
+/// Whether a user's receipts at this node have reached their limit.
+fn is_full(cx: &Context, shard: u16, stem: &[u8]) -> bool {
+    let replicas = cx.replicas.values().chain(cx.fallbacks.replica(shard));
+    let bytes: u64 = replicas.map(|replica| replica.own_bytes(stem)).sum();
+    bytes >= cx.config.coordination.receipt_bytes_max
+}
+
 /// Derives the receipt's key from the call's key and the idempotency key, in the call's shard.
-fn receipt_key(cx: &Context, call: &Call, idempotency_key: &[u8]) -> Vec<u8> {
+fn receipt_key(cx: &Context, call: &Call, stem: &[u8], idempotency_key: &[u8]) -> Vec<u8> {
     let mut name = call.keyspace.0.to_be_bytes().to_vec();
     put_slice(&mut name, &call.key);
     name.extend_from_slice(idempotency_key);
@@ -64,5 +76,5 @@ fn receipt_key(cx: &Context, call: &Call, idempotency_key: &[u8]) -> Vec<u8> {
     let mut tags = (0..u32::MAX).map(u32::to_be_bytes).filter(|tag| !tag.contains(&b'}'));
     let tag = tags.find(|tag| cx.topology.shard_of(tag) == shard);
     let tag = tag.expect("four bytes reach every slot");
-    [&b"receipt{"[..], &tag, b"}", &xxh3_128(&name).to_be_bytes()].concat()
+    [stem, b"{", &tag, b"}", &xxh3_128(&name).to_be_bytes()].concat()
 }

@@ -1,6 +1,8 @@
 //! Batches: order, isolation at one coordinator, version checks and forwarding.
 
-use api::{Batch, CallError, Check, Lifetime, Operation, Outcome, Part, SetCondition};
+use api::{
+    Batch, CallError, Check, IdempotencyKey, Lifetime, Operation, Outcome, Part, SetCondition,
+};
 use cells::Keyspace;
 
 use crate::net::{Net, call, id};
@@ -135,4 +137,29 @@ fn invalid_parts_fail_and_the_other_parts_run() {
     let outcome = batch(&mut net, 1, vec![], vec![part("{a}", nested), part("", set("v"))]);
     let empty = || Outcome::Failed(CallError::EmptyKey);
     assert_eq!(outcome, Outcome::Batch(vec![empty(), empty()]));
+}
+
+#[test]
+fn each_user_has_receipts_and_a_limit_of_its_own() {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        config.coordination.has_primaries = true;
+        config.coordination.receipt_bytes_max = 1_000;
+        // Few timers, so that an hour passes quickly.
+        config.exchange_interval_ms = 10_000;
+    });
+    net.run(1_500);
+    let once = |net: &mut Net, user: &str, name: u8| {
+        let idempotency_key = Some(IdempotencyKey { user: user.into(), name: vec![name] });
+        let parts = vec![part("n", Operation::Increment { by: 1 })];
+        let batch = call("n", Operation::Batch(Batch { idempotency_key, ..Batch::of(parts) }));
+        net.ask(id(2), api::Call { order: api::CallOrder::Primary, ..batch })
+    };
+    let counted = |count: u8| Outcome::Batch(vec![Outcome::Integer(count.into())]);
+    let refused = (1..100).find(|name| once(&mut net, "ann", *name) != counted(*name)).unwrap();
+    assert!(refused > 10, "{refused}");
+    assert_eq!(once(&mut net, "ann", refused), Outcome::Failed(CallError::TooManyReceipts));
+    assert_eq!(once(&mut net, "ann", 1), counted(1), "a repeat is still answered");
+    assert_eq!(once(&mut net, "bob", 1), counted(refused), "neither her answer nor her limit");
+    net.run(3_700_000);
+    assert_eq!(once(&mut net, "ann", refused), counted(refused + 1), "expiry makes room");
 }

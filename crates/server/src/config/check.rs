@@ -235,6 +235,7 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         call_bytes_max: required(settings.call_bytes_max, "call_bytes_max")?,
         command_reads_max: element_limit(settings.command_reads_max, "command_reads_max")?,
         command_writes_max: element_limit(settings.command_writes_max, "command_writes_max")?,
+        receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?,
         relays: required(settings.relays, "relays")?,
         read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
         read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,

@@ -119,6 +119,8 @@ settings! {
     command_reads_max: usize, "COUNT", "STARLING_COMMAND_READS_MAX";
     /// How many elements of a key one command may write or remove one by one
     command_writes_max: usize, "COUNT", "STARLING_COMMAND_WRITES_MAX";
+    /// The most bytes of answers that are kept for one user's idempotency keys
+    receipt_bytes_max: u64, "BYTES", "STARLING_RECEIPT_BYTES_MAX";
     /// How long hints are kept for an absent owner
     hint_ttl_ms: u64, "MS", "STARLING_HINT_TTL_MS";
     /// The most hints for one absent owner, in bytes

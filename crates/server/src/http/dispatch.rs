@@ -54,7 +54,8 @@ impl Http {
             };
             let (now, defaults) =
                 (self.shared.now().time, self.shared.metadata.default_consistency());
-            let mut step = http::begin(request, &route, now, &defaults);
+            let mut step =
+                http::begin(request, &route, user.as_deref().unwrap_or_default(), now, &defaults);
             if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
                 // The time, the users and the defaults may have changed during startup.
                 continue;

@@ -275,6 +275,11 @@ fn restricted_users_cannot_administer_or_read_through_writes() {
     ] {
         assert_eq!(post("shop:p", path, headers, body).status, 403, "{path}");
     }
+    check(&mut admin, "RPUSH shop:list first second", "2");
+    let pop = "/v1/keyspaces/db0/keys/shop:list/list/pop";
+    for (who, expected) in [(&*format!("default:{PASSWORD}"), "first"), ("shop:p", "second")] {
+        assert_eq!(post(who, pop, once, front).json()["elements"][0], expected, "{who}");
+    }
     let put =
         |key| format!(r#"{{"method":"PUT","path":"/v1/keyspaces/db0/keys/{key}","body":"v"}}"#);
     let body = format!(r#"{{"requests":[{},{}]}}"#, put("other"), put("shop:k"));
