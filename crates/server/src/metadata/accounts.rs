@@ -13,6 +13,9 @@ use super::passwords::Work;
 use super::{Record, passwords};
 use crate::config::Config;
 
+/// The limit of all users' names and rules. Every node reads them every few seconds.
+const USERS_SIZE_MAX: usize = 4 << 20;
+
 /// The user accounts, and the state for checking logins.
 pub(crate) struct Accounts {
     guard: Rc<Guard>,
@@ -75,7 +78,11 @@ impl Accounts {
             applied
                 .map_err(|error| format!("ERR Error in ACL SETUSER modifier '{shown}': {error}"))?;
         }
-        self.record.set([(name.to_owned(), user.rules())]).await?;
+        let rules = user.rules();
+        if !fits(&self.record.known(), name, &rules) {
+            return Err("ERR the rules of all users together would exceed 4 MiB".into());
+        }
+        self.record.set([(name.to_owned(), rules)]).await?;
         self.reload().await
     }
 
@@ -129,4 +136,13 @@ impl Accounts {
         self.refusal.set(Work::of_refusal(users.iter().map(|(_, user)| user.passwords())));
         self.guard.set(users);
     }
+}
+
+/// Whether a user's new rules keep all users within their limit, or at least are no longer than its
+/// old ones: changes at several nodes at once may have exceeded it.
+fn fits(known: &[(String, String)], name: &str, rules: &str) -> bool {
+    let size = |(name, rules): &(String, String)| name.len() + rules.len();
+    let before: usize = known.iter().map(size).sum();
+    let replaced = known.iter().find(|(other, _)| other == name).map_or(0, size);
+    before - replaced + name.len() + rules.len() <= before.max(USERS_SIZE_MAX)
 }

@@ -311,3 +311,18 @@ fn passwords_reach_neither_the_slow_log_nor_monitors_nor_other_accounts() {
     let data = fs::metadata(node.directory.path().join("data")).unwrap();
     assert_eq!(data.permissions().mode() & 0o077, 0);
 }
+
+#[test]
+fn users_are_limited_in_bytes() {
+    let node = Lone::start("");
+    let mut admin = node.client();
+    let rules: String = (0..100).map(|number| format!(" ~{number:0500}")).collect();
+    let mut add = |number: &u32| {
+        let line = format!("ACL SETUSER u{number}{rules}");
+        text(&admin.call(&line.split(' ').collect::<Vec<_>>()).unwrap())
+    };
+    let refused = (0..100).find(|number| add(number) != "OK").unwrap();
+    assert!(refused > 80 && add(&refused).contains("exceed 4 MiB"), "{refused}: {}", add(&refused));
+    check(&mut admin, "ACL SETUSER u0 reset", "OK");
+    check(&mut admin, &format!("ACL SETUSER more{rules}"), "OK");
+}
