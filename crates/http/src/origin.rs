@@ -1,8 +1,8 @@
 //! Refuses cross-site requests from browsers.
 //!
-//! A node on loopback may have no password, so any web page could attack it through a local
-//! browser: by CSRF (a form's POST) or by DNS rebinding. The first is detected by its `Origin`, the
-//! second by a `Host` that is not an IP address.
+//! A node may have no password, so any web page could attack it through a browser that reaches it:
+//! by CSRF (a form's POST) or by DNS rebinding. The first is detected by its `Origin`, the second
+//! by a `Host` that a stranger could have registered.
 
 use crate::problem::{FORBIDDEN_ORIGIN, Problem};
 use crate::request::Request;
@@ -15,7 +15,12 @@ pub struct OriginPolicy {
     /// Origins besides the node's own that an operator allows, like `https://app.example`. Their
     /// hosts are also accepted as `Host`, which a proxy may send.
     pub origins: Vec<String>,
+    /// The host names of the configured members.
+    pub names: Vec<String>,
 }
+
+/// Last labels under which no name can be registered in the public DNS.
+const PRIVATE_DOMAINS: [&str; 4] = ["internal", "local", "localhost", "svc"];
 
 impl OriginPolicy {
     /// Checks a request's `Host` and `Origin`.
@@ -34,6 +39,26 @@ impl OriginPolicy {
             return Ok(());
         }
         let detail = format!("the origin {origin} is not allowed; see `http_origins`");
+        Err(Problem::new(FORBIDDEN_ORIGIN, detail))
+    }
+
+    /// Checks the `Host` of a request that has proven no secret. After DNS rebinding a page reads
+    /// without any `Origin`, and writes with one that matches.
+    ///
+    /// # Errors
+    /// The name could be a stranger's.
+    pub fn admit_without_password(&self, request: &Request) -> Result<(), Problem> {
+        let host = request.header("host").unwrap_or_default();
+        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
+        let is_private = name.rsplit_once('.').is_none_or(|(_, last)| {
+            PRIVATE_DOMAINS.iter().any(|domain| domain.eq_ignore_ascii_case(last))
+        });
+        let is_known = self.hosts().any(|allowed| allowed == host)
+            || self.names.iter().any(|known| known.eq_ignore_ascii_case(name));
+        if is_local_name(host) || is_private || is_known {
+            return Ok(());
+        }
+        let detail = format!("without a password, the host {host} must be in `http_origins`");
         Err(Problem::new(FORBIDDEN_ORIGIN, detail))
     }
 
@@ -58,16 +83,35 @@ mod tests {
     use crate::request::Method;
 
     fn admits(guard: &OriginPolicy, headers: &[(&str, &str)]) -> bool {
+        guard.admit(&request(headers)).is_ok()
+    }
+
+    fn request(headers: &[(&str, &str)]) -> Request {
         let header = |(name, value): &(&str, &str)| ((*name).into(), value.as_bytes().to_vec());
-        let request = Request {
+        Request {
             method: Method::Post,
             path: Vec::new(),
             query: Vec::new(),
             headers: headers.iter().map(header).collect(),
             body: Vec::new(),
             is_http_1_1: true,
-        };
-        guard.admit(&request).is_ok()
+        }
+    }
+
+    #[test]
+    fn without_a_password_the_host_must_be_no_strangers() {
+        let (origins, names) = (vec!["https://app.example".into()], vec!["n1.example".into()]);
+        let guard = OriginPolicy { is_on_loopback: false, origins, names };
+        let admits = |host| guard.admit_without_password(&request(&[("host", host)])).is_ok();
+        for host in
+            ["10.0.0.1:1", "[::1]", "db:1", "db.shop.svc", "app.example", "N1.example:1", ""]
+        {
+            assert!(admits(host), "{host}");
+        }
+        for host in ["evil.example:1", "evil.example.", "local.example", "n1.example.evil.example"]
+        {
+            assert!(!admits(host), "{host}");
+        }
     }
 
     #[test]
@@ -85,7 +129,7 @@ mod tests {
             assert!(!origin(other), "{other}");
         }
         let origins = vec!["https://app.example".to_owned()];
-        let behind_proxy = &OriginPolicy { is_on_loopback: true, origins };
+        let behind_proxy = &OriginPolicy { is_on_loopback: true, origins, names: Vec::new() };
         for host in ["127.0.0.1:8001", "app.example"] {
             let origin = |origin| admits(behind_proxy, &[("host", host), ("origin", origin)]);
             assert!(origin("https://app.example") && !origin("https://other.example"), "{host}");

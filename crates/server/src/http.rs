@@ -57,6 +57,7 @@ impl Http {
             guard: OriginPolicy {
                 is_on_loopback: config.listen.http.is_none_or(|address| address.ip().is_loopback()),
                 origins: config.http_origins.clone(),
+                names: config.members.iter().map(|one| one.redis.host().to_owned()).collect(),
             },
             request_size_max: config.request_size_max.min(BODY_SIZE_MAX),
             connections_count_max,

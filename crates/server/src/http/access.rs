@@ -15,6 +15,7 @@ use redis::{AccessRequest, Account};
 use super::Http;
 use crate::metadata::logins::LastLogin;
 use crate::net::socket::Socket;
+use crate::tls::ClientsTls;
 
 /// What a connection reveals about its client.
 pub(super) struct ClientIdentity<'a> {
@@ -66,17 +67,25 @@ impl Http {
         }
     }
 
-    /// Authenticates a request, and gives its connection the budget of a user.
-    pub(super) async fn user_of(
+    /// Authenticates a request. Where neither a password nor a certificate stands between a web
+    /// page and the data, its `Host` is checked.
+    pub(super) async fn authenticate(
         &self,
         request: &Request,
         client: &ClientIdentity<'_>,
     ) -> Result<String, Problem> {
-        self.authenticate(request, client).await.inspect(|user| client.account.log_in(user))
+        let name = self.user_of(request, client).await?;
+        let user = self.shared.metadata.accounts.guard().active(&name);
+        let is_open = user.is_some_and(|user| user.needs_no_password());
+        if is_open && self.shared.config.clients_tls() == ClientsTls::Off {
+            self.guard.admit_without_password(request)?;
+        }
+        client.account.log_in(&name);
+        Ok(name)
     }
 
     /// The request's user: from its header, else its certificate, else the default user.
-    async fn authenticate(
+    async fn user_of(
         &self,
         request: &Request,
         client: &ClientIdentity<'_>,

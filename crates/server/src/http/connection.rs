@@ -198,7 +198,7 @@ async fn next(
             && !is_known
             && input.bytes.len() + head.body.len() >= ANONYMOUS_BODY_SIZE_MAX
         {
-            if let Err(problem) = http.user_of(head, client).await {
+            if let Err(problem) = http.authenticate(head, client).await {
                 return Ok(Next::Refusal(problem));
             }
             is_known = true;

@@ -50,7 +50,7 @@ impl Http {
         loop {
             let user = match route.is_public() {
                 true => None,
-                false => Some(self.user_of(request, client).await?),
+                false => Some(self.authenticate(request, client).await?),
             };
             let (now, defaults) =
                 (self.shared.now().time, self.shared.metadata.default_consistency());

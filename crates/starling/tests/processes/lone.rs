@@ -24,10 +24,16 @@ pub(crate) struct Lone {
 impl Lone {
     /// Starts a node with more lines in its configuration.
     pub(crate) fn start(lines: &str) -> Self {
+        Self::with_http_on("127.0.0.1", lines)
+    }
+
+    /// Starts a node whose HTTP port listens on this IP address.
+    pub(crate) fn with_http_on(ip: &str, lines: &str) -> Self {
         let directory = TempDir::new().unwrap();
         let [address, http, peers] = free_addresses()[0].map(|address| address.to_string());
+        let listen = http.replace("127.0.0.1", ip);
         let text = format!(
-            "node_id = 1\nredis_address = {address:?}\nhttp_address = {http:?}\n\
+            "node_id = 1\nredis_address = {address:?}\nhttp_address = {listen:?}\n\
              peer_address = {peers:?}\ndata_directory = {:?}\n{lines}",
             directory.path().join("data")
         );

@@ -51,6 +51,24 @@ fn cross_site_requests_are_rejected() {
 }
 
 #[test]
+fn a_rebound_name_reaches_no_node_without_a_password() {
+    let lines =
+        "auth = \"off\"\ninsecure = true\ncluster_secret = \"0123456789abcdef0123456789\"\n";
+    let node = Lone::with_http_on("0.0.0.0", lines);
+    for (method, host, more, expected) in [
+        ("PUT", "evil.example", "Origin: http://evil.example\r\n", " 403 "),
+        ("GET", "evil.example", "", " 403 "),
+        ("GET", "evil.example", "Authorization: Bearer default:any\r\n", " 403 "),
+        ("PUT", "starling", "Origin: http://starling\r\n", " 204 "),
+    ] {
+        let head = format!("{method} /v1/keyspaces/db0/keys/k HTTP/1.0\r\nHost: {host}\r\n{more}");
+        let answer = rest(send(&node.http, &(head + "Content-Length: 0\r\n\r\n")));
+        assert!(answer.contains(expected), "{method} {host}: {answer}");
+    }
+    assert_eq!(node.client().get("k").as_deref(), Some(""));
+}
+
+#[test]
 fn idle_connections_block_no_client() {
     let (_directory, node) = Lone::guarded("clients_count_max = 20\n");
     let http: SocketAddr = node.http.parse().unwrap();
