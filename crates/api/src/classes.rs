@@ -121,9 +121,11 @@ fn class(operation: &Operation) -> Class {
         | O::SketchAdd { .. }
         | O::SketchMerge { .. } => (BlindWrite, Metadata),
         O::Increment { .. } | O::MapIncrement { .. } => (BlindWrite, Content),
-        O::Set { .. } | O::Persist | O::SetReplace { .. } | O::MapSetAbsent { .. } => {
-            (Write, Metadata)
-        }
+        O::Set { .. }
+        | O::Persist
+        | O::SetReplace { .. }
+        | O::MapReplace { .. }
+        | O::MapSetAbsent { .. } => (Write, Metadata),
         O::MapIncrementDecimal { .. } => (Write, Content),
         O::Atomic { is_write, .. } => (if *is_write { Write } else { Read }, Metadata),
         O::OnShard { operation, .. } => of_shard(operation),

@@ -104,6 +104,11 @@ pub enum Operation {
         /// Pairs of field and value.
         fields: Vec<(Vec<u8>, Vec<u8>)>,
     },
+    /// Replaces the key, of any type, with a map. Returns the number of fields as `Integer`.
+    MapReplace {
+        /// Pairs of field and value.
+        fields: Vec<(Vec<u8>, Vec<u8>)>,
+    },
     /// Returns the value of each field as `Optionals`.
     MapGet {
         /// The fields.
@@ -232,6 +237,7 @@ coded_enum!(Operation {
     34 => Page { of, limit, after },
     35 => Stream(operation),
     36 => Fields(operation),
+    37 => MapReplace { fields },
     200 => OnShard { shard, operation },
     201 => Batch(batch),
     202 => Version,

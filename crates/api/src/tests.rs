@@ -33,6 +33,7 @@ fn operations() -> Vec<Operation> {
         Operation::SetCount,
         Operation::MapSet { fields: vec![(bytes("f"), bytes("v")), (bytes(""), bytes(""))] },
         Operation::MapGet { fields: members.clone() },
+        Operation::MapReplace { fields: vec![(bytes("f"), bytes("v"))] },
         Operation::MapAll,
         Operation::MapRemove { fields: members },
         Operation::MapCount,

@@ -181,6 +181,7 @@ fn run(
         | Operation::SetPick { .. }
         | Operation::SetPop { .. } => sets::run(cells, operation, draft),
         Operation::MapSet { .. }
+        | Operation::MapReplace { .. }
         | Operation::MapGet { .. }
         | Operation::MapAll
         | Operation::MapRemove { .. }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Score;
 use api::streams::StreamCopy;
+use cells::types::sketch::Sketch;
 use codec::{Coded, Reader};
 
 use crate::whole_value::WholeValue;
@@ -128,7 +129,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<WholeValue, DumpError> {
 fn take_content(reader: &mut Reader<'_>) -> Option<WholeValue> {
     Some(match reader.byte().ok()? {
         STRING => WholeValue::String(take_bytes(reader)?),
-        SKETCH => WholeValue::Sketch(take_bytes(reader)?),
+        SKETCH => {
+            WholeValue::Sketch(take_bytes(reader).filter(|bytes| Sketch::decode(bytes).is_ok())?)
+        }
         STREAM => WholeValue::Stream(Coded::read(reader).ok().filter(StreamCopy::is_valid)?),
         LIST => WholeValue::List(take_all(reader, take_bytes)?),
         SET => {
@@ -269,7 +272,7 @@ mod tests {
                 (b"m".to_vec(), score(-1.5)),
                 (b"n".to_vec(), score(f64::INFINITY)),
             ]),
-            WholeValue::Sketch(long(9)),
+            WholeValue::Sketch(Sketch::default().encode()),
         ]
     }
 

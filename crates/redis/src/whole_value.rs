@@ -98,7 +98,7 @@ impl KeyRef {
                 let (presence, comparison) = (Presence::Any, Comparison::Any);
                 let expire =
                     |(field, at)| FieldAction::Expire { at, presence, comparison }.on(vec![field]);
-                let written = [Operation::Delete, Operation::MapSet { fields }];
+                let written = [Operation::MapReplace { fields }];
                 written.into_iter().chain(expiries.into_iter().map(expire)).collect()
             }
             WholeValue::Zset(scored) => {

@@ -111,7 +111,7 @@ const fn is_refusal(error: &CallError) -> bool {
     )
 }
 
-/// Checks the write limit up front: replacing a hash must not fail after deleting the old one.
+/// Checks the write limit up front, so that a batch that is known to exceed it writes nothing.
 fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
     let counts = batch.parts.iter().map(|part| stored_count(&part.operation));
     let fits = counts.max().unwrap_or(0) <= cx.config.coordination.command_writes_max;

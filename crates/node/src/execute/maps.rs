@@ -1,7 +1,7 @@
 //! Map operations: write, read, remove, increment and randomly pick fields.
 
 use api::{Amount, Operation, Outcome, Pick};
-use cells::types::key::Kind;
+use cells::types::key::{self, Kind};
 use cells::types::map;
 use cells::types::{AnswerSize, Draft, Elements, TypeError};
 use cells::{Family, ReadCells};
@@ -20,9 +20,14 @@ type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 const ORDERED_COUNT_MAX: usize = 128;
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
-    expect_kind(cells, Kind::Map)?;
+    let is_replaced = matches!(operation, Operation::MapReplace { .. });
+    if is_replaced {
+        key::delete(cells, draft)?;
+    } else {
+        expect_kind(cells, Kind::Map)?;
+    }
     match operation {
-        Operation::MapSet { fields } => {
+        Operation::MapSet { fields } | Operation::MapReplace { fields } => {
             // If a field is named twice, the last value wins. Fields are written in argument order.
             let mut last: SmallVec<[Numbered<'_>; 4]> = fields.iter().enumerate().rev().collect();
             last.sort_by_key(|(_, (field, _))| field);
@@ -30,7 +35,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             last.sort_unstable_by_key(|(at, _)| *at);
             let mut count = 0;
             for (_, (field, value)) in last {
-                count += i64::from(map::set(cells, field, value, draft)?);
+                count += i64::from(map::set(cells, field, value, draft)? || is_replaced);
             }
             Ok(Outcome::Integer(count))
         }

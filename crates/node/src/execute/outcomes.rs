@@ -105,7 +105,7 @@ fn check_key_copies(key: KeyAddress<'_>, draft: &Draft) -> Result<(), ReplicaErr
 /// How many elements an operation stores, if known without reading the key; otherwise 0.
 pub(super) fn stored_count(operation: &Operation) -> usize {
     match operation {
-        Operation::MapSet { fields } => fields.len(),
+        Operation::MapSet { fields } | Operation::MapReplace { fields } => fields.len(),
         Operation::SetReplace { members } => members.len(),
         Operation::List(ListOperation::Replace { values }) => values.len(),
         Operation::Zset(ZsetOperation::Replace { members }) => members.len(),

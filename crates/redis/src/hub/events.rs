@@ -235,7 +235,9 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
         Operation::SetAdd { .. } | Operation::SetReplace { .. } => one('s', "sadd"),
         Operation::SetRemove { .. } => one('s', "srem"),
         Operation::SetPop { .. } => one('s', "spop"),
-        Operation::MapSet { .. } | Operation::MapSetAbsent { .. } => one('h', "hset"),
+        Operation::MapSet { .. }
+        | Operation::MapReplace { .. }
+        | Operation::MapSetAbsent { .. } => one('h', "hset"),
         Operation::MapRemove { .. } => one('h', "hdel"),
         Operation::MapIncrement { .. } => one('h', "hincrby"),
         Operation::MapIncrementDecimal { .. } => one('h', "hincrbyfloat"),

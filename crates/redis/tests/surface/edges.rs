@@ -225,3 +225,47 @@ fn a_key_stays_when_it_is_too_large_to_rename() {
     assert!(client.execute("RENAME k {k}2", &mut node).contains("command_writes_max"));
     assert_eq!(client.reply_to("SCARD k", &mut node), b":20\r\n");
 }
+
+/// Builds the argument of `RESTORE` for a body, with the version and checksum of `DUMP`.
+fn payload(mut bytes: Vec<u8>) -> String {
+    bytes.extend([10, 0]);
+    let shift = |sum: u64, _| (sum >> 1) ^ ((sum & 1) * 0x95ac_9329_ac4b_c9b5);
+    let sum = bytes.iter().fold(0, |sum, byte| (0..8).fold(sum ^ u64::from(*byte), shift));
+    bytes.extend(sum.to_le_bytes());
+    format!("\"{}\"", crate::client::escape(&bytes).replace('"', "\\\""))
+}
+
+#[test]
+fn a_refused_restore_leaves_the_old_value() {
+    // Many elements under a long key are too large only for the node that stores them.
+    let key = "k".repeat(40_000);
+    let many = |kind: u8, value: &[u8]| {
+        let element = |number| [&[4], format!("{number:04}").as_bytes(), value].concat();
+        [kind, 0x47, 0xd0].into_iter().chain((0..2_000).flat_map(element)).collect()
+    };
+    let sketch = vec![200, 3, 9, 9, 9];
+    for (body, expected) in [
+        (sketch, "Bad data format"),
+        (many(1, &[]), "key times elements"),
+        (many(2, &[]), "key times elements"),
+        (many(4, &[0]), "key times elements"),
+    ] {
+        let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+        client.reply_to(&format!("SET {key} old"), &mut node);
+        let reply =
+            client.reply_to(&format!("RESTORE {key} 0 {} REPLACE", payload(body)), &mut node);
+        assert!(String::from_utf8_lossy(&reply).contains(expected), "{reply:?}");
+        assert_eq!(client.reply_to(&format!("GET {key}"), &mut node), b"$3\r\nold\r\n");
+    }
+}
+
+#[test]
+fn a_restored_hash_replaces_fields_counters_and_expiry() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let restore = format!("RESTORE k 0 {} REPLACE", payload(b"\x04\x01\x01n\x017".into()));
+    for line in ["HSET k other 1", "HINCRBY k n 5", "EXPIRE k 100", &restore] {
+        client.reply_to(line, &mut node);
+    }
+    assert_eq!(client.reply_to("HGETALL k", &mut node), b"*2\r\n$1\r\nn\r\n$1\r\n7\r\n");
+    assert_eq!(client.reply_to("TTL k", &mut node), b":-1\r\n");
+}
