@@ -365,6 +365,8 @@ impl Pending {
     fn resume(self, outcomes: &[Outcome], writer: &mut Writer<'_>) -> Step {
         let command = self.caller.command;
         writer.set_protocol(self.caller.protocol);
+        let shown = self.caller.permissions.as_ref().map(|one| one.hide_keys(outcomes));
+        let outcomes = shown.as_deref().unwrap_or(outcomes);
         let step = self.then.run(outcomes, writer).and_then(|next| self.caller.start(next));
         step.unwrap_or_else(|refusal| refusal.answer(command, writer))
     }

@@ -24,6 +24,7 @@ use crate::request::Request;
 
 /// The page size for commands that read all keys.
 const PAGE_COUNT_MAX: u32 = 1024;
+const RANDOM_PAGE_COUNT_MAX: u32 = 64;
 /// The limit on keys in one reply; `SCAN` can return more over several calls.
 const REPLY_KEYS_MAX: usize = 1 << 20;
 /// A `SCAN` that has found keys of so many bytes replies, whatever its `COUNT`.
@@ -304,7 +305,9 @@ fn random_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn first_key(mut remaining: VecDeque<ScanPosition>, width: usize) -> Next {
     let round = take_round(&mut remaining, width);
-    let operations = round.iter().map(|at| at.keys(1)).collect();
+    // Pages grow with the rounds, since most keys may be hidden from the user.
+    let count = u32::try_from(width / 16).unwrap_or(u32::MAX).clamp(1, RANDOM_PAGE_COUNT_MAX);
+    let operations = round.iter().map(|at| at.keys(count)).collect();
     let then = Then::next(move |outcomes, writer| {
         let mut unfinished = VecDeque::new();
         for (at, outcome) in round.into_iter().zip(outcomes) {
@@ -313,7 +316,7 @@ fn first_key(mut remaining: VecDeque<ScanPosition>, width: usize) -> Next {
                 writer.bulk(key);
                 return Ok(Next::Answered);
             }
-            // The page held only expired keys; continue after it.
+            // The page held only expired or hidden keys; continue after it.
             unfinished.extend(next.map(|position| ScanPosition { position, ..at }));
         }
         unfinished.extend(remaining);

@@ -3,9 +3,10 @@
 //! Invariant: the check uses a call's actual keys, databases and operations, so no command syntax
 //! can bypass it.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 
-use api::{Call, Operation, ShardOperation};
+use api::{Call, Operation, Outcome, ShardOperation};
 use cells::Keyspace;
 
 use super::{Denial, Entry, Guard, User};
@@ -61,6 +62,20 @@ impl Permissions {
             .map_err(|denial| denial.refusal(&self.name()))
     }
 
+    /// Removes the names that the user may not learn from pages of keys.
+    pub(crate) fn hide_keys<'a>(&self, outcomes: &'a [Outcome]) -> Cow<'a, [Outcome]> {
+        let is_page = |outcome: &Outcome| matches!(outcome, Outcome::Keys { .. });
+        let mut shown = Cow::Borrowed(outcomes);
+        if outcomes.iter().any(is_page) {
+            for outcome in shown.to_mut() {
+                if let Outcome::Keys { keys, .. } = outcome {
+                    keys.retain(|(key, _)| self.user.may_name(key));
+                }
+            }
+        }
+        shown
+    }
+
     fn log(&self, denial: &Denial) {
         let (reason, object) = denial.reason();
         self.denials.note(reason, object, self.name());
@@ -108,6 +123,12 @@ impl User {
         self.check_operation(call.keyspace, &call.key, &call.operation)
     }
 
+    /// Whether the user may learn a key's name: one of its patterns matches it.
+    #[must_use]
+    pub fn may_name(&self, key: &[u8]) -> bool {
+        self.check_key(key, false, false).is_ok()
+    }
+
     pub(crate) fn may_read(&self, keyspace: Keyspace, key: &[u8]) -> bool {
         self.check_operation(keyspace, key, &Operation::Get).is_ok()
     }
@@ -122,8 +143,7 @@ impl User {
             Operation::OnShard { operation: ShardOperation::Clear { keyspaces }, .. } => {
                 keyspaces.iter().try_for_each(|keyspace| self.check_keyspace(*keyspace))
             }
-            // Names of keys are visible to any user that may run a command that lists them, as in
-            // Redis.
+            // The names that it lists pass `may_name`.
             Operation::OnShard { .. } => self.check_keyspace(keyspace),
             Operation::Batch(batch) => {
                 let mut checks = batch.checks.iter();

@@ -32,12 +32,14 @@ impl Http {
         request: &Request,
         client: &ClientIdentity<'_>,
     ) -> Option<Response> {
-        let step = self.begin(request, client).await;
-        let step = step.unwrap_or_else(|problem| Step::Reply(problem.response()));
+        let (step, user) = match self.begin(request, client).await {
+            Ok(begun) => begun,
+            Err(problem) => return Some(problem.response()),
+        };
         Some(match step {
             Step::Reply(response) => response,
             Step::Query(Query::Watch) => return None,
-            Step::Query(query) => self.answer(query).await,
+            Step::Query(query) => self.answer(query, &user).await,
             Step::Calls { calls, pending, session } => {
                 self.call(calls, pending, session).await.unwrap_or_else(Problem::response)
             }
@@ -45,7 +47,12 @@ impl Http {
     }
 
     /// Authenticates the client, then runs the route's handler, then checks the permissions.
-    async fn begin(&self, request: &Request, client: &ClientIdentity<'_>) -> Result<Step, Problem> {
+    /// Also returns the user, which is empty on a public route.
+    async fn begin(
+        &self,
+        request: &Request,
+        client: &ClientIdentity<'_>,
+    ) -> Result<(Step, String), Problem> {
         let route = http::find_route(request, &self.guard)?;
         loop {
             let user = match route.is_public() {
@@ -61,7 +68,7 @@ impl Http {
                 continue;
             }
             self.authorize(user.as_deref(), &mut step)?;
-            return Ok(step);
+            return Ok((step, user.unwrap_or_default()));
         }
     }
 
@@ -93,7 +100,7 @@ impl Http {
         Ok(response)
     }
 
-    async fn answer(&self, query: Query) -> Response {
+    async fn answer(&self, query: Query, user: &str) -> Response {
         match query {
             Query::Live => health::live(),
             Query::Ready => health::ready(&self.shared, self.is_closing.get()),
@@ -109,7 +116,7 @@ impl Http {
                 let members = self.shared.active_members();
                 Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
             }
-            Query::Keys(scan) => self.scan(scan).await,
+            Query::Keys(scan) => self.scan(scan, user).await,
             Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
             Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
             Query::Repairs => repairs::list(&self.shared),

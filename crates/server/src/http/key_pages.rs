@@ -10,8 +10,8 @@ use super::Http;
 const SHARDS_COUNT_MAX: usize = 256;
 
 impl Http {
-    /// Returns a page of keys and the cursor of the next page.
-    pub(super) async fn scan(&self, scan: KeyScan) -> Response {
+    /// Returns a page of the keys that a user may name, and the cursor of the next page.
+    pub(super) async fn scan(&self, scan: KeyScan, user: &str) -> Response {
         let is_shard = |at: &(u16, Position)| at.0 < self.shared.config.shard_count;
         let (mut found, mut next) = (Vec::new(), Some(scan.from).filter(is_shard));
         let mut asked_count = 0;
@@ -32,6 +32,8 @@ impl Http {
             }
             asked_count += 1;
         }
+        let user = self.shared.metadata.accounts.guard().active(user);
+        found.retain(|(key, _)| user.as_ref().is_some_and(|user| user.may_name(key)));
         let keys =
             found.iter().map(|(key, kind)| json!({ "key": text::show(key), "type": kind.name() }));
         let page = json!({ "keys": keys.collect::<Vec<_>>(), "next": next.map(cursor) });

@@ -326,3 +326,32 @@ fn users_are_limited_in_bytes() {
     check(&mut admin, "ACL SETUSER u0 reset", "OK");
     check(&mut admin, &format!("ACL SETUSER more{rules}"), "OK");
 }
+
+#[test]
+fn a_user_learns_only_the_names_of_its_own_keys() {
+    let (_directory, node) = Lone::guarded("");
+    let mut admin = admin(&node);
+    check(&mut admin, "ACL SETUSER shop on >p ~shop:* +@all", "OK");
+    (0..300).for_each(|number| assert!(admin.set(&format!("other:{number}"), "v")));
+    check(&mut admin, "SET other:{a} v", "OK");
+    let mut shop = node.client();
+    check(&mut shop, "AUTH shop p", "OK");
+    assert_eq!(shop.call(&["RANDOMKEY"]).unwrap().as_bytes(), None);
+    check(&mut shop, "SET shop:{a} v", "OK");
+    let script = "return redis.call('keys', '*')";
+    for command in [
+        &["RANDOMKEY"][..],
+        &["KEYS", "*"],
+        &["SCAN", "0", "COUNT", "1000"],
+        &["CLUSTER", "GETKEYSINSLOT", "15495", "10"],
+        &["EVAL", script, "0"],
+    ] {
+        let reply = format!("{:?}", shop.call(command).unwrap());
+        let has =
+            |name: &str| reply.contains(format!("{:?}", name.as_bytes()).trim_end_matches(']'));
+        assert!(has("shop:{a}") && !has("other:"), "{command:?}: {reply}");
+    }
+    let (line, who) = ("GET /v1/keyspaces/db0/keys?limit=1000", "Authorization: Bearer shop:p\r\n");
+    let page = ask(node.http.parse().unwrap(), line, who, b"").text();
+    assert!(page.contains("shop:{a}") && !page.contains("other:"), "{page}");
+}
