@@ -42,7 +42,7 @@ pub(crate) fn commands(input: &[u8]) {
                 let count = (*pick(&COUNTS, &mut script)).min(COMMAND_SIZE_MAX / size_of(&words));
                 (0..count.min(2_000)).for_each(|_| _ = target.send(&words));
                 // The queue may also stay open.
-                if script.byte() % 4 > 0 {
+                if script.byte() >= 64 {
                     target.send_line("EXEC");
                 }
             }
@@ -95,7 +95,7 @@ fn command(script: &mut Script<'_>) -> Words {
     let repeated = parts.iter().zip(&filled).filter(|(part, _)| is_repeated(part));
     let size = size_of(&repeated.map(|(_, word)| word.clone()).collect());
     let count = (*pick(&COUNTS, script)).min(COMMAND_SIZE_MAX / size.max(1)).max(1);
-    let are_distinct = script.byte() % 4 > 0;
+    let are_distinct = script.byte() >= 64;
     let (mut words, all): (_, Vec<_>) = (Words::new(), parts.iter().copied().zip(filled).collect());
     for run in all.chunk_by(|(one, _), (other, _)| is_repeated(one) && is_repeated(other)) {
         match run {

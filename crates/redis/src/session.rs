@@ -2,7 +2,7 @@
 
 pub(crate) mod login;
 pub(crate) mod tracking;
-mod transaction;
+pub(crate) mod transaction;
 
 use std::cell::Ref;
 use std::collections::BTreeSet;

@@ -10,9 +10,7 @@ use crate::args::owned;
 use crate::request::Request;
 use crate::session::Database;
 use crate::session::tracking::Caching;
-
-/// The argument lists of several commands.
-pub(super) type Commands = Vec<Vec<Vec<u8>>>;
+use crate::session::transaction::Commands;
 
 /// The `MONITOR` lines of the commands that scripts have called, and the reply.
 pub(super) type MonitoredReply = (Vec<Vec<u8>>, Vec<u8>);

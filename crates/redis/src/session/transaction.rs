@@ -21,6 +21,9 @@ const SIZE_MAX: usize = 64 * 1024 * 1024;
 /// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
 const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
+/// The argument lists of several commands.
+pub(crate) type Commands = Vec<Vec<Vec<u8>>>;
+
 /// A connection's queued commands and watched keys.
 #[derive(Debug)]
 pub(crate) struct Transaction {
@@ -32,7 +35,7 @@ pub(crate) struct Transaction {
 
 #[derive(Debug, Default)]
 struct Queue {
-    commands: Vec<Vec<Vec<u8>>>,
+    commands: Commands,
     size: usize,
     charge: Charge,
     may_write: bool,
@@ -67,7 +70,7 @@ impl Transaction {
     }
 
     /// Ends the transaction for `EXEC`, and returns the commands to run with their charge.
-    pub(crate) fn take_commands(&mut self) -> Result<(Vec<Vec<Vec<u8>>>, Charge), Refusal> {
+    pub(crate) fn take_commands(&mut self) -> Result<(Commands, Charge), Refusal> {
         let queue = self.queue.take().ok_or(Refusal::text("ERR EXEC without MULTI"))?;
         self.end();
         if queue.has_failed {

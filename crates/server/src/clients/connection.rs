@@ -155,8 +155,8 @@ impl Client {
             clients.take_queued(self);
         }
         self.arrived.borrow_mut().discard();
+        self.close();
         let state = &mut *self.state.borrow_mut();
-        state.close();
         state.replies.cut_off();
         state.session.leave();
     }
@@ -413,8 +413,14 @@ impl Client {
         Ok(())
     }
 
-    /// Runs a slow request in its own task, and writes the reply when it completes.
-    pub(super) fn spawn_slow_request(self: &Rc<Self>, clients: &Clients, query: Query) {
+    /// Runs a slow request of `size` bytes in its own task, and writes the reply when it completes.
+    pub(super) fn spawn_slow_request(
+        self: &Rc<Self>,
+        clients: &Clients,
+        (query, size): (Query, usize),
+    ) -> Result<(), OverBudget> {
+        let mut charge = self.account.charge();
+        charge.resize(size)?;
         let (client, shared) = (Rc::clone(self), Rc::clone(&clients.shared));
         spawn_local(async move {
             // An attempt that waits for the throttle must not outlast its connection.
@@ -432,8 +438,10 @@ impl Client {
                     .write(|writer| queries::write_answer(answer, session, shared.now(), writer));
                 *has_slow_request = false;
             }
+            drop(charge);
             client.flush();
         });
+        Ok(())
     }
 }
 

@@ -234,7 +234,12 @@ impl Client {
             match state.take(&mut incoming) {
                 Started::Now => {}
                 Started::Calls(ticket, calls) => clients.ask(self, ticket, calls, *at),
-                Started::SlowRequest(query) => self.spawn_slow_request(clients, query),
+                Started::SlowRequest(query) => {
+                    if let Err(error) = self.spawn_slow_request(clients, (query, consumed)) {
+                        state.has_slow_request = false;
+                        state.refuse_input(error);
+                    }
+                }
                 Started::Later => {
                     state.unparsed = Unparsed::Deferred;
                     break;
