@@ -80,7 +80,8 @@ problems! {
     NOT_DAMAGED = "not-damaged", 409, "The shard is not damaged",
         "Nothing was changed. Losses can be accepted only for a damaged shard.";
     ANSWER_NOT_KEPT = "answer-not-kept", 409, "The request was already executed",
-        "Nothing was written again. Answers of more than 1 MiB are not kept for repeats.";
+        "Nothing was written twice. An answer must fit into client_memory_max, and into 1 MiB to \
+         be kept for repeats.";
     IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "The idempotency key was reused",
         "Nothing was written. Give each request an Idempotency-Key of its own.";
     TOO_LARGE = "too-large", 413, "A size limit was exceeded",
