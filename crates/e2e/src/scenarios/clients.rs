@@ -55,7 +55,7 @@ fn non_reading_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
         let mut request = Vec::new();
         (0..1_000).for_each(|_| resp::encode_command(&mut request, ["GET", "large"]));
         match socket.write_all(&request) {
-            // As intended, the node stops reading from a client that reads no replies.
+            // The node may be slow to read from a client that reads no replies.
             Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
             _ => Ok(socket),
         }

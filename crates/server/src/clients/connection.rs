@@ -2,6 +2,9 @@
 //!
 //! Bounds: no more is read while too many calls are open, too many bytes wait to be sent, or the
 //! inbox is full; a request over its size, or over the connection's budget, ends the connection.
+//!
+//! Many libraries send a whole pipeline before they read a reply, and would then wait for ever. So
+//! the input of a client that has stopped reading is buffered, as far as its budget goes.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -34,6 +37,8 @@ const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RECHECK_DELAY_MS: u64 = 250;
 /// How much is read beyond what can run now, so that a blocked client's disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
+/// After this long without taking any output, a client counts as one that has stopped reading.
+const STUCK_TIME: Duration = Duration::from_millis(50);
 /// The memory that a client may hold before its login: enough for the longest password.
 const ANONYMOUS_SIZE_MAX: usize = 48 * 1024;
 /// The most writes to a socket at once. Output has several parts only with shared payloads.
@@ -51,6 +56,8 @@ pub(crate) struct Client {
     pub(super) arrived: RefCell<Input>,
     /// The client is in the queue whose commands run in the next turn.
     pub(super) is_queued: Cell<bool>,
+    /// The client has stopped reading, perhaps because it cannot finish sending.
+    is_stuck: Cell<bool>,
     /// Wakes the task: there is more to send, or reading may go on.
     changed: Rc<Signal>,
     account: Account,
@@ -62,6 +69,7 @@ pub(crate) struct Client {
 struct Wants {
     is_reading: bool,
     is_writing: bool,
+    may_get_stuck: bool,
 }
 
 impl Client {
@@ -97,6 +105,7 @@ impl Client {
             state: RefCell::new(state),
             arrived: RefCell::new(Input::new(config.request_size_max, &account)),
             is_queued: Cell::new(false),
+            is_stuck: Cell::new(false),
             changed,
             account,
             closed: Signal::default(),
@@ -110,6 +119,7 @@ impl Client {
                 clients.queue(self);
             }
             let retry_at = self.retry_at();
+            let stuck_at = wants.may_get_stuck.then(|| Instant::now() + STUCK_TIME);
             let may_resume = tokio::select! {
                 ready = self.socket.readable(), if wants.is_reading => {
                     ready?;
@@ -125,6 +135,10 @@ impl Client {
                     self.has_unread()
                 }
                 () = self.changed.notified() => self.has_unread() || self.has_ended(),
+                () = clock::reach(stuck_at) => {
+                    self.is_stuck.set(true);
+                    false
+                }
                 () = clock::reach(retry_at) => {
                     self.retry_or_time_out(clients);
                     clients.deliver();
@@ -343,12 +357,12 @@ impl Client {
     }
 
     fn has_unread(&self) -> bool {
-        !self.arrived.borrow().input.is_empty()
+        !self.arrived.borrow().unread().is_empty()
     }
 
     /// What to wait for; `None` if the connection is done.
     fn wants(&self) -> Option<Wants> {
-        let unread = self.arrived.borrow().input.len();
+        let unread = self.arrived.borrow().unread().len();
         let state = &mut *self.state.borrow_mut();
         let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
@@ -361,10 +375,12 @@ impl Client {
         let is_behind = is_suspended || state.unparsed != Unparsed::Nothing || self.is_queued.get();
         let may_read_ahead = unread == 0 || unread < READ_AHEAD_SIZE_MAX && state.is_known();
         let may_read = (is_suspended || state.may_take()) && (!is_behind || may_read_ahead);
-        let is_reading = may_read && !state.has_ended;
         let is_writing = has_unsent || !state.replies.output().is_empty();
+        let is_held_up = is_writing && !may_read && state.is_known() && !state.is_closing;
+        let is_reading = (may_read || is_held_up && self.is_stuck.get()) && !state.has_ended;
+        let may_get_stuck = is_held_up && !self.is_stuck.get();
         state.is_listening = is_reading && !is_writing && !is_waiting;
-        (!is_done).then_some(Wants { is_reading, is_writing })
+        (!is_done).then_some(Wants { is_reading, is_writing, may_get_stuck })
     }
 
     /// Reads once; false if the read would block.
@@ -376,7 +392,11 @@ impl Client {
         let is_known = self.state.borrow().is_known();
         if let Err(error) = arrived.reserve(clients, is_known) {
             arrived.discard();
-            self.state.borrow_mut().refuse_input(error);
+            let state = &mut *self.state.borrow_mut();
+            state.refuse_input(error);
+            if self.is_stuck.get() {
+                state.replies.cut_off();
+            }
             return Ok(false);
         }
         match self.socket.try_read_buf(&mut arrived.input) {
@@ -406,6 +426,7 @@ impl Client {
                 Err(error) => return Err(error),
             };
             state.replies.sent(count);
+            self.is_stuck.set(false);
             if count < size || state.replies.output().is_empty() {
                 break;
             }

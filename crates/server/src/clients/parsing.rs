@@ -33,6 +33,8 @@ const BETWEEN_TURNS_WORK: u64 = 4 * Work::PHASE;
 pub(super) struct Input {
     parser: Parser,
     pub(super) input: Vec<u8>,
+    /// How many bytes of `input` were consumed.
+    start: usize,
     charge: Charge,
 }
 
@@ -43,7 +45,20 @@ impl Input {
             command_size_max: request_size_max,
             ..Limits::default()
         };
-        Self { parser: Parser::new(limits), input: Vec::new(), charge: account.charge() }
+        Self { parser: Parser::new(limits), input: Vec::new(), start: 0, charge: account.charge() }
+    }
+
+    pub(super) fn unread(&self) -> &[u8] {
+        &self.input[self.start..]
+    }
+
+    /// Drops bytes that were parsed. Moving the rest forward every time would be quadratic in a
+    /// long pipeline.
+    fn consume(&mut self, count: usize, needs_more: bool) {
+        self.start += count;
+        if needs_more || self.start >= self.unread().len() {
+            self.input.drain(..std::mem::take(&mut self.start));
+        }
     }
 
     /// Makes space for one read, if the connection's budget allows it.
@@ -80,7 +95,7 @@ impl Input {
 
     /// Drops all input of a connection that takes no more.
     pub(super) fn discard(&mut self) {
-        (self.input, self.parser) = (Vec::new(), Parser::new(Limits::default()));
+        (self.input, self.start, self.parser) = (Vec::new(), 0, Parser::new(Limits::default()));
         self.charge.shrink(self.charge.size());
     }
 }
@@ -165,7 +180,8 @@ impl Clients {
             .map(|client| (client.state.borrow().prefetched_in(), client.arrived.borrow()))
             .collect();
         let items = arrived.iter().filter_map(|(keyspace, arrived)| {
-            Some(redis::prefetch_target((*keyspace)?, resp::peek_commands(&arrived.input).next()?))
+            let command = resp::peek_commands(arrived.unread()).next();
+            Some(redis::prefetch_target((*keyspace)?, command?))
         });
         self.shared.node.borrow().prefetch_items(items);
     }
@@ -187,7 +203,7 @@ impl Client {
         }
         let was_paused = state.paused_until.take().is_some();
         let consumed = self.start_commands(clients, (state, arrived), (now, slice), &mut at);
-        arrived.input.drain(..consumed);
+        arrived.consume(consumed, state.unparsed == Unparsed::Nothing);
         clients.shared.inbox.note_read(consumed);
         arrived.release(clients);
         match (was_paused, state.paused_until.is_some()) {
@@ -202,10 +218,11 @@ impl Client {
     fn start_commands(
         self: &Rc<Self>,
         clients: &Clients,
-        (state, Input { parser, input, .. }): (&mut State, &mut Input),
+        (state, Input { parser, input, start, .. }): (&mut State, &mut Input),
         (now, slice): (Now, Slice<'_>),
         at: &mut Micros,
     ) -> usize {
+        let input = &input[*start..];
         parser.set_trust(state.trust());
         state.unparsed = Unparsed::NoRoom;
         let (mut position, mut count) = (0, 0_usize);

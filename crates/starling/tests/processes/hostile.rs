@@ -1,6 +1,6 @@
 //! What greedy clients cost three nodes, and that a client beside them is served.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -50,6 +50,29 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
             (metric(&cluster, node, "starling_clients_memory_bytes") < MB).then_some(())
         });
     }
+}
+
+#[test]
+fn a_pipeline_may_be_sent_whole_before_a_reply_is_read_as_far_as_the_budget_goes() {
+    let cluster = Cluster::start_with("client_memory_max = 67108864");
+    let (key, value) = ("k".repeat(1_000), "v".repeat(1_000));
+    assert!(cluster.client(1).set(&key, &value));
+    let mut request = Vec::new();
+    (0..1_000).for_each(|_| resp::encode_command(&mut request, ["GET", &key]));
+    let send = |node: usize, megabytes: usize| {
+        let mut socket = TcpStream::connect(cluster.addresses()[node - 1])?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        (0..megabytes).try_for_each(|_| socket.write_all(&request)).map(|()| socket)
+    };
+    for node in [1, 2] {
+        let expected = format!("$1000\r\n{value}\r\n").repeat(30_000);
+        let mut replies = vec![0; expected.len()];
+        send(node, 30).unwrap().read_exact(&mut replies).unwrap();
+        assert!(replies == expected.as_bytes());
+    }
+    let error = send(1, 200).unwrap_err();
+    assert!(matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe), "{error}");
 }
 
 #[test]
