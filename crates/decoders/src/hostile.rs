@@ -49,7 +49,8 @@ pub(crate) fn commands(input: &[u8]) {
             2 | 3 => {
                 let count = (*pick(&COUNTS, &mut script)).min(COMMAND_SIZE_MAX / size_of(&words));
                 let body = format!(
-                    "local t = {{}} for i = 1, {count} do t[i] = redis.pcall(unpack(ARGV)) end return t"
+                    "local t = {{}} for i = 1, {count} do t[i] = redis.pcall(unpack(ARGV)) end \
+                     return t"
                 );
                 target.send(&[vec!["EVAL".into(), body.into(), "0".into()], words].concat());
             }

@@ -1,5 +1,5 @@
-//! One fuzz target per decoder, and one for commands: run by this crate's tests on stable, and by the harnesses under
-//! `fuzz/` for any length of time.
+//! One fuzz target per decoder, and one for commands: run by this crate's tests on stable, and by
+//! the harnesses under `fuzz/` for any length of time.
 //!
 //! Invariant: a target panics only if the code under test panics or fails a round trip. Decoding
 //! errors are expected.

@@ -98,7 +98,7 @@ impl MemoryBudget {
     }
 
     /// Opens the account of a connection, which may hold `anonymous_max` bytes until its login.
-    /// `on_evicted` must only wake whoever closes the connection.
+    /// `on_evicted` must only wake the task that closes the connection.
     pub fn open(self: &Rc<Self>, anonymous_max: usize, on_evicted: impl Fn() + 'static) -> Account {
         self.last_id.update(|id| id + 1);
         let holder = Rc::new(Holder {

@@ -182,9 +182,8 @@ impl<'a> Turns<'a> {
                     self.shared.inbox.put_back(events.by_ref());
                     break;
                 }
-                node.prefetch(
-                    events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event),
-                );
+                let next = events.as_slice().iter().take(PREFETCH_COUNT);
+                node.prefetch(next.map(|(_, event)| event));
                 let next = events.by_ref().take(PREFETCH_COUNT);
                 for_driver.extend(self.handle_events(&mut node, now, slice, next, &mut out));
             }
@@ -217,9 +216,9 @@ impl<'a> Turns<'a> {
         // The recipients may borrow the node.
         drop(node);
         self.send_outputs(flushed);
-        for_driver
-            .into_iter()
-            .for_each(|(from, message)| self.shared.on_status_message(from, message));
+        for (from, message) in for_driver {
+            self.shared.on_status_message(from, message);
+        }
         self.clients.deliver();
         self.shared.profile.end_phase(Phase::Sending);
         Ok(())

@@ -39,8 +39,8 @@ const TURN_WORK_MAX: u64 = 4 * SLICE_WORK;
 /// After so many turns a transaction has reached its time limit.
 const TURNS_COUNT_MAX: usize = 4;
 
-/// The node under attack. Every method panics if the client has cost too much memory or work, or has
-/// seen what is another's.
+/// The node under attack. Every method panics if the client has cost too much memory or work, or
+/// has seen what is another's.
 pub struct Target {
     node: Node<MemoryStore>,
     hub: Rc<ClientHub>,

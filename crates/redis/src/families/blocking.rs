@@ -2,8 +2,8 @@
 //! timeout.
 //!
 //! A blocked client is woken when a command on any node adds to one of its keys, and by other
-//! changes a little later. It is not an error if a key changes type meanwhile. Nothing is popped for a client
-//! that disconnected before it was woken.
+//! changes a little later. It is not an error if a key changes type meanwhile. Nothing is popped
+//! for a client that disconnected before it was woken.
 
 use std::rc::Rc;
 use std::time::Duration;

@@ -103,8 +103,8 @@ impl ClientHub {
         self.waiters.borrow().local(&ready.0).nth(1).map(|(_, since)| since)
     }
 
-    /// How long a client that is blocked on `keys_count` keys waits before it looks at them unasked,
-    /// and announces them again.
+    /// How long a client that is blocked on `keys_count` keys waits before it looks at them
+    /// unasked, and announces them again.
     pub fn recheck_interval_ms(&self, keys_count: usize) -> u64 {
         let share = self.waiters.borrow().count() as u64 * keys_count as u64 * KEY_INTERVAL_MS;
         share.clamp(INTERVAL_MS.0, INTERVAL_MS.1)

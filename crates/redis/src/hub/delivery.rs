@@ -175,7 +175,7 @@ impl ClientHub {
         }
     }
 
-    /// Drops the messages that a queue has no room for, and closes whoever could have got them.
+    /// Drops the messages that a queue has no room for, and closes their possible recipients.
     fn drop_overflow(&self, delivery: &mut Delivery) {
         while delivery.channels.is_over(QUEUE_SIZE_MAX)
             && let Some(message) = delivery.channels.pop()

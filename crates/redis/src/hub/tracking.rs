@@ -244,7 +244,7 @@ impl ClientHub {
         let (own, clients) = (tracker.info.id, self.clients.borrow());
         let to = tracker.options.redirect.unwrap_or(own);
         let is_listening = || self.channels.borrow().count(to, &[Kind::Channel, Kind::Pattern]) > 0;
-        // Nobody fills the output of another user's connection.
+        // No client fills the output of another user's connection.
         let target = clients.get(&to).filter(|info| info.user == tracker.info.user);
         // In RESP2, only a subscribed client can receive pushes.
         match target {

@@ -9,7 +9,7 @@ pub(super) const ROW: u64 = 1;
 /// A point lookup costs one `ROW` per this many bytes.
 pub(super) const BYTES_PER_ROW: usize = 128;
 
-/// A scanned element costs at least one `ROW` per this many bytes: it may be copied into the answer.
+/// A scanned element costs at least one `ROW` per this many bytes: the answer may hold a copy.
 const SCANNED_BYTES_PER_ROW: usize = 32;
 
 /// The cost of a scanned element of `size` bytes.

@@ -48,7 +48,8 @@ families! { |it|
             ("redis", it.shared.clients_count() as u64),
             ("http", it.http_count as u64),
         ]);
-    Gauge "starling_clients_memory_bytes" "Memory held for connections: requests, replies, subscriptions."
+    Gauge "starling_clients_memory_bytes"
+        "Memory held for connections: requests, replies, subscriptions."
         => count(it.shared.memory.size() as u64);
     Counter "starling_clients_evicted"
         "Connections that were closed because all together held more than all_clients_memory_max."

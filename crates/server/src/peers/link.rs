@@ -237,8 +237,8 @@ impl Link {
     }
 }
 
-/// The size of an answer or a publication, of which a client can cause many with little input; 0 for
-/// any other message.
+/// The size of an answer or a publication, of which a client can cause many with little input; 0
+/// for any other message.
 fn bulk_size(message: &Message) -> usize {
     match message {
         Message::Forwarded { bytes, .. } | Message::StatusRequest { bytes, .. } => bytes.len(),

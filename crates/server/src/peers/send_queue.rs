@@ -61,8 +61,8 @@ impl SendQueue {
         Some(written)
     }
 
-    /// Whether a client's bytes may be queued. The longer they are, the earlier they are refused, so
-    /// that they crowd out neither heartbeats and writes nor the shorter answers of other clients.
+    /// Whether a client's bytes may be queued. The longer they are, the earlier they are refused,
+    /// so that they crowd out neither heartbeats and writes nor other clients' shorter answers.
     pub(super) const fn has_room_for(&self, size: usize) -> bool {
         let quarters = match size {
             0..=1_024 => 4,
