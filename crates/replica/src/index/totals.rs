@@ -104,13 +104,19 @@ impl Totals {
     }
 
     /// Records a change of the size of a cell.
+    #[inline]
     pub(crate) fn note_bytes(&mut self, key: KeyAddress<'_>, before: u64, after: u64) {
         self.bytes = (self.bytes + after).saturating_sub(before);
         if key.keyspace == Keyspace::OWN {
-            let stem = key.key.split(|byte| *byte == b'{').next().unwrap_or_default();
-            let bytes = (self.own_bytes.remove(stem).unwrap_or(0) + after).saturating_sub(before);
-            self.own_bytes.extend((bytes > 0).then(|| (stem.to_vec(), bytes)));
+            self.note_own_bytes(key.key, before, after);
         }
+    }
+
+    #[cold]
+    fn note_own_bytes(&mut self, key: &[u8], before: u64, after: u64) {
+        let stem = key.split(|byte| *byte == b'{').next().unwrap_or_default();
+        let bytes = (self.own_bytes.remove(stem).unwrap_or(0) + after).saturating_sub(before);
+        self.own_bytes.extend((bytes > 0).then(|| (stem.to_vec(), bytes)));
     }
 }
 
