@@ -72,7 +72,9 @@ impl Replica {
         let cell = (address, CellHash::new(address));
         self.subtract_version(cell, key_hash, overwrite.removed);
         self.add_version(cell, key_hash, overwrite.inserted);
-        self.totals.note_bytes(address.key, overwrite.size_before, overwrite.size_after);
+        if overwrite.size_before != overwrite.size_after {
+            self.totals.note_bytes(address.key, overwrite.size_before, overwrite.size_after);
+        }
         Ok(())
     }
 
