@@ -57,6 +57,8 @@ pub(crate) struct Coordinator {
     transactions: Transactions,
     sampler: Sampler,
     replies: Vec<Queued>,
+    /// The bytes of their outcomes.
+    replies_size: usize,
 }
 
 /// A call that waits for a primary.

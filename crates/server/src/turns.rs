@@ -36,7 +36,7 @@ use crate::disk::saved_time;
 use crate::disk::store::{Store, Upkeep};
 use crate::serve::ServeError;
 use crate::shared::Shared;
-use crate::turns::inbox::Arrivals;
+use crate::turns::inbox::{Arrivals, Source, source_of};
 use held::Held;
 use profile::Phase;
 pub(crate) use profile::Profile;
@@ -44,6 +44,8 @@ use slice::Slice;
 
 /// The most events per turn: enough to batch log writes, few enough to keep latency low.
 const EVENTS_COUNT_MAX: usize = 4096;
+/// Where fewer events than this fill a slice, their source lets the others go first.
+const FEW_EVENTS_COUNT: usize = 16;
 /// How many events are prefetched at once.
 const PREFETCH_COUNT: usize = 16;
 /// No more input is taken once this many messages and replies wait for a flush, or answers of this
@@ -81,6 +83,8 @@ pub(crate) struct Turns<'a> {
     owes_checkpoint: bool,
     /// A write stall: the memtable must be written to tables first.
     is_write_stalled: bool,
+    /// Where the last event came from.
+    last_source: Source,
     /// The buffers of a finished turn, for reuse.
     spare: (Arrivals, Outbox),
 }
@@ -105,6 +109,7 @@ impl<'a> Turns<'a> {
             is_disk_full: false,
             owes_checkpoint: false,
             is_write_stalled: false,
+            last_source: None,
             spare: Default::default(),
         }
     }
@@ -174,20 +179,7 @@ impl<'a> Turns<'a> {
         let served = self.clients.held_replies.begin_turn();
         let ((mut arrivals, mut out), mut for_driver) = (take(&mut self.spare), Vec::new());
         if self.may_take() {
-            self.shared.inbox.take(EVENTS_COUNT_MAX, &mut arrivals);
-            let mut events = arrivals.drain(..);
-            let slice = Slice::begin(self.clients.work(), Work::PHASE, clock::steady());
-            while !events.as_slice().is_empty() {
-                if slice.is_over() || node.store_mut().is_write_stalled() {
-                    self.shared.inbox.put_back(events.by_ref());
-                    break;
-                }
-                let next = events.as_slice().iter().take(PREFETCH_COUNT);
-                node.prefetch(next.map(|(_, event)| event));
-                let next = events.by_ref().take(PREFETCH_COUNT);
-                for_driver.extend(self.handle_events(&mut node, now, slice, next, &mut out));
-            }
-            drop(events);
+            for_driver = self.take_events(&mut node, now, &mut arrivals, &mut out);
             self.shared.profile.end_phase(Phase::Events);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 self.run_timers(&mut node, now, &mut out);
@@ -222,6 +214,31 @@ impl<'a> Turns<'a> {
         self.clients.deliver();
         self.shared.profile.end_phase(Phase::Sending);
         Ok(())
+    }
+
+    /// Handles events of the inbox for one slice; returns the messages for the driver.
+    fn take_events(
+        &mut self,
+        node: &mut Node<Store>,
+        now: Instant,
+        arrivals: &mut Arrivals,
+        out: &mut Outbox,
+    ) -> Vec<(NodeId, Message)> {
+        self.shared.inbox.take(EVENTS_COUNT_MAX, arrivals);
+        let (count, mut events, mut for_driver) = (arrivals.len(), arrivals.drain(..), Vec::new());
+        let slice = Slice::begin(self.clients.work(), Work::PHASE, clock::steady());
+        while !events.as_slice().is_empty() {
+            if slice.is_over() || node.store_mut().is_write_stalled() {
+                let were_slow = count - events.len() < FEW_EVENTS_COUNT;
+                self.shared.inbox.put_back(events.by_ref());
+                were_slow.then(|| self.shared.inbox.demote(self.last_source));
+                break;
+            }
+            node.prefetch(events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event));
+            let next = events.by_ref().take(PREFETCH_COUNT);
+            for_driver.extend(self.handle_events(node, now, slice, next, out));
+        }
+        for_driver
     }
 
     /// Wakes the node at its deadline.
@@ -267,6 +284,7 @@ impl<'a> Turns<'a> {
         let mut for_driver = Vec::new();
         let mut at = clock::steady();
         for (arrived, event) in events {
+            self.last_source = source_of(&event);
             node.set_waited(at.0.saturating_sub(arrived.0) / 1_000);
             if matches!(event, Event::LinkUp(_) | Event::LinkDown(_)) {
                 self.is_view_stale = true;

@@ -7,6 +7,9 @@ use super::Coordinator;
 use crate::context::Context;
 use crate::event::{Reply, Requester};
 
+/// One event starts no more waiting calls once its answers have this many bytes.
+const EVENT_ANSWERS_SIZE: usize = 4 << 20;
+
 /// An outcome on its way to the requester.
 #[derive(Debug)]
 pub(super) struct Queued {
@@ -17,7 +20,14 @@ pub(super) struct Queued {
 
 impl Coordinator {
     pub(super) fn reply(&mut self, requester: Requester, outcome: Outcome, is_sloppy: bool) {
+        self.replies_size += outcome.size();
         self.replies.push(Queued { requester, outcome, is_sloppy });
+    }
+
+    /// Whether calls that have waited must wait for a later event: the driver can charge answers to
+    /// their clients only between events.
+    pub(super) const fn has_answered_enough(&self) -> bool {
+        self.replies_size >= EVENT_ANSWERS_SIZE
     }
 
     pub(super) fn fail(&mut self, requester: Requester, error: CallError) {
@@ -31,7 +41,7 @@ impl Coordinator {
         }
         let mut replies = std::mem::take(&mut self.replies);
         replies.drain(..).for_each(|reply| self.deliver(cx, reply));
-        self.replies = replies;
+        (self.replies, self.replies_size) = (replies, 0);
     }
 
     fn deliver(&mut self, cx: &mut Context, Queued { requester, outcome, is_sloppy }: Queued) {

@@ -53,7 +53,7 @@ impl Coordinator {
     /// Starts the held calls that can no longer overtake an earlier call.
     pub(crate) fn release_held(&mut self, cx: &mut Context) {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
-        while cx.counts.elements < work_end {
+        while cx.counts.elements < work_end && !self.has_answered_enough() {
             work_end -= 1;
             let Some((held, needs_backoff)) = self.pipelines.release() else { return };
             let Held { position, ref incoming, .. } = held;
@@ -152,6 +152,8 @@ impl Coordinator {
                 self.fail(incoming.requester, CallError::HeldUp);
             } else if incoming.deadline <= cx.now {
                 self.fail(incoming.requester, CallError::NoPrimary);
+            } else if self.has_answered_enough() {
+                self.parked.push(Parked { incoming, since });
             } else if route != Route::Later {
                 self.dispatch(cx, incoming, route, None);
             } else if since.plus(TIMEOUT_MS) <= cx.now

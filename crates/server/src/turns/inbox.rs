@@ -7,6 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::mem::{replace, take};
 
+use causality::NodeId;
 use node::{Event, Micros};
 use tokio::sync::Notify;
 
@@ -20,6 +21,19 @@ const BYTES_MAX: usize = 64 << 20;
 
 /// Events with their arrival times.
 pub(crate) type Arrivals = Vec<(Micros, Event)>;
+
+/// The peer that an event is from or about; `None` for this node and its clients.
+pub(crate) type Source = Option<NodeId>;
+
+pub(crate) const fn source_of(event: &Event) -> Source {
+    match event {
+        Event::Received { from: peer, .. }
+        | Event::LinkUp(peer)
+        | Event::LinkDown(peer)
+        | Event::Gone(peer) => Some(*peer),
+        Event::Called { .. } | Event::Woken => None,
+    }
+}
 
 /// A queue of events from many tasks of one thread to its node.
 #[derive(Debug, Default)]
@@ -77,6 +91,15 @@ impl Inbox {
             // The size of each event is unknown, so the whole batch counts until it is done.
             self.note_read(self.taken_bytes.take());
             self.arrived.notify_one();
+        }
+    }
+
+    /// Moves the events of one source behind all others, so that heartbeats and acknowledgements do
+    /// not wait for a backlog of slow calls. Each source's events stay in order.
+    pub(crate) fn demote(&self, source: Source) {
+        let mut events = self.events.borrow_mut();
+        if events.iter().any(|(_, event)| source_of(event) != source) {
+            events.make_contiguous().sort_by_key(|(_, event)| source_of(event) == source);
         }
     }
 
@@ -157,6 +180,16 @@ mod tests {
         assert!(!inbox.has_room(1));
         inbox.take(9, &mut Vec::new());
         assert!(inbox.has_room(0));
+    }
+
+    #[test]
+    fn a_demoted_source_waits_for_the_others_and_all_keep_their_order() {
+        let (inbox, [one, two]) = (Inbox::default(), [NodeId(1), NodeId(2)]);
+        let events = [Event::LinkUp(one), Event::Woken, Event::Gone(one), Event::LinkUp(two)];
+        (0..).zip(events).for_each(|(at, event)| inbox.push_at(Micros(at), event));
+        inbox.demote(Some(one));
+        let order: Vec<u64> = inbox.events.borrow().iter().map(|(at, _)| at.0).collect();
+        assert_eq!(order, [1, 3, 0, 2]);
     }
 
     #[test]
