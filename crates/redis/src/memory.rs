@@ -183,6 +183,11 @@ impl Account {
         }
     }
 
+    /// The user that logged in last; empty if none has.
+    pub(crate) fn user(&self) -> Rc<str> {
+        self.0.as_ref().and_then(|holder| holder.user.borrow().clone()).unwrap_or_default().into()
+    }
+
     /// Returns an empty charge for memory of this connection alone.
     #[must_use]
     pub fn charge(&self) -> Charge {

@@ -17,7 +17,7 @@ use crate::session::ClientId;
 const SHARED_SIZE_MIN: usize = 4096;
 
 /// The memory of a subscription besides its name.
-const SUBSCRIPTION_SIZE: usize = 256;
+const SUBSCRIPTION_SIZE: usize = 384;
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -134,7 +134,26 @@ pub(crate) type Name = Rc<[u8]>;
 pub(crate) struct Channels {
     /// One map for each [`Kind`].
     subscribers: [BTreeMap<Name, BTreeSet<ClientId>>; 3],
-    of_client: BTreeMap<(ClientId, Kind), (BTreeSet<Name>, Charge)>,
+    /// The patterns once more, by user.
+    patterns: BTreeMap<Rc<str>, BTreeMap<Name, BTreeSet<ClientId>>>,
+    of_client: BTreeMap<(ClientId, Kind), Subscriptions>,
+}
+
+/// One client's subscriptions of one kind.
+#[derive(Debug)]
+struct Subscriptions {
+    names: BTreeSet<Name>,
+    charge: Charge,
+    /// The client's user when it subscribed to the first of them.
+    user: Rc<str>,
+}
+
+fn remove(subscribers: &mut BTreeMap<Name, BTreeSet<ClientId>>, name: &[u8], client: ClientId) {
+    let clients = subscribers.get_mut(name).expect("both sides know a subscription");
+    clients.remove(&client);
+    if clients.is_empty() {
+        subscribers.remove(name);
+    }
 }
 
 impl Channels {
@@ -146,31 +165,40 @@ impl Channels {
         names: &[&[u8]],
         mut confirm: impl FnMut(&Self, &[u8]),
     ) -> Result<(), OverBudget> {
-        let own = || (BTreeSet::new(), account.charge());
-        let (_, charge) = self.of_client.entry((client, kind)).or_insert_with(own);
-        charge.grow(names.iter().map(|name| SUBSCRIPTION_SIZE + name.len()).sum())?;
+        let (charge, user) = (account.charge(), account.user());
+        let none = Subscriptions { names: BTreeSet::new(), charge, user: Rc::clone(&user) };
+        let own = self.of_client.entry((client, kind)).or_insert(none);
+        own.charge.grow(names.iter().map(|name| SUBSCRIPTION_SIZE + name.len()).sum())?;
+        if own.names.is_empty() {
+            own.user = user;
+        }
         for name in names {
-            let (own, charge) = self.of_client.get_mut(&(client, kind)).expect("it was entered");
+            let own = self.of_client.get_mut(&(client, kind)).expect("it was entered");
             let shared = Name::from(*name);
-            if own.insert(Rc::clone(&shared)) {
-                self.subscribers[kind as usize].entry(shared).or_default().insert(client);
-            } else {
-                charge.shrink(SUBSCRIPTION_SIZE + name.len());
+            if !own.names.insert(Rc::clone(&shared)) {
+                own.charge.shrink(SUBSCRIPTION_SIZE + name.len());
+            } else if kind == Kind::Pattern {
+                let patterns = self.patterns.entry(Rc::clone(&own.user)).or_default();
+                patterns.entry(Rc::clone(&shared)).or_default().insert(client);
             }
+            self.subscribers[kind as usize].entry(shared).or_default().insert(client);
             confirm(self, name);
         }
         Ok(())
     }
 
     pub(crate) fn unsubscribe(&mut self, client: ClientId, kind: Kind, name: &[u8]) {
-        let Some((own, charge)) = self.of_client.get_mut(&(client, kind)) else { return };
-        if own.remove(name) {
-            charge.shrink(SUBSCRIPTION_SIZE + name.len());
-            let subscribers = &mut self.subscribers[kind as usize];
-            let clients = subscribers.get_mut(name).expect("both sides know a subscription");
-            clients.remove(&client);
-            if clients.is_empty() {
-                subscribers.remove(name);
+        let Some(own) = self.of_client.get_mut(&(client, kind)) else { return };
+        if !own.names.remove(name) {
+            return;
+        }
+        own.charge.shrink(SUBSCRIPTION_SIZE + name.len());
+        remove(&mut self.subscribers[kind as usize], name, client);
+        if kind == Kind::Pattern {
+            let patterns = self.patterns.get_mut(&own.user).expect("its user has a pattern");
+            remove(patterns, name, client);
+            if patterns.is_empty() {
+                self.patterns.remove(&own.user);
             }
         }
     }
@@ -187,13 +215,14 @@ impl Channels {
 
     /// Returns a client's subscriptions of one kind.
     pub(crate) fn names(&self, client: ClientId, kind: Kind) -> Vec<Name> {
-        self.of_client.get(&(client, kind)).into_iter().flat_map(|own| &own.0).cloned().collect()
+        let own = self.of_client.get(&(client, kind));
+        own.into_iter().flat_map(|own| &own.names).cloned().collect()
     }
 
     /// Counts a client's subscriptions of the given kinds.
     pub(crate) fn count(&self, client: ClientId, kinds: &[Kind]) -> usize {
         let own = kinds.iter().filter_map(|kind| self.of_client.get(&(client, *kind)));
-        own.map(|(names, _)| names.len()).sum()
+        own.map(|own| own.names.len()).sum()
     }
 
     /// Returns the names that have subscribers.
@@ -207,20 +236,26 @@ impl Channels {
         self.subscribers[kind as usize].get(name).unwrap_or(NONE)
     }
 
-    /// Returns the patterns after one, in order, with their subscribers.
-    pub(super) fn patterns_after(
-        &self,
-        last: Option<&[u8]>,
-    ) -> impl Iterator<Item = (&Name, &BTreeSet<ClientId>)> + use<'_> {
-        let from = last.map_or(Bound::Unbounded, Bound::Excluded);
-        self.subscribers[Kind::Pattern as usize].range::<[u8], _>((from, Bound::Unbounded))
+    /// Returns the users that have patterns.
+    pub(super) fn pattern_users(&self) -> impl Iterator<Item = &Rc<str>> {
+        self.patterns.keys()
     }
 
-    /// Returns the clients that have patterns, each with the memory of its patterns.
-    pub(super) fn pattern_subscribers(&self) -> impl Iterator<Item = (ClientId, usize)> {
-        let all = self.of_client.iter();
-        let all = all.filter(|((_, kind), (names, _))| *kind == Kind::Pattern && !names.is_empty());
-        all.map(|((client, _), (_, charge))| (*client, charge.size()))
+    /// Returns a user's patterns after one, in order, with their subscribers.
+    pub(super) fn patterns_after<'a>(
+        &'a self,
+        user: &str,
+        last: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = (&'a Name, &'a BTreeSet<ClientId>)> + use<'a> {
+        let range = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.patterns.get(user).into_iter().flat_map(move |own| own.range::<[u8], _>(range))
+    }
+
+    /// Returns a user's clients that have patterns, each with the memory of its patterns.
+    pub(super) fn pattern_subscribers(&self, user: &str) -> Vec<(ClientId, usize)> {
+        let all = self.of_client.iter().filter(|((_, kind), _)| *kind == Kind::Pattern);
+        let all = all.filter(|(_, own)| *own.user == *user && !own.names.is_empty());
+        all.map(|((client, _), own)| (*client, own.charge.size())).collect()
     }
 }
 

@@ -1,12 +1,12 @@
 //! Hands published messages to the subscribers of this node, so much in each turn.
 //!
 //! A message is delivered at once while the turn's allowance lasts, and waits in order otherwise.
-//! Channels and patterns have a queue each, so that costly patterns delay no plain subscriber.
+//! Channels have a queue, and so have each user's patterns: costly ones delay only their own user.
 //!
 //! Invariant: a subscriber gets every message, or loses its connection.
 
-use std::collections::VecDeque;
-use std::rc::Rc;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
 
 use super::channels::{Message, Name};
 use super::{ClientAction, ClientHub, Kind, Publication, Push};
@@ -14,12 +14,12 @@ use crate::glob;
 use crate::session::ClientId;
 use crate::work::Work;
 
-/// The work that each queue may take in one turn.
+/// The work that channels may take in one turn, and the patterns of all users together.
 const ALLOWANCE: u64 = 10 * Work::PHASE;
 /// The cost of a push to one subscriber.
 const PUSH_WORK: u64 = 15;
 
-/// While more bytes wait for patterns, each turn closes the client whose patterns are the largest.
+/// While more bytes wait for a user's patterns, each turn closes its client with the largest.
 const BEHIND_SIZE: usize = 16 << 20;
 /// When more bytes wait in a queue, its oldest message is dropped.
 const QUEUE_SIZE_MAX: usize = 64 << 20;
@@ -30,11 +30,29 @@ const MESSAGE_SIZE: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct Delivery {
     channels: Queue,
-    patterns: Queue,
-    /// The last pattern that the first message of `patterns` was compared with.
+    patterns: BTreeMap<Rc<str>, PatternQueue>,
+}
+
+/// The messages that wait for the patterns of one user.
+#[derive(Debug, Default)]
+struct PatternQueue {
+    queue: Queue,
+    /// The last pattern that the first message was compared with.
     last_pattern: Option<Name>,
     /// How many subscribers the message that was compared last has had so far.
     matched_count: usize,
+    /// The message that was queued last.
+    last_message: Weak<Message>,
+}
+
+impl PatternQueue {
+    /// How many subscribers the message that was published just now has had so far.
+    fn count_of(&self, message: &Rc<Message>) -> usize {
+        let waiting_count = self.queue.messages.len();
+        let is_begun = waiting_count == 0 || waiting_count == 1 && self.last_pattern.is_some();
+        let is_queued_here = self.last_message.as_ptr() == Rc::as_ptr(message);
+        if is_begun && is_queued_here { self.matched_count } else { 0 }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -56,8 +74,8 @@ impl Queue {
     }
 
     /// The first message, if the turn's allowance is not used up.
-    fn due(&self) -> Option<Rc<Message>> {
-        self.messages.front().filter(|_| self.spent < ALLOWANCE).cloned()
+    fn due(&self, allowance: u64) -> Option<Rc<Message>> {
+        self.messages.front().filter(|_| self.spent < allowance).cloned()
     }
 
     fn is_over(&self, size: usize) -> bool {
@@ -83,10 +101,14 @@ impl ClientHub {
     /// Renews the allowance of a turn, and continues with the messages that wait.
     pub fn begin_turn(&self) {
         let delivery = &mut *self.delivery.borrow_mut();
-        (delivery.channels.spent, delivery.patterns.spent) = (0, 0);
-        if delivery.patterns.is_over(BEHIND_SIZE) {
-            let largest = self.channels.borrow().pattern_subscribers().max_by_key(|one| one.1);
-            self.cut_off(largest.map(|(client, _)| client));
+        delivery.channels.spent = 0;
+        delivery.patterns.retain(|_, own| !own.queue.messages.is_empty());
+        for (user, own) in &mut delivery.patterns {
+            own.queue.spent = 0;
+            if own.queue.is_over(BEHIND_SIZE) {
+                let clients = self.channels.borrow().pattern_subscribers(user);
+                self.cut_off(clients.into_iter().max_by_key(|one| one.1).map(|one| one.0));
+            }
         }
         self.advance(delivery);
     }
@@ -94,7 +116,8 @@ impl ClientHub {
     /// Whether messages wait for the next turn.
     pub fn has_undelivered(&self) -> bool {
         let delivery = self.delivery.borrow();
-        !delivery.channels.messages.is_empty() || !delivery.patterns.messages.is_empty()
+        !delivery.channels.messages.is_empty()
+            || delivery.patterns.values().any(|own| !own.queue.messages.is_empty())
     }
 
     fn message_of(&self, publication: Publication) -> Rc<Message> {
@@ -106,21 +129,19 @@ impl ClientHub {
     fn deliver(&self, message: &Rc<Message>) -> usize {
         let Publication { kind, channel, .. } = &message.publication;
         let count = self.channels.borrow().subscribers(*kind, channel).len();
-        let has_patterns =
-            *kind == Kind::Channel && self.channels.borrow().active(Kind::Pattern).len() > 0;
         let mut delivery = self.delivery.borrow_mut();
         if count > 0 {
             delivery.channels.push(message);
         }
-        if has_patterns {
-            delivery.patterns.push(message);
+        let is_plain = *kind == Kind::Channel;
+        for user in self.channels.borrow().pattern_users().filter(|_| is_plain) {
+            let own = delivery.patterns.entry(Rc::clone(user)).or_default();
+            own.queue.push(message);
+            own.last_message = Rc::downgrade(message);
         }
         self.advance(&mut delivery);
-        let is_begun = match delivery.patterns.messages.len() {
-            0 => has_patterns,
-            waiting => has_patterns && waiting == 1 && delivery.last_pattern.is_some(),
-        };
-        let matched_count = if is_begun { delivery.matched_count } else { 0 };
+        let matched_count: usize =
+            delivery.patterns.values().map(|own| own.count_of(message)).sum();
         self.drop_overflow(&mut delivery);
         drop(delivery);
         if self.has_undelivered() {
@@ -132,32 +153,40 @@ impl ClientHub {
 
     fn advance(&self, delivery: &mut Delivery) {
         let channels = self.channels.borrow();
-        while let Some(message) = delivery.channels.due() {
+        while let Some(message) = delivery.channels.due(ALLOWANCE) {
             let before = self.work.spent();
             let Publication { kind, channel, .. } = &message.publication;
             self.push_to(channels.subscribers(*kind, channel), &message, None);
             delivery.channels.spent += self.work.spent() - before;
             delivery.channels.pop();
         }
-        while let Some(message) = delivery.patterns.due() {
-            let (before, last) = (self.work.spent(), delivery.last_pattern.take());
-            let share = self.work.share(ALLOWANCE - delivery.patterns.spent);
+        let allowance = ALLOWANCE.div_ceil(delivery.patterns.len().max(1) as u64);
+        for (user, own) in &mut delivery.patterns {
+            self.advance_patterns(user, own, allowance);
+        }
+    }
+
+    fn advance_patterns(&self, user: &str, own: &mut PatternQueue, allowance: u64) {
+        let channels = self.channels.borrow();
+        while let Some(message) = own.queue.due(allowance) {
+            let (before, last) = (self.work.spent(), own.last_pattern.take());
+            let share = self.work.share(allowance - own.queue.spent);
             if last.is_none() {
-                delivery.matched_count = 0;
+                own.matched_count = 0;
             }
-            for (pattern, clients) in channels.patterns_after(last.as_deref()) {
+            for (pattern, clients) in channels.patterns_after(user, last.as_deref()) {
                 if glob::matches_counted(pattern, &message.publication.channel, &self.work) {
                     self.push_to(clients, &message, Some(pattern));
-                    delivery.matched_count += clients.len();
+                    own.matched_count += clients.len();
                 }
                 if self.work.has_used(share) {
-                    delivery.last_pattern = Some(Rc::clone(pattern));
+                    own.last_pattern = Some(Rc::clone(pattern));
                     break;
                 }
             }
-            delivery.patterns.spent += self.work.spent() - before;
-            if delivery.last_pattern.is_none() {
-                delivery.patterns.pop();
+            own.queue.spent += self.work.spent() - before;
+            if own.last_pattern.is_none() {
+                own.queue.pop();
             }
         }
     }
@@ -184,10 +213,11 @@ impl ClientHub {
             let clients = self.channels.borrow().subscribers(*kind, channel).clone();
             self.cut_off(clients);
         }
-        if delivery.patterns.is_over(QUEUE_SIZE_MAX) {
-            let clients: Vec<_> = self.channels.borrow().pattern_subscribers().collect();
+        let overflowing =
+            delivery.patterns.extract_if(.., |_, own| own.queue.is_over(QUEUE_SIZE_MAX));
+        for (user, _) in overflowing {
+            let clients = self.channels.borrow().pattern_subscribers(&user);
             self.cut_off(clients.into_iter().map(|(client, _)| client));
-            (delivery.patterns, delivery.last_pattern) = (Queue::default(), None);
         }
     }
 
@@ -280,6 +310,24 @@ mod tests {
         let actions = hub.take_actions();
         assert_eq!(told(&actions, COSTLY), [None]);
         assert_eq!(told(&actions, MODEST), (0..20).map(Some).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn costly_patterns_neither_delay_nor_close_a_subscriber_of_another_user() {
+        let ((channel, hub), other) = (crowded(), ClientId(4));
+        let account = hub.memory.open(0, || {});
+        account.log_in("other");
+        let subscribed = hub.channels.borrow_mut().subscribe(
+            (other, &account),
+            Kind::Pattern,
+            &[b"a*"],
+            |_, _| {},
+        );
+        subscribed.unwrap();
+        for number in 0..70 {
+            assert!(publish(&hub, &channel, vec![number; 1 << 20]) >= 2);
+            assert_eq!(told(&hub.take_actions(), other), [Some(number)]);
+        }
     }
 
     #[test]
