@@ -50,12 +50,13 @@ impl Throttle {
 
     /// Makes a quick comparison in its turn.
     pub(crate) async fn check(self: &Rc<Self>, from: IpAddr, compare: impl Fn() -> bool) -> bool {
-        self.turn(from).await.end(compare)
+        self.turn(from, false).await.end(compare)
     }
 
-    /// Waits for a turn. Dropping the future withdraws the attempt.
-    pub(crate) async fn turn(self: &Rc<Self>, from: IpAddr) -> Turn<'_> {
-        let ticket = self.schedule.borrow_mut().enter(network_of(from));
+    /// Waits for a turn. Dropping the future withdraws the attempt. `has_failed` tells whether
+    /// its connection has sent a wrong secret before.
+    pub(crate) async fn turn(self: &Rc<Self>, from: IpAddr, has_failed: bool) -> Turn<'_> {
+        let ticket = self.schedule.borrow_mut().enter(network_of(from), has_failed);
         let (sender, granted) = oneshot::channel();
         self.waiting.borrow_mut().insert(ticket, sender);
         let mut turn = Turn { throttle: self, from, ticket, began: None, is_right: false };

@@ -25,6 +25,7 @@ use super::replies::{Replies, Ticket};
 use super::state::{State, Unparsed, Waiting};
 use crate::clients::signal::Signal;
 use crate::clock::{self, stall};
+use crate::metadata::logins::LastLogin;
 use crate::net::socket::Socket;
 use crate::shared::Shared;
 use crate::turns::slice::Slice;
@@ -51,6 +52,7 @@ const WITHDRAWN: &str = "TRYAGAIN the connection ended before its secret was che
 pub(crate) struct Client {
     pub(crate) id: ClientId,
     address: IpAddr,
+    last_login: LastLogin,
     socket: Socket,
     pub(super) state: RefCell<State>,
     pub(super) arrived: RefCell<Input>,
@@ -101,6 +103,7 @@ impl Client {
         Ok(Self {
             id,
             address: address.ip(),
+            last_login: LastLogin::default(),
             socket,
             state: RefCell::new(state),
             arrived: RefCell::new(Input::new(config.request_size_max, &account)),
@@ -446,9 +449,10 @@ impl Client {
         spawn_local(async move {
             // An attempt that waits for the throttle must not outlast its connection.
             let is_throttled = matches!(query, Query::Login { .. } | Query::Members(_));
+            let sender = (client.address, &client.last_login);
             let answer = tokio::select! {
                 biased;
-                answer = queries::answer_later(&shared, client.address, query) => answer,
+                answer = queries::answer_later(&shared, sender, query) => answer,
                 () = client.socket.abandoned(), if is_throttled => Err(WITHDRAWN.into()),
                 () = client.closed.notified(), if is_throttled => Err(WITHDRAWN.into()),
             };

@@ -46,7 +46,7 @@ pub(super) fn answer_now(
 /// Runs a slow query of the client at `from`. An error is the text of an error reply.
 pub(super) async fn answer_later(
     shared: &Shared,
-    from: IpAddr,
+    (from, last_login): (IpAddr, &LastLogin),
     query: Query,
 ) -> Result<Answer, String> {
     let (accounts, keyspaces) = (&shared.metadata.accounts, &shared.metadata.keyspaces);
@@ -62,7 +62,7 @@ pub(super) async fn answer_later(
             shared.end_script(is_function).await.map(|()| Answer::Done)
         }
         Query::Login { user, password } => {
-            let connection = (from, &LastLogin::default());
+            let connection = (from, last_login);
             Ok(Answer::Login(accounts.log_in(connection, &user, password.bytes()).await))
         }
         Query::Members(words) => Ok(Answer::Text(shared.members(from, &words).await?.to_string())),

@@ -36,8 +36,12 @@ pub(super) struct Logins {
 
 /// The credentials that a connection sent last, if they were right. Repeating them needs no turn:
 /// that tells the connection nothing new.
-#[derive(Default)]
-pub(crate) struct LastLogin(Cell<Option<Tag>>);
+#[derive(Debug, Default)]
+pub(crate) struct LastLogin {
+    tag: Cell<Option<Tag>>,
+    /// Whether the connection has ever sent wrong ones.
+    has_failed: Cell<bool>,
+}
 
 /// A password, and what it is compared with.
 pub(super) struct Attempt<'a> {
@@ -62,14 +66,15 @@ impl Logins {
     /// Whether a password matches one of its user's hashes.
     pub(super) async fn check(&self, from: IpAddr, last: &LastLogin, attempt: Attempt<'_>) -> bool {
         let tag = self.tag(&attempt);
-        if last.0.take() != Some(tag) {
-            let turn = self.throttle.turn(from).await;
+        if last.tag.take() != Some(tag) {
+            let turn = self.throttle.turn(from, last.has_failed.get()).await;
             let is_right = self.is_known(&tag) || self.hash(tag, attempt).await;
             if !turn.end(|| is_right) {
+                last.has_failed.set(true);
                 return false;
             }
         }
-        last.0.set(Some(tag));
+        last.tag.set(Some(tag));
         true
     }
 

@@ -7,7 +7,8 @@
 //!
 //! No attempt is refused. Nothing tells a guess from a right password at the same address before it
 //! is tested, so after each failure a network's queue is served from its other end: the oldest
-//! attempt is never starved, and a new one need not wait behind a hoard of connections.
+//! attempt is never starved, and a new one need not wait behind a hoard of connections. The
+//! newest end skips connections that have failed before, which would otherwise always be there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -46,6 +47,8 @@ pub(super) struct Schedule {
 #[derive(Debug, Default)]
 struct Network {
     waiting: BTreeSet<Ticket>,
+    /// Those of `waiting` whose connections have not failed before.
+    first_tries: BTreeSet<Ticket>,
     /// Its place in `ready`; `None` while it is busy.
     place: Option<u64>,
     takes_newest: bool,
@@ -53,13 +56,14 @@ struct Network {
 
 impl Schedule {
     /// Queues an attempt.
-    pub(super) fn enter(&mut self, network: IpAddr) -> Ticket {
+    pub(super) fn enter(&mut self, network: IpAddr, has_failed: bool) -> Ticket {
         self.last += 1;
         let queue = self.networks.entry(network).or_insert_with(|| {
             self.ready.insert(self.last, network);
             Network { place: Some(self.last), ..Network::default() }
         });
         queue.waiting.insert(Ticket(self.last));
+        queue.first_tries.extend((!has_failed).then_some(Ticket(self.last)));
         Ticket(self.last)
     }
 
@@ -67,6 +71,7 @@ impl Schedule {
     pub(super) fn leave(&mut self, network: IpAddr, ticket: Ticket) {
         let Some(queue) = self.networks.get_mut(&network) else { return };
         queue.waiting.remove(&ticket);
+        queue.first_tries.remove(&ticket);
         if let Some(place) = queue.place.filter(|_| queue.waiting.is_empty()) {
             self.ready.remove(&place);
             self.networks.remove(&network);
@@ -85,7 +90,11 @@ impl Schedule {
         let (_, network) = self.ready.pop_first()?;
         let queue = self.networks.get_mut(&network).expect("a ready network has a queue");
         queue.place = None;
-        if queue.takes_newest { queue.waiting.pop_last() } else { queue.waiting.pop_first() }
+        let newest = queue.first_tries.last().filter(|_| queue.takes_newest);
+        let ticket = *newest.or(queue.waiting.first())?;
+        queue.waiting.remove(&ticket);
+        queue.first_tries.remove(&ticket);
+        Some(ticket)
     }
 
     /// Ends a network's turn at no cost.
@@ -148,7 +157,7 @@ mod tests {
         }
 
         fn enter(&mut self, number: u32) -> Ticket {
-            let ticket = self.schedule.enter(address(number));
+            let ticket = self.schedule.enter(address(number), false);
             self.networks.insert(ticket, address(number));
             ticket
         }
@@ -221,6 +230,19 @@ mod tests {
         (0..5_000).for_each(|_| _ = run.enter(1));
         for _ in 0..10 {
             assert!(run.wait(1, |_| {}) <= 2);
+        }
+    }
+
+    #[test]
+    fn a_new_attempt_overtakes_connections_that_keep_guessing() {
+        let guess_again = |run: &mut Run| {
+            run.networks.insert(run.schedule.enter(address(1), true), address(1));
+        };
+        let mut run = Run::new();
+        (0..12).for_each(|_| guess_again(&mut run));
+        for _ in 0..10 {
+            let waited = run.wait(1, guess_again);
+            assert!(waited <= 2, "{waited}");
         }
     }
 
