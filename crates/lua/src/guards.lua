@@ -3,7 +3,7 @@
 
 local host, check_writable, plain = ...
 
-local own, patterns, spend = host.own, host.patterns, host.spend
+local own, patterns, spend, is_dense = host.own, host.patterns, host.spend, host.is_dense
 local collect, dump, insert, remove, sort, unpack =
   collectgarbage, string.dump, table.insert, table.remove, table.sort, unpack
 local create, resume, yield = coroutine.create, coroutine.resume, coroutine.yield
@@ -17,8 +17,11 @@ local globals, coroutine, string, table = own._G, own.coroutine, own.string, own
 local LENGTH_MAX = host.memory_max / 16
 local INDEX_MAX = 2 ^ 30 - 1
 
--- C code moves a few elements for free, and up to many for a price. More are moved in Lua.
-local FEW, MANY = 64, 10000
+-- C code moves a few elements for free, and up to many for a price, in about ten milliseconds.
+local FEW, MANY = 64, 2 ^ 20
+
+-- More do not fit on Lua's stack.
+local RESULTS_MAX = 10000
 
 -- Positions and captures of a match.
 local CAPTURES_MAX = 34
@@ -155,14 +158,18 @@ local function check_type(value, wanted, number, name)
   end
 end
 
--- Checks how many elements a call moves. Returns whether they are too many for C code.
-local function are_many(count)
-  if not (count <= LENGTH_MAX and count >= -LENGTH_MAX) then
+-- Prepares to move the elements from a position on. Returns whether that must be done in Lua.
+local function is_slow(list, at)
+  local last = length(list)
+  if not (last <= LENGTH_MAX and at <= LENGTH_MAX and at >= -LENGTH_MAX) then
     error("position out of bounds", 3)
-  elseif count > FEW and count <= MANY then
-    spend(count)
+  elseif last - at <= FEW or type(list) ~= "table" then
+    return false
+  elseif last - at > MANY or at < 1 or not is_dense(list, at, last) then
+    return true
   end
-  return count > MANY
+  spend(last - at)
+  return false
 end
 
 -- Rounds towards zero, as C does.
@@ -175,7 +182,7 @@ function globals.unpack(...)
   local from, to = tonumber(first) or 1, tonumber(last) or length(list)
   if from > to and type(list) == "table" then
     return
-  elseif not (from >= -INDEX_MAX and to <= INDEX_MAX and to - from < MANY) then
+  elseif not (from >= -INDEX_MAX and to <= INDEX_MAX and to - from < RESULTS_MAX) then
     error("too many results to unpack", 2)
   elseif to - from > FEW then
     spend(to - from)
@@ -186,7 +193,7 @@ end
 function table.insert(list, ...)
   check_writable(list)
   local at = select("#", ...) == 2 and tonumber((...))
-  if at and are_many(length(list) - at) then
+  if at and is_slow(list, at) then
     at = whole(at)
     for index = #list, at, -1 do
       rawset(list, index + 1, rawget(list, index))
@@ -199,7 +206,7 @@ end
 
 function table.remove(list, at)
   local from = tonumber(at)
-  if from and are_many(length(list) - from) then
+  if from and is_slow(list, from) then
     if from < 1 then
       return
     end
@@ -247,7 +254,9 @@ end
 
 -- Comparing in Lua lets the hook run. The stock function recurses only into the smaller half.
 function table.sort(list, is_before)
-  are_many(length(list))
+  if length(list) > LENGTH_MAX then
+    error("position out of bounds", 2)
+  end
   return sort(list, function(one, other)
     if is_before then
       return is_before(one, other)

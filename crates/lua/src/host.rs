@@ -22,12 +22,17 @@ const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
 /// What a library registers is copied out of Lua's memory.
 const FUNCTIONS_COUNT_MAX: usize = 10_000;
 
+/// `is_dense` looks at one element among this many.
+const PROBED_SPACING: usize = 32;
+
 /// What the host functions of one state share with its runtime.
 pub(crate) struct Shared {
     pub(crate) budget: Rc<Budget>,
     pub(crate) compiler: Compiler,
     pub(crate) json: Rc<Cell<JsonSettings>>,
     pub(crate) rng: RefCell<fastrand::Rng>,
+    /// Chooses where `is_dense` looks. Unlike `rng`, a script can neither seed nor read it.
+    pub(crate) probes: RefCell<fastrand::Rng>,
     pub(crate) protocol: Cell<Protocol>,
     /// The functions of the library that is loading, by lowercase name.
     pub(crate) registered: RefCell<BTreeMap<String, Function>>,
@@ -44,6 +49,8 @@ pub(crate) fn table(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     host.set("allowed", lua.create_function(|lua, own| allowed::select(lua, &own))?)?;
     host.set("patterns", libraries::patterns::library(lua)?)?;
     host.set("guard", lua.load(include_str!("guards.lua")).set_name("=prelude").into_function()?)?;
+    let state = Rc::clone(shared);
+    host.set("is_dense", lua.create_function(move |_, part| is_dense(&state, part))?)?;
     host.set("memory_max", MEMORY_MAX)?;
     host.set("null", Value::NULL)?;
     host.set("version", VERSION.0)?;
@@ -93,6 +100,21 @@ pub(crate) fn table(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
     let shared = Rc::clone(shared);
     host.set("register", lua.create_function(move |_, args| Ok(register(&shared, args).err()))?)?;
     Ok(host)
+}
+
+/// Whether a part of a list has at most a few hundred holes, almost certainly.
+///
+/// Moving an element into a hole adds a key, for which Lua may rebuild the whole table. Looking at
+/// every element would take longer than moving it, so this looks where a script cannot foresee.
+fn is_dense(shared: &Shared, (list, first, last): (Table, usize, usize)) -> mlua::Result<bool> {
+    for start in (first..=last).step_by(PROBED_SPACING) {
+        shared.budget.spend(VALUE_WORK)?;
+        let index = shared.probes.borrow_mut().usize(start..=last.min(start + PROBED_SPACING - 1));
+        if list.raw_get::<Value>(index)?.is_nil() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Adds the functions of `redis` that wait for the caller of the interpreter.

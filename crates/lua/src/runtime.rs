@@ -63,6 +63,7 @@ impl Runtime {
             compiler: Compiler::new(&lua)?,
             json: Rc::default(),
             rng: RefCell::new(fastrand::Rng::with_seed(0)),
+            probes: RefCell::new(fastrand::Rng::with_seed(0)),
             protocol: Cell::new(Protocol::Resp2),
             registered: RefCell::default(),
         });
@@ -165,6 +166,7 @@ impl Runtime {
         let runner = if is_script { &self.run_script } else { &self.run_function };
         self.shared.json.take();
         self.shared.rng.borrow_mut().seed(run.seed);
+        self.shared.probes.borrow_mut().seed(!run.seed);
         self.shared.protocol.set(Protocol::Resp2);
         // Without a limit `mlua` converts much faster, and a request is much smaller than it.
         self.lua.set_memory_limit(0)?;

@@ -189,6 +189,35 @@ fn loops_in_libraries_are_counted_and_pause() {
     }
 }
 
+/// A move takes one unit in C, and more than eight in Lua, where it can pause.
+#[test]
+fn only_dense_lists_are_shifted_in_one_piece() {
+    let dense = "local t = {} for i = 1, 2e4 do t[i] = i end";
+    let sparse = "local t = {} for i = 14, 0, -1 do t[2^i] = i end assert(#t == 2^14)";
+    for (list, shift, is_fast) in [
+        (dense, "table.remove(t, 1)", true),
+        (dense, "table.insert(t, 1.5, 0)", true),
+        (dense, "table.insert(t, -1e4, 0)", false),
+        (sparse, "table.remove(t, 1)", false),
+        (sparse, "table.insert(t, 1, 0)", false),
+    ] {
+        let (reply, total, most) = measure(&format!("{list} {shift}"), b"");
+        assert_eq!(reply, "$-1\r\n", "{list} {shift}");
+        let work = total - measure(list, b"").1;
+        assert_eq!((work < 40_000, most < 100_000), (is_fast, true), "{list} {shift}: {work}");
+    }
+}
+
+#[test]
+fn a_list_that_claims_a_huge_length_is_not_shifted() {
+    let list = "local keys = {} for i = 0, 29 do keys[i + 1] = '[' .. 2^i .. '] = 1' end
+        local t = loadstring('return {' .. table.concat(keys, ',') .. '}')() assert(#t == 2^29)";
+    for shift in ["insert(t, 1, 0)", "insert(t, 2^32 + 1, 0)", "remove(t, 1)", "sort(t)"] {
+        let reply = run(&format!("{list} table.{shift}"));
+        assert!(reply.contains("position out of bounds"), "{shift}: {reply}");
+    }
+}
+
 /// Comparing is one instruction, however long the strings are.
 #[test]
 fn a_script_with_a_huge_string_pauses_after_each_comparison() {
