@@ -22,6 +22,9 @@ const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
 /// What a library registers is copied out of Lua's memory.
 const FUNCTIONS_COUNT_MAX: usize = 10_000;
 
+/// A command from a script is no larger than a client's request may be by default.
+const COMMAND_SIZE_MAX: usize = 64 * 1024 * 1024;
+
 /// `is_dense` looks at one element among this many.
 const PROBED_SPACING: usize = 32;
 
@@ -145,7 +148,7 @@ fn table_of(lua: &Lua, name: &str, text: &[u8]) -> mlua::Result<Value> {
 /// Yields a command to the caller and converts its reply.
 fn call(lua: &Lua, shared: &Shared, args: &MultiValue) -> mlua::Result<Answer> {
     let (budget, protocol) = (&*shared.budget, shared.protocol.get());
-    let words = match words(budget, args) {
+    let words = match words(budget, args)? {
         Ok(words) => words,
         Err(problem) => return Ok(Answer::Error(problem.into())),
     };
@@ -159,19 +162,23 @@ fn call(lua: &Lua, shared: &Shared, args: &MultiValue) -> mlua::Result<Answer> {
     answer
 }
 
-fn words(budget: &Budget, args: &MultiValue) -> Result<Vec<Vec<u8>>, &'static str> {
+/// Copies the arguments of a command. The inner error is the command's reply.
+fn words(budget: &Budget, args: &MultiValue) -> mlua::Result<Result<Vec<Vec<u8>>, &'static str>> {
     if args.is_empty() {
-        return Err("ERR Please specify at least one argument for this redis lib call");
+        return Ok(Err("ERR Please specify at least one argument for this redis lib call"));
     }
-    let size = arguments_size(args).map_err(|_| "ERR not enough memory for these arguments")?;
-    budget.count(args.len() * VALUE_WORK + size / COPIED_SIZE);
+    let Some(size) = arguments_size(args).ok().filter(|size| *size <= COMMAND_SIZE_MAX) else {
+        return Ok(Err("ERR the arguments of a command from a script exceed 64 MiB"));
+    };
+    // A large command pauses first: the caller does not look at its clock for every command.
+    budget.spend(args.len() * VALUE_WORK + size / COPIED_SIZE)?;
     let words = args.iter().map(replies::argument).collect::<Option<_>>();
-    words.ok_or("ERR Lua redis lib command arguments must be strings or integers")
+    Ok(words.ok_or("ERR Lua redis lib command arguments must be strings or integers"))
 }
 
 /// Whether the user of a script may run a command.
 fn may_run(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<bool> {
-    let words = words(budget, args).map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
+    let words = words(budget, args)?.map_err(|text| raise(lua, text.as_bytes(), Shape::Reply))?;
     match budget.suspend(Step::AclCheck(words))? {
         Input::Answer(reply) if reply.starts_with(b":") => Ok(reply.starts_with(b":1")),
         Input::Answer(reply) => {

@@ -150,13 +150,38 @@ fn a_repeated_string_is_not_copied_without_bound() {
         "cjson.decode(unpack(t))",
         "cmsgpack.pack(t)",
         "struct.pack(('s'):rep(1000), unpack(t))",
-        "redis.call('exists', unpack(t))",
         "redis.log(0, unpack(t))",
         "s:gsub('.+', ('%0'):rep(1000))",
     ];
     for copy in copies {
         assert!(run(&format!("{many} {copy}")).contains("not enough memory"), "{copy}");
     }
+}
+
+#[test]
+fn a_command_is_no_larger_than_a_request() {
+    let reply = |call: &str| run(&format!("local s = ('x'):rep(2^10):rep(2^14) return {call}"));
+    assert_eq!(reply("redis.call(s, s, s, s)"), "+OK\r\n");
+    for call in [
+        "redis.call('x', s, s, s, s)",
+        "redis.pcall('x', s, s, s, s)",
+        "redis.call(s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s, s)",
+    ] {
+        assert!(reply(call).starts_with("-ERR the arguments of a command"), "{call}");
+    }
+}
+
+#[test]
+fn a_script_pauses_between_large_commands() {
+    let body = "local s = ('x'):rep(1e5) for i = 1, 20 do redis.call('publish', 'c', s) end";
+    let mut interpreter = Interpreter::default();
+    let mut step = interpreter.begin("ann", job(script(body)));
+    while !matches!(step, Step::Done(_)) {
+        let is_paused = step == Step::Paused;
+        step = interpreter.answer(b":1\r\n".to_vec());
+        assert!(is_paused || !matches!(step, Step::Called { .. }));
+    }
+    assert_eq!(step, Step::Done(b"$-1\r\n".to_vec()));
 }
 
 #[test]
