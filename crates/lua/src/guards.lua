@@ -274,7 +274,15 @@ end
 
 string.find, string.match = patterns.find, patterns.match
 
+-- Takes a number for a string, as C functions do.
+local function as_text(value)
+  return type(value) == "number" and tostring(value) or value
+end
+
 function string.gmatch(text, pattern)
+  text, pattern = as_text(text), as_text(pattern)
+  check_type(text, "string", 1, "gmatch")
+  check_type(pattern, "string", 2, "gmatch")
   local at = 0
   local function continued(first, last, ...)
     if first == nil then
@@ -309,10 +317,17 @@ local function replaced(text, by, first, last, ...)
 end
 
 function string.gsub(text, pattern, by, limit)
+  if limit ~= nil then
+    limit = tonumber(limit) or limit
+    check_type(limit, "number", 4, "gsub")
+    limit = limit < huge and whole(limit) or huge
+  end
   if type(by) ~= "table" and type(by) ~= "function" then
     return patterns.replace(text, pattern, by, limit)
   end
-  text, pattern = tostring(text), tostring(pattern)
+  text, pattern = as_text(text), as_text(pattern)
+  check_type(text, "string", 1, "gsub")
+  check_type(pattern, "string", 2, "gsub")
   local is_anchored = byte(pattern, 1) == 94
   local parts, at, count = {}, 0, 0
   while at <= #text and count < (limit or huge) do

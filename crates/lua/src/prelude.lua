@@ -12,6 +12,9 @@ local own, compile, place, random, raised =
   host.own, host.compile, host.place, host.random, host.raised
 local concat, floor = own.table.concat, math.floor
 
+-- The stock functions, for patterns that take no time.
+local find, sub = string.find, string.sub
+
 own._G, own.coroutine = {}, {}
 
 -- The longest text that a library registers, and the most flags: they are copied out of Lua.
@@ -51,14 +54,20 @@ local function strict(contents)
 end
 
 -- Errors raised by the host are userdata. This converts them to strings or, for command errors, to
--- tables as in Redis.
+-- tables as in Redis. No error shows a line of the sandbox, which in Redis is C code.
 local function plain(problem)
-  if type(problem) ~= "userdata" then
+  if type(problem) == "string" then
+    local _, last = find(problem, "^prelude:%d%d?%d?: ")
+    return last and sub(problem, last + 1) or problem
+  elseif type(problem) ~= "userdata" then
     return problem
   end
   local text, is_reply = raised()
   if text == nil then
-    return tostring(problem)
+    -- `mlua` adds the kind of the error and a traceback.
+    text = tostring(problem)
+    local _, last = find(text, "^%a+ error: ")
+    return sub(text, (last or 0) + 1, (find(text, "\nstack traceback:", 1, true) or 0) - 1)
   elseif is_reply then
     return {err = text}
   end

@@ -64,6 +64,7 @@ fn errors_include_their_location() {
         ("return struct.unpack(('b'):rep(1e5), ('a'):rep(1e5))", "too many results"),
         ("return string.rep('x', 1e9)", "not enough memory"),
         ("return dofile('x')", "nonexistent global variable 'dofile'"),
+        ("string.gmatch({}, 'a')", "bad argument #1 to 'gmatch' (string expected, got table)"),
         ("return math.random(3, 1)", "interval is empty"),
     ];
     let mut interpreter = Interpreter::default();
@@ -72,6 +73,23 @@ fn errors_include_their_location() {
         assert!(reply.contains(text), "{body}: {reply}");
     }
     assert_eq!(run_with(&mut interpreter, "return 1", |_| Vec::new()), ":1\r\n");
+}
+
+#[test]
+fn errors_do_not_show_the_sandbox() {
+    let full = "local j = '\"' .. ('x'):rep(4e7) .. '\"' collectgarbage() collectgarbage() \
+                local kept = ('x'):rep(2e8)";
+    for (setup, call, text) in [
+        ("", "table.sort, {3, 'a', 2}", "attempt to compare "),
+        ("", "table.insert, {}, 1, 2, 3", "wrong number of arguments to 'insert'"),
+        (full, "cjson.decode, j", "not enough memory"),
+    ] {
+        let caught = run(&format!("{setup} return {{ok = select(2, pcall({call}))}}"));
+        assert!(caught.starts_with(&format!("+{text}")), "{caught}");
+        let raised = run(&format!("{setup} local function on(f, ...) f(...) end on({call})"));
+        assert!(raised.starts_with(&format!("-ERR {text}")), "{raised}");
+        assert!(!(caught + &raised).contains("prelude"), "{raised}");
+    }
 }
 
 #[test]
@@ -127,6 +145,10 @@ fn patterns_match_as_in_lua() {
             "*2\r\n$1\r\na\r\n$1\r\nb\r\n",
         ),
         ("local n = 0 for _ in ('abc'):gmatch('') do n = n + 1 end return n", ":4\r\n"),
+        ("return string.gmatch(12345, 3)()", "$1\r\n3\r\n"),
+        ("return (('abc'):gsub('%w', string.upper, '2'))", "$3\r\nABc\r\n"),
+        ("return (('abc'):gsub('%w', 0, '1.5'))", "$3\r\n0bc\r\n"),
+        ("return (string.gsub(123, 2, {['2'] = 'x'}, math.huge))", "$3\r\n1x3\r\n"),
         ("return ('hello'):find('xyz')", "$-1\r\n"),
         ("return {('hello'):find('', 10)}", "*2\r\n:6\r\n:5\r\n"),
     ];
