@@ -67,6 +67,8 @@ pub struct Net {
     pub withheld: Option<NodeId>,
     /// This node gets no answers when it fetches this shard.
     pub stalled_fetch: Option<(NodeId, u16)>,
+    /// The most bytes of answers that one event has produced for the node's own clients.
+    pub answers_size_max: usize,
 }
 
 pub const fn id(number: u32) -> NodeId {
@@ -183,6 +185,7 @@ impl Net {
             rng: fastrand::Rng::with_seed(seed),
             withheld: None,
             stalled_fetch: None,
+            answers_size_max: 0,
         };
         let all: Vec<NodeId> = members.iter().map(|member| member.id).collect();
         for left in &all {
@@ -526,6 +529,8 @@ impl Net {
         let mut out = Outbox::default();
         let Some(node) = self.nodes.get_mut(&to) else { return };
         node.handle(Instant(self.now.0), event, &mut out);
+        let size = out.replies.iter().map(|reply| reply.outcome.size()).sum();
+        self.answers_size_max = self.answers_size_max.max(size);
         for node::Reply { request, outcome, is_sloppy } in out.replies {
             self.replies.insert(request, (outcome, is_sloppy));
         }

@@ -118,6 +118,23 @@ pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(
 }
 
 #[test]
+fn large_reads_that_waited_for_a_primary_are_answered_a_few_at_a_time() {
+    let (mut net, value) = (start(&[3], 1), "v".repeat(500_000));
+    assert_eq!(net.ask(id(1), pipelined("k", Level::LocalQuorum, set(&value))), Outcome::Done);
+    net.kill(id(1));
+    for (node, number) in [2, 3].into_iter().flat_map(|node| (0..90).map(move |at| (node, at))) {
+        // Some wait for the primary, and the others behind a call of their session.
+        let session = Some(SessionId(number.min(45) + 1));
+        let call = Call { session, ..pipelined("k", Level::LocalQuorum, Operation::Get) };
+        net.ask_later(id(node), call);
+    }
+    net.run(3_000);
+    let (replies, expected) = (net.take_replies(), Outcome::Value(value.into()));
+    assert_eq!(replies.iter().filter(|(_, outcome, _)| *outcome == expected).count(), 180);
+    assert!(net.answers_size_max < 5 << 20, "{}", net.answers_size_max);
+}
+
+#[test]
 fn a_read_is_not_retried_after_a_later_write_may_have_run() {
     let mut net = start(&[3], 1);
     net.mute(id(2));
