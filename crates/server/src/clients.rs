@@ -42,7 +42,7 @@ use tokio::time::timeout;
 use crate::clock;
 use crate::net;
 use crate::net::evictable::EvictableConnections;
-use crate::net::socket::Socket;
+use crate::net::socket::{Socket, prepare_for_client};
 use crate::shared::Shared;
 use crate::turns::slice::Slice;
 use connection::Client;
@@ -375,7 +375,7 @@ impl Clients {
             let _ = socket.try_write(b"-ERR max number of clients reached\r\n");
             return;
         }
-        if socket.set_nodelay(true).is_err() {
+        if prepare_for_client(&socket).is_err() {
             // The client has already disconnected.
             return;
         }

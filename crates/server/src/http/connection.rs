@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use super::access::ClientIdentity;
 use super::{Http, event_stream};
 use crate::clock::stall;
-use crate::net::socket::Socket;
+use crate::net::socket::{Socket, prepare_for_client};
 
 /// How long a connection may be idle.
 const IDLE_MAX: Duration = Duration::from_secs(75);
@@ -65,7 +65,7 @@ struct Input {
 
 /// Serves a connection until it closes.
 pub(super) async fn serve(http: &Http, socket: TcpStream, address: IpAddr) -> io::Result<()> {
-    socket.set_nodelay(true)?;
+    prepare_for_client(&socket)?;
     let config = http.shared.tls.as_ref().and_then(|tls| tls.clients());
     let handshake = timeout_at(Instant::now() + HEAD_TIMEOUT, Socket::accept(socket, config));
     let registration = http.evictable.enter(address);

@@ -26,6 +26,15 @@ const CHUNK_SIZE: usize = 16 * 1024;
 /// The TLS channel binding: a value that only the two ends of a connection can derive.
 pub(crate) type Binding = [u8; 32];
 
+/// Sets the options of a client's connection.
+pub(crate) fn prepare_for_client(tcp: &TcpStream) -> io::Result<()> {
+    // The kernel would hold megabytes for each client that does not read, outside of every budget.
+    // Unlike a small send buffer, this does not limit the bytes in flight.
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(tcp).set_tcp_notsent_lowat(128 * 1024);
+    tcp.set_nodelay(true)
+}
+
 #[derive(Debug)]
 pub(crate) struct Socket {
     tcp: TcpStream,

@@ -53,6 +53,28 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
+    let cluster = Cluster::start_with(SMALL_BUDGETS);
+    let mut bystander = cluster.client(3);
+    assert!(bystander.set("large", &"v".repeat(2 * MB)));
+    let mut greedy: Vec<Client> = (0..300).map(|_| cluster.client(1)).collect();
+    let before = cluster.peak_memory(1);
+    greedy.iter_mut().for_each(|client| client.send(&["GET", "large"]).unwrap());
+    until("all were answered", TIMEOUT, || {
+        assert!(bystander.set("k", "v"));
+        let stats = text(&cluster.client(1).call(&["INFO", "commandstats"]).unwrap());
+        stats.contains("cmdstat_get:calls=300,").then_some(())
+    });
+    // The kernel's buffers could have taken all these replies.
+    let replies = greedy.iter_mut().filter_map(|client| client.receive().ok());
+    let kept_count = replies.filter(|reply| !reply.is_error()).count();
+    assert!((1..=24).contains(&kept_count), "{kept_count} replies were kept");
+    let taken = cluster.peak_memory(1) - before;
+    assert!(taken < 250 * MB, "{} MB", taken / MB);
+}
+
+#[test]
 fn a_pipeline_may_be_sent_whole_before_a_reply_is_read_as_far_as_the_budget_goes() {
     let cluster = Cluster::start_with("client_memory_max = 67108864");
     let (key, value) = ("k".repeat(1_000), "v".repeat(1_000));
