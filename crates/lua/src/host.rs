@@ -108,7 +108,7 @@ pub(crate) fn table(lua: &Lua, shared: &Rc<Shared>) -> mlua::Result<Table> {
 /// Whether a part of a list has at most a few hundred holes, almost certainly.
 ///
 /// Moving an element into a hole adds a key, for which Lua may rebuild the whole table. Looking at
-/// every element would take longer than moving it, so this looks where a script cannot foresee.
+/// every element would take longer than moving it, so this looks where a script cannot predict.
 fn is_dense(shared: &Shared, (list, first, last): (Table, usize, usize)) -> mlua::Result<bool> {
     for start in (first..=last).step_by(PROBED_SPACING) {
         shared.budget.spend(VALUE_WORK)?;
