@@ -153,6 +153,8 @@ impl<'a> Writer<'a> {
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
         put_header(self.out, b'$', bytes.len());
+        // A buffer that had grown just for a long value would be doubled for its last two bytes.
+        self.out.reserve(bytes.len() + 2);
         self.raw(bytes);
         self.raw(b"\r\n");
     }
