@@ -13,7 +13,6 @@ use std::rc::Rc;
 use mlua::{Lua, LuaString, MultiValue};
 
 use crate::channel::Channel;
-use crate::collisions::Collisions;
 use crate::hook::Hook;
 use crate::interpreter::{Gauges, Input, Step};
 
@@ -38,14 +37,13 @@ pub(crate) struct Budget {
     /// The total of work at which the job is killed, and the reason to give.
     limit: Cell<Option<(u64, &'static str)>>,
     killed: Cell<Option<&'static str>>,
-    collisions: Collisions,
     pub(crate) hook: Hook,
 }
 
 impl Budget {
     pub(crate) fn new(channel: Channel, gauges: Rc<Gauges>) -> Self {
         let (pause_at, limit, killed, hook) = Default::default();
-        Self { channel, gauges, pause_at, limit, killed, collisions: Collisions::new(), hook }
+        Self { channel, gauges, pause_at, limit, killed, hook }
     }
 
     /// The budget that a state was created with.
@@ -57,7 +55,6 @@ impl Budget {
     pub(crate) fn finish(&self, step: Step) -> mlua::Result<Input> {
         self.limit.set(None);
         self.killed.set(None);
-        self.collisions.clear();
         self.exchange(step)
     }
 
@@ -91,13 +88,12 @@ impl Budget {
         check_size(output_size)
     }
 
-    /// Creates a string, and spends for copying it and for Lua's search among similar ones.
+    /// Creates a string, and spends for copying and hashing it.
     pub(crate) fn string(&self, lua: &Lua, bytes: &[u8]) -> mlua::Result<LuaString> {
         let string = lua.create_string(bytes)?;
         self.hook.watch(lua)?;
         self.hook.note(lua, bytes.len())?;
-        let search = self.collisions.add(lua, bytes, &string);
-        self.spend(VALUE_WORK + bytes.len() / COPIED_SIZE + search)?;
+        self.spend(VALUE_WORK + bytes.len() / COPIED_SIZE)?;
         Ok(string)
     }
 

@@ -4,8 +4,6 @@
 //! collector while the parser runs: Lua 5.1.5 does not protect all that it has built from it
 //! (CVE-2025-49844).
 
-use std::cell::Cell;
-
 use mlua::{BString, Function, Lua, Table, Value};
 
 use crate::budget::Budget;
@@ -20,12 +18,6 @@ const NAME_SIZE_MAX: usize = 80;
 
 /// The first byte of bytecode.
 const ESCAPE: u8 = 27;
-
-/// The parser appends each of these to a list of jumps, which it walks from its start.
-const JUMPS: [&[u8]; 4] = [b"and", b"or", b"elseif", b"break"];
-
-/// How many jumps it walks past for one unit of work.
-const WALKED_COUNT: usize = 4;
 
 /// Lua's own `load` and `collectgarbage`, which no script reaches.
 #[derive(Clone)]
@@ -52,15 +44,12 @@ impl Compiler {
         }
         let name = BString::from(&name[..name.len().min(NAME_SIZE_MAX)]);
         let (budget, size_before) = (Budget::of(lua), lua.used_memory());
-        let (mut pieces, jumps_count) = (code.chunks(PIECE_SIZE), Cell::new(0));
+        let mut pieces = code.chunks(PIECE_SIZE);
         lua.gc_stop();
         let loaded = lua.scope(|scope| {
             let reader = scope.create_function_mut(|lua, ()| {
                 let Some(piece) = pieces.next() else { return Ok(None) };
-                let words = piece.split(|byte| !byte.is_ascii_alphabetic());
-                let jumps = words.filter(|word| JUMPS.contains(word)).count();
-                jumps_count.set(jumps_count.get() + jumps);
-                budget.spend(piece.len() * BYTE_WORK + jumps * jumps_count.get() / WALKED_COUNT)?;
+                budget.spend(piece.len() * BYTE_WORK)?;
                 budget.string(lua, piece).map(Some)
             })?;
             self.load.call::<(Option<Function>, Value)>((reader, name))

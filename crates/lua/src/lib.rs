@@ -15,7 +15,6 @@
 mod allowed;
 mod budget;
 mod channel;
-mod collisions;
 mod compiler;
 mod header;
 mod hook;

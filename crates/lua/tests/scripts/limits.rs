@@ -205,7 +205,6 @@ fn loops_in_libraries_are_counted_and_pause() {
         ("for i = 1, 100 do unpack(t, 1, 5000) end", 400_000),
         ("('b'):rep(1000):find('[' .. s .. ']')", 5_000_000),
         ("loadstring(('a = 1 '):rep(2e4))", 300_000),
-        ("loadstring('return a' .. (' or a'):rep(4000))", 2_000_000),
     ] {
         let (reply, total, most) = measure(&format!("{list}; {body}"), b"");
         assert_eq!(reply, "$-1\r\n", "{body}");
@@ -273,22 +272,65 @@ fn a_script_with_a_huge_string_pauses_after_each_comparison() {
     }
 }
 
-/// Lua compares such strings one by one, because its hash skips the bytes in which they differ.
+/// Work in Lua's C code is counted by the size of its input, so it must be linear in that. Each
+/// script is timed against a twin of the same size: stock Lua takes 100 times as long for the first.
 #[test]
-fn similar_strings_are_counted_and_pause() {
-    let list = |document: fn(usize) -> String| {
-        let all = (0..2_000).map(|id| format!("$1024\r\n{:<1024}\r\n", document(id)));
-        let (reply, total, most) = measure(
-            "return #redis.call('lrange')",
-            format!("*2000\r\n{}", all.collect::<String>()).as_bytes(),
-        );
-        assert!(reply == ":2000\r\n" && most <= 100_000, "{reply}: {most}");
-        total
+#[expect(clippy::disallowed_methods, reason = "no count sees inside the C code")]
+fn similar_strings_and_long_conditions_take_linear_time() {
+    let strings = |before: &str, after: &str| {
+        format!(
+            "local t, s = {{}}, ('x'):rep(500) \
+             for i = 1e5, 1e5 + 2e4 do t[#t + 1] = {before} .. i .. {after} end"
+        )
     };
-    let comparisons_count = 2_000 * 2_000 / 2;
-    assert!(list(|id| format!("{{\"id\":{id:04}}}")) > comparisons_count);
-    assert!(list(|_| "the same".into()) < comparisons_count / 10);
-    assert!(list(|id| format!("{id:04}").repeat(256)) < comparisons_count / 10);
+    let chain = |link: &str| {
+        format!("assert(loadstring('local a if a' .. ({link}):rep(3e4) .. ' then end'))")
+    };
+    for (body, twin) in [
+        (strings("s", "s"), strings("s .. s", "''")),
+        (chain("' or a'"), chain("' + a '")),
+        (chain("' and a'"), chain("' + a  '")),
+        (chain("' then elseif a'"), chain("' then end if a'")),
+    ] {
+        let time = |body: &str| {
+            let begun = std::time::Instant::now();
+            assert_eq!(run(body), "$-1\r\n", "{body}");
+            begun.elapsed()
+        };
+        let is_linear = (0..3).any(|_| time(&body) < 10 * time(&twin));
+        assert!(is_linear, "{body}");
+    }
+}
+
+/// The build changes the order in which the parser links jumps.
+#[test]
+fn conditions_of_every_shape_have_their_value() {
+    fn expression(random: &mut fastrand::Rng, depth: u32) -> (String, Option<u8>) {
+        if depth == 0 || random.u8(..8) == 0 {
+            let (number, other) = (random.u8(2..9), random.u8(2..9));
+            return match random.u8(..4) {
+                0 => ("no".into(), None),
+                1 => (format!("(one + {number} <= one + {other})"), (number <= other).then_some(1)),
+                _ => (format!("({number} * one)"), Some(number)),
+            };
+        }
+        let [(a, left), (b, right)] = [(); 2].map(|()| expression(random, depth - 1));
+        match random.u8(..5) {
+            0 => (format!("(not {a})"), left.xor(Some(1)).map(|_| 1)),
+            1 | 2 => (format!("({a} and {b})"), left.and(right)),
+            _ => (format!("({a} or {b})"), left.or(right)),
+        }
+    }
+    let (mut random, mut interpreter) = (fastrand::Rng::with_seed(1), Interpreter::default());
+    for _ in 0..500 {
+        let (text, value) = expression(&mut random, 7);
+        let body = format!(
+            "local one, no = 1, false local value = {text} \
+             if {text} then return value elseif value then return -1 end"
+        );
+        let expected = value.map_or("$-1\r\n".into(), |value| format!(":{value}\r\n"));
+        assert_eq!(run_with(&mut interpreter, &body, |_| Vec::new()), expected, "{body}");
+    }
 }
 
 #[test]
