@@ -29,6 +29,11 @@ const POP_SOME: &[Flag] = &[Flag::Write, Flag::Blocking];
 const MOVE: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking];
 const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 
+/// A pop tries up to this many keys one after the other, each a round trip to the primary. Of more
+/// keys it first asks for the lengths, so many in each round.
+const TRIED_COUNT_MAX: usize = 8;
+const PROBED_COUNT_MAX: usize = 1_024;
+
 /// The keys of the commands that take keys and then a timeout.
 const KEYS_BEFORE_TIMEOUT: Keys = Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS };
 
@@ -92,6 +97,13 @@ impl PopKind {
             Self::Elements(end, limit) => Operation::List(ListOperation::Pop { end, limit }),
             Self::Member(order) => Operation::Zset(ZsetOperation::Pop { order, limit: 1 }),
             Self::Members(order, limit) => Operation::Zset(ZsetOperation::Pop { order, limit }),
+        }
+    }
+
+    const fn length(self) -> Operation {
+        match self {
+            Self::Element(_) | Self::Elements(..) => Operation::List(ListOperation::Count),
+            Self::Member(_) | Self::Members(..) => Operation::Zset(ZsetOperation::Count),
         }
     }
 
@@ -222,15 +234,36 @@ impl Pop {
                 }
                 _ => {}
             }
-            if at + 1 < self.keys.len() {
-                return Ok(self.attempt(at + 1, attempt));
+            Ok(self.go_on(at + 1, attempt, writer))
+        });
+        Next::Run(operations, then)
+    }
+
+    /// Continues after all keys before `at` were empty.
+    fn go_on(self: Rc<Self>, at: usize, attempt: Attempt, writer: &mut Writer<'_>) -> Next {
+        match (self.keys.len() - at, &self.blocking) {
+            (1..=TRIED_COUNT_MAX, _) => self.attempt(at, attempt),
+            (1.., _) => self.probe(at, attempt),
+            (0, Some(blocking)) => {
+                let pop = Rc::clone(&self);
+                blocking.wait(self.keys.clone(), move || pop.attempt(0, Attempt::Retry))
             }
-            let Some(blocking) = &self.blocking else {
+            (0, None) => {
                 writer.null_array();
-                return Ok(Next::Answered);
-            };
-            let pop = Rc::clone(&self);
-            Ok(blocking.wait(self.keys.clone(), move || pop.attempt(0, Attempt::Retry)))
+                Next::Answered
+            }
+        }
+    }
+
+    /// Skips the empty keys from `at` on. A key whose length is an error is tried, and tells it.
+    fn probe(self: Rc<Self>, at: usize, attempt: Attempt) -> Next {
+        let keys = self.keys[at..].iter().take(PROBED_COUNT_MAX);
+        let operations = keys.map(|(_, key)| (key.clone(), self.kind.length())).collect();
+        let then = Then::next_any(move |lengths, writer| {
+            Ok(match lengths.iter().position(|length| *length != Outcome::Integer(0)) {
+                Some(empty_count) => self.attempt(at + empty_count, attempt),
+                None => self.go_on(at + lengths.len(), attempt, writer),
+            })
         });
         Next::Run(operations, then)
     }
