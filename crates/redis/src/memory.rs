@@ -59,7 +59,7 @@ struct Holder {
     budget: Rc<MemoryBudget>,
     id: u64,
     /// The last user that has logged in.
-    user: RefCell<Option<String>>,
+    user: RefCell<Option<Rc<str>>>,
     limit: Cell<usize>,
     size: Cell<usize>,
     /// The budget's clock when the connection was last small.
@@ -161,7 +161,7 @@ impl MemoryBudget {
         let size_of = |one: &Holder| one.size.get() + if one.id == asking.id { more } else { 0 };
         let mut large: Vec<_> = self.holders.borrow().values().filter_map(Weak::upgrade).collect();
         large.retain(|one| !one.is_evicted.get() && size_of(one) > SMALL_SIZE_MAX);
-        let mut by_user: BTreeMap<Option<String>, usize> = BTreeMap::new();
+        let mut by_user: BTreeMap<Option<Rc<str>>, usize> = BTreeMap::new();
         for one in &large {
             *by_user.entry(one.user.borrow().clone()).or_default() += size_of(one);
         }
@@ -178,14 +178,15 @@ impl Account {
     /// Raises the limit to that of a user's connection. It stays so after a logout.
     pub fn log_in(&self, user: &str) {
         if let Some(holder) = &self.0 {
-            holder.user.replace(Some(user.to_owned()));
+            holder.user.replace(Some(user.into()));
             holder.limit.set(holder.budget.limits.client);
         }
     }
 
     /// The user that logged in last; empty if none has.
-    pub(crate) fn user(&self) -> Rc<str> {
-        self.0.as_ref().and_then(|holder| holder.user.borrow().clone()).unwrap_or_default().into()
+    #[must_use]
+    pub fn user(&self) -> Rc<str> {
+        self.0.as_ref().and_then(|holder| holder.user.borrow().clone()).unwrap_or_default()
     }
 
     /// Returns an empty charge for memory of this connection alone.

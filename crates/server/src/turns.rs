@@ -109,7 +109,7 @@ impl<'a> Turns<'a> {
             is_disk_full: false,
             owes_checkpoint: false,
             is_write_stalled: false,
-            last_source: None,
+            last_source: Source::Timer,
             spare: Default::default(),
         }
     }
@@ -231,7 +231,8 @@ impl<'a> Turns<'a> {
             if slice.is_over() || node.store_mut().is_write_stalled() {
                 let were_slow = count - events.len() < FEW_EVENTS_COUNT;
                 self.shared.inbox.put_back(events.by_ref());
-                were_slow.then(|| self.shared.inbox.demote(self.last_source));
+                let user_of = |request| self.clients.user_of(request);
+                were_slow.then(|| self.shared.inbox.demote(self.last_source, user_of));
                 break;
             }
             node.prefetch(events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event));

@@ -62,7 +62,7 @@ pub(crate) struct Client {
     is_stuck: Cell<bool>,
     /// Wakes the task: there is more to send, or reading may go on.
     changed: Rc<Signal>,
-    account: Account,
+    pub(super) account: Account,
     /// Ends a wait for the throttle: the node closes the connection.
     closed: Signal,
 }

@@ -96,7 +96,7 @@ impl OpenCalls {
         }
     }
 
-    fn open_call(&mut self, request: RequestId) -> Option<&mut OpenCall> {
+    pub(super) fn open_call(&mut self, request: RequestId) -> Option<&mut OpenCall> {
         let slot = self.slots.get_mut(usize::try_from(request.0).ok()? % SLOTS_COUNT_MAX)?;
         slot.open_call.as_mut().filter(|_| slot.generation == request.0 >> SLOT_BITS)
     }

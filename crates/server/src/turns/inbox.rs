@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::mem::{replace, take};
 
 use causality::NodeId;
-use node::{Event, Micros};
+use node::{Event, Micros, RequestId};
 use tokio::sync::Notify;
 
 use crate::clock;
@@ -22,16 +22,22 @@ const BYTES_MAX: usize = 64 << 20;
 /// Events with their arrival times.
 pub(crate) type Arrivals = Vec<(Micros, Event)>;
 
-/// The peer that an event is from or about; `None` for this node and its clients.
-pub(crate) type Source = Option<NodeId>;
+/// What an event is from or about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Peer(NodeId),
+    Call(RequestId),
+    Timer,
+}
 
 pub(crate) const fn source_of(event: &Event) -> Source {
     match event {
         Event::Received { from: peer, .. }
         | Event::LinkUp(peer)
         | Event::LinkDown(peer)
-        | Event::Gone(peer) => Some(*peer),
-        Event::Called { .. } | Event::Woken => None,
+        | Event::Gone(peer) => Source::Peer(*peer),
+        Event::Called { request, .. } => Source::Call(*request),
+        Event::Woken => Source::Timer,
     }
 }
 
@@ -94,12 +100,18 @@ impl Inbox {
         }
     }
 
-    /// Moves the events of one source behind all others, so that heartbeats and acknowledgements do
-    /// not wait for a backlog of slow calls. Each source's events stay in order.
-    pub(crate) fn demote(&self, source: Source) {
+    /// Moves the events of one peer, or the calls of one user, behind all others, so that
+    /// heartbeats and other users do not wait for a backlog of slow calls. Each peer's events and
+    /// each user's calls stay in order.
+    pub(crate) fn demote<U: PartialEq>(&self, source: Source, user_of: impl Fn(RequestId) -> U) {
+        let user = if let Source::Call(request) = source { Some(user_of(request)) } else { None };
+        let is_demoted = |event: &Event| match source_of(event) {
+            Source::Call(request) => user == Some(user_of(request)),
+            other => other == source,
+        };
         let mut events = self.events.borrow_mut();
-        if events.iter().any(|(_, event)| source_of(event) != source) {
-            events.make_contiguous().sort_by_key(|(_, event)| source_of(event) == source);
+        if !events.iter().all(|(_, event)| is_demoted(event)) {
+            events.make_contiguous().sort_by_cached_key(|(_, event)| is_demoted(event));
         }
     }
 
@@ -187,7 +199,7 @@ mod tests {
         let (inbox, [one, two]) = (Inbox::default(), [NodeId(1), NodeId(2)]);
         let events = [Event::LinkUp(one), Event::Woken, Event::Gone(one), Event::LinkUp(two)];
         (0..).zip(events).for_each(|(at, event)| inbox.push_at(Micros(at), event));
-        inbox.demote(Some(one));
+        inbox.demote(Source::Peer(one), |_| ());
         let order: Vec<u64> = inbox.events.borrow().iter().map(|(at, _)| at.0).collect();
         assert_eq!(order, [1, 3, 0, 2]);
     }

@@ -206,6 +206,48 @@ fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the timeout is what is tested")]
+fn a_pop_from_many_keys_keeps_their_order_and_its_timeout() {
+    let cluster = Cluster::start();
+    let mut client = cluster.client(2);
+    let mut pop = |seconds: &str| {
+        let keys = (0..30_000).map(|number| format!("q{number}"));
+        call_with(&mut client, &["BLPOP"], &keys.chain([seconds.into()]).collect::<Vec<_>>());
+        client.receive().unwrap()
+    };
+    let mut other = cluster.client(3);
+    for number in [29_999, 1_025, 1_024, 9, 1] {
+        other.call(&["RPUSH", &format!("q{number}"), "job"]).unwrap();
+    }
+    for number in [1, 9, 1_024, 1_025, 29_999] {
+        let Reply::Array(popped) = pop("0") else { panic!("q{number} has an element") };
+        assert_eq!(text(&popped[0]), format!("q{number}"));
+    }
+    let begun = std::time::Instant::now();
+    assert!(!matches!(pop("1"), Reply::Array(_) | Reply::Error(_)));
+    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    assert!(other.set("q20000", "a string"));
+    assert!(text(&pop("0")).starts_with("WRONGTYPE"));
+}
+
+#[test]
+fn a_backlog_of_one_user_does_not_hold_up_another() {
+    const COUNT: usize = 300;
+    let cluster = Cluster::start();
+    let mut bystander = cluster.client(1);
+    bystander.call(&["ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "~*"]).unwrap();
+    assert!(bystander.set("large", &"v".repeat(8 * MB)));
+    let mut greedy: Vec<Client> = (0..COUNT).map(|_| cluster.client(1)).collect();
+    greedy.iter_mut().for_each(|one| _ = one.call(&["AUTH", "greedy", "x"]).unwrap());
+    for client in &mut greedy {
+        client.send(&["BITCOUNT", "large"]).unwrap();
+        client.send(&["INCR", "done"]).unwrap();
+    }
+    let done = text(&bystander.call(&["INCRBY", "done", "0"]).unwrap());
+    assert!(done.parse::<usize>().unwrap() < COUNT / 2, "it waited for {done} calls");
+}
+
+#[test]
 fn invalidations_cannot_be_redirected_to_another_user() {
     let cluster = Cluster::start();
     let (mut victim, mut other) = (cluster.client(1), cluster.client(1));
