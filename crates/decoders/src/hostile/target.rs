@@ -36,6 +36,8 @@ const UNCHARGED_SIZE_MAX: usize = 1 << 20;
 /// single call is not divided, and may copy an answer of the largest size.
 const SLICE_WORK: u64 = 50 * Work::PHASE;
 const TURN_WORK_MAX: u64 = 4 * SLICE_WORK;
+/// Each round of calls is a round trip to the primary. A scan takes one for each page.
+const ROUNDS_COUNT_MAX: usize = 2_000;
 /// After so many turns a transaction has reached its time limit.
 const TURNS_COUNT_MAX: usize = 4;
 
@@ -123,7 +125,10 @@ impl Target {
         let mut reply = Vec::new();
         let writer = &mut Writer::new(&mut reply, self.session.protocol());
         let mut step = redis::begin(&mut self.session, args, Now::at(NOW), &self.view, writer);
+        let mut rounds_count = 0;
         while let Step::Calls { calls, pending } = step {
+            rounds_count += usize::from(!calls.is_empty());
+            assert!(rounds_count <= ROUNDS_COUNT_MAX, "{} goes on", args[0].escape_ascii());
             self.end_turn();
             let mut size = 0;
             let outcomes = calls.into_iter().map(|call| {

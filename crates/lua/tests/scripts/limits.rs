@@ -273,21 +273,21 @@ fn a_script_with_a_huge_string_pauses_after_each_comparison() {
 }
 
 /// Work in Lua's C code is counted by the size of its input, so it must be linear in that. Each
-/// script is timed against a twin of the same size: stock Lua takes 100 times as long for the first.
+/// script is timed against a twin of the same size: stock Lua takes far longer for the first.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "no count sees inside the C code")]
 fn similar_strings_and_long_conditions_take_linear_time() {
-    let strings = |before: &str, after: &str| {
+    let strings = |id: &str| {
         format!(
             "local t, s = {{}}, ('x'):rep(500) \
-             for i = 1e5, 1e5 + 2e4 do t[#t + 1] = {before} .. i .. {after} end"
+             for i = 1e5, 1e5 + 2e4 do t[#t + 1] = s .. {id} .. s end"
         )
     };
     let chain = |link: &str| {
         format!("assert(loadstring('local a if a' .. ({link}):rep(3e4) .. ' then end'))")
     };
     for (body, twin) in [
-        (strings("s", "s"), strings("s .. s", "''")),
+        (strings("i"), strings("1e5")),
         (chain("' or a'"), chain("' + a '")),
         (chain("' and a'"), chain("' + a  '")),
         (chain("' then elseif a'"), chain("' then end if a'")),

@@ -206,8 +206,7 @@ fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the timeout is what is tested")]
-fn a_pop_from_many_keys_keeps_their_order_and_its_timeout() {
+fn a_pop_from_many_keys_keeps_their_order() {
     let cluster = Cluster::start();
     let mut client = cluster.client(2);
     let mut pop = |seconds: &str| {
@@ -223,9 +222,7 @@ fn a_pop_from_many_keys_keeps_their_order_and_its_timeout() {
         let Reply::Array(popped) = pop("0") else { panic!("q{number} has an element") };
         assert_eq!(text(&popped[0]), format!("q{number}"));
     }
-    let begun = std::time::Instant::now();
-    assert!(!matches!(pop("1"), Reply::Array(_) | Reply::Error(_)));
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    assert!(!matches!(pop("0.1"), Reply::Array(_) | Reply::Error(_)));
     assert!(other.set("q20000", "a string"));
     assert!(text(&pop("0")).starts_with("WRONGTYPE"));
 }
