@@ -3,11 +3,11 @@
 FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --bin starling
+RUN cargo build --profile dist --locked --bin starling
 
 FROM debian:bookworm-slim
 RUN useradd --system --uid 10001 --home-dir /var/lib/starling --create-home starling
-COPY --from=build /source/target/release/starling /usr/bin/starling
+COPY --from=build /source/target/dist/starling /usr/bin/starling
 USER starling
 WORKDIR /var/lib/starling
 VOLUME /var/lib/starling

@@ -1,4 +1,4 @@
-//! Runs one hot path of the core many times, for `scripts/instructions` to count and to time:
+//! Runs one hot path of the core many times, for `perf/run instructions` to count and to time:
 //! `cargo run --release -p replica --example hot_paths -- SCENARIO COUNT`.
 //!
 //! Invariants: a scenario does the same warm-up whatever COUNT is, and its memory does not grow

@@ -1,7 +1,0 @@
-//! Hands the fuzzer's bytes to the body `hostile_commands`, see `crates/decoders`.
-#![no_main]
-
-#[global_allocator]
-static ALLOCATOR: peak_alloc::PeakAlloc = peak_alloc::PeakAlloc;
-
-libfuzzer_sys::fuzz_target!(|input: &[u8]| decoders::run("hostile_commands", input));

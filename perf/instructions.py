@@ -1,0 +1,201 @@
+"""Counts the instructions of hot paths: `perf/run instructions [FLAG ...] [SCENARIO ...]`.
+
+Every scenario of crates/replica/examples/hot_paths runs under callgrind with N and with 2N
+operations; the difference is the cost of N operations, without startup. Allocations and
+instructions (excluding libc) hardly vary between runs, so they are compared with
+perf/instructions.baseline: over 5 % more instructions, or 0.01 more allocations per operation,
+is a failure. Wall time is the best of several runs without valgrind; it varies, so it only has a
+generous limit, and `--counts` skips it. `--update` rewrites the baseline.
+
+Without valgrind nothing is measured and nothing fails.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+BASELINE = ROOT / "perf" / "instructions.baseline"
+# A multiple of the example's 1024 keys, so that N and 2N do the same.
+COUNT = 4096
+TIMED_COUNT = 64 * 1024
+TIMED_RUNS = 7
+TOLERANCE = 0.05
+# A scenario's overhead is measured as another scenario and subtracted.
+OVERHEADS = {
+    "apply-fresh": "store-fresh",
+    "apply-overwrite": "store-overwrite",
+    "mint-fresh": "store-fresh",
+    "clock-union": "clock-copy",
+    "clock-union-runs": "clock-copy-runs",
+}
+# Nanoseconds without the overhead, as `docs/performance.md` states them.
+BARS = {"apply-fresh": 1000, "merkle-add": 50}
+ALLOCATORS = {"malloc", "calloc", "realloc", "memalign", "posix_memalign", "aligned_alloc"}
+
+
+def main():
+    arguments = sys.argv[1:]
+    is_update = "--update" in arguments
+    timed_runs = 0 if "--counts" in arguments else TIMED_RUNS
+    wanted = [one for one in arguments if one not in ("--counts", "--update")]
+    if shutil.which("valgrind") is None:
+        print("skipped: valgrind is not installed (on Debian: apt-get install valgrind)")
+        return 0
+    binary = build()
+    scenarios = output([binary, "--list"]).split()
+    if unknown := sorted(set(wanted) - set(scenarios)):
+        print(f"unknown: {' '.join(unknown)}; there are: {' '.join(scenarios)}")
+        return 2
+    if is_update and wanted:
+        print("--update rewrites the whole baseline: name no scenario")
+        return 2
+    chosen = [one for one in scenarios if not wanted or one in with_overheads(wanted)]
+    baseline = {} if is_update else read_baseline()
+    measured = {name: measure(binary, name, timed_runs) for name in chosen}
+    report(measured, baseline)
+    if is_update:
+        write_baseline(measured)
+        return 0
+    if compiler() not in BASELINE.read_text():
+        print(f"not compared: the baseline is of another compiler than {compiler()}")
+        return 0
+    return verdict(measured, baseline, set(scenarios) if not wanted else set(chosen))
+
+
+def build():
+    """Builds the example and returns where cargo put it."""
+    command = ["cargo", "build", "--profile", "dist", "-p", "replica", "--example", "hot_paths"]
+    messages = output(command + ["--message-format=json-render-diagnostics"])
+    built = [json.loads(line) for line in messages.splitlines() if line.startswith("{")]
+    paths = [one["executable"] for one in built if one.get("executable")]
+    assert len(paths) == 1, "one example was asked for"
+    return paths[0]
+
+
+def output(command):
+    done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True)
+    return done.stdout
+
+
+def with_overheads(names):
+    return set(names) | {OVERHEADS[name] for name in names if name in OVERHEADS}
+
+
+def measure(binary, name, timed_runs):
+    """Returns instructions, allocations and nanoseconds of one operation."""
+    once, twice = (count(binary, name, times * COUNT) for times in (1, 2))
+    instructions, allocations = ((two - one) / COUNT for one, two in zip(once, twice))
+    runs = [float(output([binary, name, str(TIMED_COUNT)])) for _ in range(timed_runs)]
+    return instructions, allocations, min(runs, default=0)
+
+
+def count(binary, name, operations):
+    """Returns the instructions and allocations of one whole run."""
+    with tempfile.TemporaryDirectory() as folder:
+        profile = Path(folder) / "callgrind.out"
+        tool = ["valgrind", "--tool=callgrind", "-q", f"--callgrind-out-file={profile}"]
+        output(tool + [binary, name, str(operations)])
+        return read_profile(profile.read_text(), str(Path(binary).resolve()))
+
+
+def read_profile(text, binary):
+    """Returns the instructions executed in `binary` itself, and the number of allocator calls. libc
+    is excluded, because its memcpy differs between processors.
+
+    Callgrind defines each function or object name once, as `fn=(7) malloc` or `cfn=(7) malloc`, and
+    then refers to it as `cfn=(7)`. A `calls=` line gives the call count. The line after it is the
+    inclusive cost of those calls, which is skipped to avoid counting it twice.
+    """
+    names, objects = {}, {}
+    callee, is_own, is_call = None, False, False
+    allocations = instructions = 0
+    for line in text.splitlines():
+        if found := re.match(r"(c?)ob=\((\d+)\)(?: (.*))?$", line):
+            called, number, name = found.groups()
+            if name is not None:
+                objects[number] = name
+            is_own = is_own if called else objects[number] == binary
+        elif found := re.match(r"[+*-]?\d* (\d+)$", line):
+            instructions += int(found.group(1)) if is_own and not is_call else 0
+            is_call = False
+        elif found := re.match(r"(c?)fn=\((\d+)\)(?: (.*))?$", line):
+            called, number, name = found.groups()
+            if name is not None:
+                names[number] = name
+            callee = names[number] if called else callee
+        elif found := re.match(r"calls=(\d+) ", line):
+            allocations += int(found.group(1)) if callee in ALLOCATORS else 0
+            is_call = True
+    # Every run allocates at least its arguments, so zero means that the profile was misparsed.
+    assert allocations > 0, "no allocation was seen in the profile"
+    assert instructions > 0, f"{binary} is not in the profile"
+    return instructions, allocations
+
+
+def report(measured, baseline):
+    heading = ("scenario", "instructions", "apart", "baseline", "allocations", "ns", "apart", "bar")
+    print("{:22} {:>12} {:>8} {:>9} {:>11} {:>8} {:>8} {:>6}".format(*heading))
+    for name, (instructions, allocations, wall) in measured.items():
+        own_instructions, own_wall = apart(measured, name)
+        held = f"{baseline[name][0]:.0f}" if name in baseline else "-"
+        bar = f"{BARS[name]}" if name in BARS else ""
+        print(
+            f"{name:22} {instructions:12.1f} {own_instructions:8.1f} {held:>9} {allocations:11.2f}"
+            f" {wall:8.1f} {own_wall:8.1f} {bar:>6}"
+        )
+
+
+def apart(measured, name):
+    """Returns instructions and nanoseconds without the overhead."""
+    around = measured.get(OVERHEADS.get(name), (0, 0, 0))
+    return measured[name][0] - around[0], measured[name][2] - around[2]
+
+
+def verdict(measured, baseline, expected):
+    failures = [f"{name}: not in the baseline" for name in sorted(expected - set(baseline))]
+    for name, (instructions, allocations, _) in measured.items():
+        if name not in baseline:
+            continue
+        held_instructions, held_allocations = baseline[name]
+        if instructions > held_instructions * (1 + TOLERANCE):
+            rise = 100 * (instructions / held_instructions - 1)
+            failures.append(f"{name}: {rise:.1f} % more instructions than the baseline")
+        if allocations > held_allocations + 0.01:
+            failures.append(f"{name}: {allocations:.2f} allocations, {held_allocations:.2f} before")
+    for name, limit in BARS.items():
+        if name in measured and apart(measured, name)[1] > limit:
+            failures.append(f"{name}: over its target of {limit} ns")
+    for failure in failures:
+        print(f"FAILED {failure}")
+    if failures:
+        print("If this is intended, or the toolchain changed, run perf/run instructions --update.")
+    return 1 if failures else 0
+
+
+def compiler():
+    return output(["rustc", "--version"]).strip()
+
+
+def read_baseline():
+    rows = (line.split() for line in BASELINE.read_text().splitlines())
+    rows = (row for row in rows if row and row[0] != "#")
+    return {name: (float(count), float(allocations)) for name, count, allocations in rows}
+
+
+def write_baseline(measured):
+    lines = [
+        "# Instructions and allocations of one operation; written by perf/run instructions --update",
+        f"# with {compiler()}.",
+    ]
+    for name, (instructions, allocations, _) in measured.items():
+        lines.append(f"{name} {instructions:.1f} {allocations:.2f}")
+    BASELINE.write_text("\n".join(lines) + "\n")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
