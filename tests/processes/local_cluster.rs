@@ -104,8 +104,10 @@ fn free_port() -> u16 {
 fn a_cluster_can_be_cut_and_healed() {
     let up = Up::start(&[]);
     assert!(up.client(1).set("k", "everywhere"));
-    up.order(&["cut", "1", "2"]);
-    up.order(&["cut", "1", "3"]);
+    up.order(&["cut", "2,3", "1"]);
+    up.order(&["partition", "3"]);
+    assert!(up.client(1).set("k", "with node 2 again"));
+    up.order(&["partition", "1"]);
     let refusal = until("node 1 is alone", TIMEOUT, || {
         let reply = up.client(1).call(&["SET", "k", "alone"]).unwrap();
         reply.is_error().then(|| text(&reply))

@@ -41,7 +41,7 @@ Example:
   starling up              # a cluster of three nodes
   redis-cli -p 7001 set greeting hello";
 
-/// A leaderless, multi-datacenter, eventually consistent database
+/// An eventually consistent database in the tradition of Dynamo, active-active for Redis clients
 #[derive(Debug, Parser)]
 #[command(name = "starling", version, propagate_version = true, arg_required_else_help = true)]
 #[command(after_help = AFTER_HELP)]

@@ -28,7 +28,7 @@ pub(crate) const DATA_DEFAULT: &str = "data";
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "Example:\n  starling up --nodes 6 --dcs 2 --dc-latency 80ms\n  \
-                        starling up cut 1 4      # from another terminal; then: starling up heal")]
+                        starling up cut dc1 dc2   # from another terminal; then: starling up heal")]
 pub(crate) struct Up {
     #[command(subcommand)]
     action: Option<Action>,
@@ -71,12 +71,20 @@ enum Action {
     Pause(OneNode),
     /// Resume a paused node
     Resume(OneNode),
-    /// Cut the links between two nodes
+    /// Cut the links between two nodes, datacenters or lists of them; earlier cuts stay
     Cut {
-        /// One node
+        /// One side, such as 1, dc1 or 1,2
         a: String,
-        /// The other node
+        /// The other side
         b: String,
+        #[command(flatten)]
+        place: Directory,
+    },
+    /// Split the network into groups, in place of earlier cuts; the other nodes form one more
+    Partition {
+        /// Nodes that reach only each other, such as 3, 1,2 or dc1
+        #[arg(required = true, value_name = "GROUP")]
+        groups: Vec<String>,
         #[command(flatten)]
         place: Directory,
     },
@@ -111,6 +119,7 @@ impl Up {
                 place.print(&place.cluster()?.start(&node)?)
             }
             Some(Action::Cut { a, b, place }) => place.cut(&a, &b),
+            Some(Action::Partition { groups, place }) => place.partition(&groups),
             Some(Action::Heal { place }) => place.heal(),
             Some(Action::Status { place }) => place.status(),
         }
@@ -147,15 +156,21 @@ impl Directory {
         LocalCluster::open(&self.data)
     }
 
-    /// Cuts the link between two nodes. Returns when both have noticed, or after a timeout.
+    /// Cuts links. Returns when the nodes have noticed, or after a timeout.
     fn cut(&self, a: &str, b: &str) -> anyhow::Result<Exit> {
         let cluster = self.cluster()?;
+        let cuts = cluster.layout.links_between(&[a, b])?;
         let answer = cluster.request(&format!("cut {a} {b}"))?;
-        let ends = [a, b].map(|name| name.trim_start_matches('n').to_owned());
-        cluster.wait_for_peers(|node, peer| {
-            let is_cut = [node, &peer["node"]].iter().all(|one| ends.contains(&one.to_string()));
-            !is_cut || peer["link"] != "up"
-        })?;
+        cluster.wait_for_peers(|link, peer| !cuts.contains(&link) || peer["link"] != "up")?;
+        self.print(&answer)
+    }
+
+    /// Returns when exactly the links within each group are up, or after a timeout.
+    fn partition(&self, groups: &[String]) -> anyhow::Result<Exit> {
+        let cluster = self.cluster()?;
+        let cuts = cluster.layout.links_of_partition(groups)?;
+        let answer = cluster.request(&format!("partition {}", groups.join(" ")))?;
+        cluster.wait_for_peers(|link, peer| cuts.contains(&link) != (peer["link"] == "up"))?;
         self.print(&answer)
     }
 

@@ -9,6 +9,7 @@
 //! DIR/n1/cut            the nodes it is cut off from
 //! ```
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
@@ -31,6 +32,9 @@ const PEER_PORT_OFFSET: u16 = 2000;
 const NODES_COUNT_MAX: u16 = 64;
 /// Node certificates are recreated at every start.
 const CERTIFICATE_DAYS: u32 = 90;
+
+/// Links, each from one node to another.
+pub(super) type Links = BTreeSet<(u16, u16)>;
 
 /// The shape of a local cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -154,6 +158,58 @@ impl Layout {
         format!("dc{}", index / u32::from(self.nodes_count) + 1)
     }
 
+    /// Finds a node by a name such as `1` or `n1`.
+    pub(super) fn node(&self, name: &str) -> anyhow::Result<u16> {
+        let number = name.strip_prefix('n').unwrap_or(name).parse::<u16>().ok();
+        let found = number.filter(|number| (1..=self.nodes_count).contains(number));
+        found.with_context(|| {
+            format!("there is no node `{name}`: nodes are 1 to {}", self.nodes_count)
+        })
+    }
+
+    /// The links between groups of nodes, each link in both directions. A group is a list of nodes
+    /// and datacenters, such as `1,2` or `dc1,4`.
+    pub(super) fn links_between(&self, groups: &[impl AsRef<str>]) -> anyhow::Result<Links> {
+        let mut group_of = BTreeMap::new();
+        for (index, group) in groups.iter().enumerate() {
+            for name in group.as_ref().split(',') {
+                for node in self.nodes_named(name)? {
+                    let earlier = *group_of.entry(node).or_insert(index);
+                    ensure!(earlier == index, "node {node} cannot be cut off from itself");
+                }
+            }
+        }
+        let pairs = group_of.iter().flat_map(|one| group_of.iter().map(move |other| (one, other)));
+        Ok(pairs
+            .filter(|(one, other)| one.1 != other.1)
+            .map(|(one, other)| (*one.0, *other.0))
+            .collect())
+    }
+
+    /// The links that are cut if only nodes of the same group reach each other. Nodes that are in
+    /// no group form one more.
+    pub(super) fn links_of_partition(&self, groups: &[impl AsRef<str>]) -> anyhow::Result<Links> {
+        let groups = groups.iter().map(AsRef::as_ref);
+        let names = groups.clone().flat_map(|group| group.split(','));
+        let named =
+            names.map(|name| self.nodes_named(name)).collect::<Result<Vec<_>, _>>()?.concat();
+        let rest = self.nodes().filter(|node| !named.contains(node)).map(|node| node.to_string());
+        let rest = Some(rest.collect::<Vec<_>>().join(",")).filter(|rest| !rest.is_empty());
+        let links = self.links_between(&groups.chain(rest.as_deref()).collect::<Vec<_>>())?;
+        ensure!(!links.is_empty(), "all nodes are in one group: that is `starling up heal`");
+        Ok(links)
+    }
+
+    fn nodes_named(&self, name: &str) -> anyhow::Result<Vec<u16>> {
+        if !name.starts_with("dc") {
+            return Ok(vec![self.node(name)?]);
+        }
+        let nodes: Vec<u16> = self.nodes().filter(|node| self.datacenter(*node) == name).collect();
+        let last = self.datacenter(self.nodes_count);
+        ensure!(!nodes.is_empty(), "there is no datacenter `{name}`: the last one is {last}");
+        Ok(nodes)
+    }
+
     /// Refuses a directory that holds a cluster of another shape, whose placement would differ.
     pub(super) fn check_earlier(&self) -> anyhow::Result<()> {
         let Some(earlier) = Self::read(&self.root)? else { return Ok(()) };
@@ -254,6 +310,37 @@ mod tests {
         let layout = layout(Path::new("x"));
         let names: Vec<String> = layout.nodes().map(|node| layout.datacenter(node)).collect();
         assert_eq!(names, ["dc1", "dc1", "dc1", "dc2", "dc2"]);
+    }
+
+    #[test]
+    fn groups_are_lists_of_nodes_and_datacenters() {
+        let layout = layout(Path::new("x"));
+        let show = |links: anyhow::Result<Links>| match links {
+            Ok(links) => {
+                assert!(links.iter().all(|(from, to)| links.contains(&(*to, *from))));
+                let rising = links.iter().filter(|(from, to)| from < to);
+                rising.map(|(from, to)| format!("{from}{to}")).collect::<Vec<_>>().join(" ")
+            }
+            Err(error) => error.to_string(),
+        };
+        let words = |text: &str| text.split(' ').map(String::from).collect::<Vec<_>>();
+        for (groups, cut, partition) in [
+            ("dc1 dc2", "14 15 24 25 34 35", "14 15 24 25 34 35"),
+            ("1,n2 3", "13 23", "13 14 15 23 24 25 34 35"),
+            ("dc1,1,4", "", "15 25 35 45"),
+            ("dc1,dc2", "", "all nodes are in one group"),
+            ("dc1 2", "node 2 cannot be cut off", "node 2 cannot be cut off"),
+            ("1 dc3", "there is no datacenter `dc3`", "there is no datacenter `dc3`"),
+            ("1, 6", "there is no node ``", "there is no node ``"),
+        ] {
+            let (between, apart) =
+                (layout.links_between(&words(groups)), layout.links_of_partition(&words(groups)));
+            for (found, expected) in [(between, cut), (apart, partition)] {
+                let is_error = found.is_err();
+                let found = show(found);
+                assert!(found == expected || is_error && found.starts_with(expected), "{found}");
+            }
+        }
     }
 
     #[test]

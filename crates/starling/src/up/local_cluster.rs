@@ -42,14 +42,18 @@ impl LocalCluster {
 
     /// Cuts the links between a node and all others.
     pub(crate) fn cut_off(&self, node: u16) -> anyhow::Result<()> {
-        let mut others = self.layout.nodes().filter(|other| *other != node);
-        others.try_for_each(|other| self.request(&format!("cut {node} {other}")).map(drop))
+        let others = self.layout.nodes().filter(|other| *other != node);
+        let others: Vec<String> = others.map(|other| other.to_string()).collect();
+        if !others.is_empty() {
+            self.request(&format!("cut {node} {}", others.join(",")))?;
+        }
+        Ok(())
     }
 
     /// Starts a node that is down, and waits until it answers.
     pub(crate) fn start(&self, name: &str) -> anyhow::Result<Value> {
         let answer = self.request(&format!("start {name}"))?;
-        let node: u16 = name.strip_prefix('n').unwrap_or(name).parse()?;
+        let node = self.layout.node(name)?;
         let deadline = now() + START_TIMEOUT;
         while self.layout.status(node).is_err() {
             let last_line = || process::last_log_line(&self.layout, node);
@@ -60,19 +64,20 @@ impl LocalCluster {
         Ok(answer)
     }
 
-    /// Waits until `is_settled` holds for every pair of running nodes. A timeout is not an error:
-    /// under load, some writes are always in flight.
+    /// Waits until `is_settled` holds for each link between running nodes, and the status of its
+    /// far end. A timeout is not an error: under load, some writes are always in flight.
     pub(super) fn wait_for_peers(
         &self,
-        is_settled: impl Fn(&Value, &Value) -> bool,
+        is_settled: impl Fn((u16, u16), &Value) -> bool,
     ) -> anyhow::Result<()> {
         let running = self.running()?;
         let deadline = now() + TIMEOUT;
         let is_node_settled = |node: &u16| {
             let status = self.layout.status(*node).unwrap_or_default();
             let peers = status["peers"].as_array().into_iter().flatten();
-            let mut peers = peers.filter(|peer| running.iter().any(|node| peer["node"] == *node));
-            status.is_object() && peers.all(|peer| is_settled(&status["node"], peer))
+            let other = |peer: &Value| running.iter().find(|other| peer["node"] == **other);
+            let mut peers = peers.filter_map(|peer| Some((*other(peer)?, peer)));
+            status.is_object() && peers.all(|(other, peer)| is_settled((*node, other), peer))
         };
         while !running.iter().all(is_node_settled) && now() < deadline {
             sleep(process::POLL_INTERVAL);

@@ -15,7 +15,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
-use super::layout::{Layout, create_directory};
+use super::layout::{Layout, Links, create_directory};
 use super::process::{POLL_INTERVAL, Process, last_log_line};
 use crate::{output, status};
 
@@ -27,6 +27,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Supervisor {
     layout: Layout,
     processes: Vec<Process>,
+    cuts: Links,
     interrupted: Signal,
     terminated: Signal,
 }
@@ -37,7 +38,7 @@ impl Supervisor {
             layout.nodes().map(|node| Process::new(node, layout.directory(node))).collect();
         let interrupted = signal(SignalKind::interrupt())?;
         let terminated = signal(SignalKind::terminate())?;
-        Ok(Self { layout, processes, interrupted, terminated })
+        Ok(Self { layout, processes, cuts: Links::new(), interrupted, terminated })
     }
 
     /// Runs the cluster until a stop signal; calls `ready` once all nodes are ready.
@@ -140,8 +141,11 @@ impl Supervisor {
         let args: Vec<&str> = request.split(' ').collect();
         match args[..] {
             ["status"] => return Ok(self.status()),
-            ["heal"] => self.heal()?,
-            ["cut", a, b] => self.cut(a, b)?,
+            ["heal"] => self.set_cuts(Links::new())?,
+            ["cut", a, b] => self.set_cuts(&self.cuts | &self.layout.links_between(&[a, b])?)?,
+            ["partition", ref groups @ ..] => {
+                self.set_cuts(self.layout.links_of_partition(groups)?)?;
+            }
             ["kill", node] => self.process(node)?.kill()?,
             ["start", node] => self.process(node)?.start()?,
             ["pause", node] => self.process(node)?.pause()?,
@@ -165,32 +169,22 @@ impl Supervisor {
         json!({ "nodes": self.processes.iter().map(node).collect::<Vec<_>>() })
     }
 
-    /// Cuts the link between two nodes, at both ends.
-    fn cut(&mut self, a: &str, b: &str) -> anyhow::Result<()> {
-        let (a, b) = (self.process(a)?.node, self.process(b)?.node);
-        ensure!(a != b, "a node cannot be cut off from itself");
-        for (node, other) in [(a, b), (b, a)] {
-            let path = self.layout.directory(node).join("cut");
-            let mut text = fs::read_to_string(&path)?;
-            text.push_str(&format!("{other}\n"));
-            fs::write(&path, text)?;
-        }
-        Ok(())
-    }
-
-    fn heal(&self) -> anyhow::Result<()> {
+    /// Tells each node which of its links are cut.
+    fn set_cuts(&mut self, cuts: Links) -> anyhow::Result<()> {
         for node in self.layout.nodes() {
-            fs::write(self.layout.directory(node).join("cut"), "")?;
+            let own = cuts.iter().filter(|(from, _)| *from == node);
+            let text: String = own.map(|(_, to)| format!("{to}\n")).collect();
+            // Renamed into place: a node that read an empty file would restore its links.
+            let path = self.layout.directory(node).join("cut");
+            fs::write(path.with_extension("new"), text)?;
+            fs::rename(path.with_extension("new"), path)?;
         }
+        self.cuts = cuts;
         Ok(())
     }
 
-    /// Finds a node by a name such as `1` or `n1`.
     fn process(&mut self, name: &str) -> anyhow::Result<&mut Process> {
-        let number = name.strip_prefix('n').unwrap_or(name).parse::<u16>();
-        let count = self.layout.nodes_count;
-        let found = self.processes.iter_mut().find(|process| Ok(process.node) == number);
-        found.with_context(|| format!("there is no node `{name}`: nodes are 1 to {count}"))
+        Ok(&mut self.processes[usize::from(self.layout.node(name)? - 1)])
     }
 
     /// Stops every node gracefully, and kills those that exceed the timeout.
