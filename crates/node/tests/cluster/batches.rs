@@ -83,7 +83,7 @@ fn a_changed_key_aborts_the_batch() {
     }
 }
 
-/// In Redis, `INCRBY key 0` would abort a watching transaction; docs/redis.md lists the difference.
+/// In Redis, `INCRBY key 0` would abort a watching transaction; docs/redis/ lists the difference.
 #[test]
 fn an_increment_by_zero_keeps_the_key_version() {
     let mut net = Net::start(&[3], 1);

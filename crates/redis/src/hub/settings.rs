@@ -2,7 +2,7 @@
 //!
 //! Each is one line of `settings.txt`: name, kind, default. Values are validated as in Redis and
 //! stored in the form that Redis shows. A parameter's effect, if any, is documented where it is
-//! read; `docs/redis.md` lists the parameters that have one.
+//! read; `docs/redis/server.md` lists the parameters that have one.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

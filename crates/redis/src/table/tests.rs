@@ -112,7 +112,7 @@ fn arity_is_exact_or_a_minimum() {
 /// The document's table of commands is this table: each group's row lists its names in order.
 #[test]
 fn every_command_is_documented() {
-    let document = include_str!("../../../../docs/redis.md");
+    let document = include_str!("../../../../docs/redis/commands.md");
     let groups: BTreeSet<_> = commands().iter().map(|command| command.group.name()).collect();
     let row = |group: &str| {
         let of_group = rows().filter(|one| one.group.name() == group && one.run.is_some());
@@ -122,5 +122,5 @@ fn every_command_is_documented() {
     };
     let missing = groups.into_iter().map(row).filter(|row| !document.contains(row.as_str()));
     let missing: String = missing.collect();
-    assert!(missing.is_empty(), "docs/redis.md lacks:\n{missing}");
+    assert!(missing.is_empty(), "docs/redis/commands.md lacks:\n{missing}");
 }

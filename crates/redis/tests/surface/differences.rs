@@ -31,7 +31,7 @@ const ABOUT_KEY: [&str; 7] = [
     "Integer(-1)",
 ];
 
-/// Why two replies are accepted. All but the first two are rows of "What differs".
+/// Why two replies are accepted. All but the first two are listed in `docs/redis/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Same,

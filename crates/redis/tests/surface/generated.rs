@@ -1,7 +1,7 @@
 //! Differential test: random command sequences must get the same replies from Redis and from one
 //! Starling node. A failing sequence is shrunk.
 //!
-//! What may differ, because `docs/redis.md` says so, is decided in `differences.rs`.
+//! What may differ, because `docs/redis/` says so, is decided in `differences.rs`.
 
 use std::collections::BTreeMap;
 

@@ -487,7 +487,7 @@ fn small_commands_work_or_say_why_not() {
     }
 }
 
-/// The first two differ from Redis, as `docs/redis.md` says.
+/// The first two differ from Redis, as `docs/redis/` says.
 #[test]
 fn a_watch_compares_versions() {
     for (lines, expected) in [
