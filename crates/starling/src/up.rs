@@ -93,6 +93,11 @@ enum Action {
         #[command(flatten)]
         place: Directory,
     },
+    /// Stop the cluster, as Ctrl-C does; its data stays
+    Stop {
+        #[command(flatten)]
+        place: Directory,
+    },
     /// Show the nodes
     Status {
         #[command(flatten)]
@@ -121,6 +126,7 @@ impl Up {
             Some(Action::Cut { a, b, place }) => place.cut(&a, &b),
             Some(Action::Partition { groups, place }) => place.partition(&groups),
             Some(Action::Heal { place }) => place.heal(),
+            Some(Action::Stop { place }) => place.print(&place.cluster()?.stop()?),
             Some(Action::Status { place }) => place.status(),
         }
     }

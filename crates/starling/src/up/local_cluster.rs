@@ -64,6 +64,17 @@ impl LocalCluster {
         Ok(answer)
     }
 
+    /// Stops the cluster, and waits until its nodes have ended.
+    pub(super) fn stop(&self) -> anyhow::Result<Value> {
+        let answer = self.request("stop")?;
+        let deadline = now() + START_TIMEOUT;
+        while self.layout.control().exists() {
+            ensure!(now() < deadline, "the cluster has not stopped");
+            sleep(process::POLL_INTERVAL);
+        }
+        Ok(answer)
+    }
+
     /// Waits until `is_settled` holds for each link between running nodes, and the status of its
     /// far end. A timeout is not an error: under load, some writes are always in flight.
     pub(super) fn wait_for_peers(

@@ -28,6 +28,7 @@ pub(super) struct Supervisor {
     layout: Layout,
     processes: Vec<Process>,
     cuts: Links,
+    is_stopping: bool,
     interrupted: Signal,
     terminated: Signal,
 }
@@ -38,7 +39,14 @@ impl Supervisor {
             layout.nodes().map(|node| Process::new(node, layout.directory(node))).collect();
         let interrupted = signal(SignalKind::interrupt())?;
         let terminated = signal(SignalKind::terminate())?;
-        Ok(Self { layout, processes, cuts: Links::new(), interrupted, terminated })
+        Ok(Self {
+            layout,
+            processes,
+            cuts: Links::new(),
+            is_stopping: false,
+            interrupted,
+            terminated,
+        })
     }
 
     /// Runs the cluster until a stop signal; calls `ready` once all nodes are ready.
@@ -97,7 +105,7 @@ impl Supervisor {
     }
 
     async fn supervise(&mut self, control: &UnixListener) -> anyhow::Result<()> {
-        loop {
+        while !self.is_stopping {
             tokio::select! {
                 // Signals first: Ctrl-C also stops the nodes, which must not be reported as
                 // crashes.
@@ -107,6 +115,7 @@ impl Supervisor {
                 () = tokio::time::sleep(POLL_INTERVAL) => self.report_exits(),
             }
         }
+        Ok(())
     }
 
     fn report_exits(&mut self) {
@@ -141,6 +150,7 @@ impl Supervisor {
         let args: Vec<&str> = request.split(' ').collect();
         match args[..] {
             ["status"] => return Ok(self.status()),
+            ["stop"] => self.is_stopping = true,
             ["heal"] => self.set_cuts(Links::new())?,
             ["cut", a, b] => self.set_cuts(&self.cuts | &self.layout.links_between(&[a, b])?)?,
             ["partition", ref groups @ ..] => {
