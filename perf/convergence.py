@@ -6,7 +6,7 @@ it compares the ledger with the times that `starling check` observes by polling 
 compares `starling predict` with the measured freshness of reads 0, 10 and 100 ms after a write.
 Fails if a target is missed.
 
-Needs target/release/starling (or STARLING); ports 20000 and up, 21000 and up, 22000 and up.
+Uses ports 20000 and up, 21000 and up, 22000 and up.
 """
 
 import json

@@ -5,8 +5,8 @@ on the same machine. Reports medians over the rounds, the per-round ratios with 
 server CPU time per operation, which is least affected by background load. No round is discarded.
 --quick runs two short rounds and writes nothing.
 
-Needs target/release/starling. redis-server and redis-benchmark are installed (apt-get, as root) if
-they are not there; valkey-server is measured too where it is there.
+redis-server and redis-benchmark are installed (apt-get, as root) if they are not there;
+valkey-server is measured too where it is there.
 """
 
 import argparse

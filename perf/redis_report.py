@@ -53,8 +53,8 @@ def heading(about):
     peers = ", ".join(peer for peer in about["peers"] if peer)
     load = " ".join(f"{one:.1f}" for one in about["load"])
     paragraphs = [
-        "`perf/run redis` wrote this page; run it and see your own. It needs "
-        "`cargo build --release --bin starling`, and installs redis-server where it can.",
+        "`perf/run redis` wrote this page; run it and see your own. It installs redis-server where "
+        "it can.",
         f"Starling {about['commit']} beside {peers}, on {about['processor']}, Linux "
         f"{about['kernel']}. Servers and client share the machine. The load average was {load} "
         "before, between and after the parts, the measured programs included: where it is above "

@@ -19,6 +19,7 @@ mod tree;
 // The rules about sources.
 mod components;
 mod dead_files;
+mod index;
 mod lengths;
 mod lines;
 mod module_docs;
