@@ -84,9 +84,7 @@ async function lives(page) {
 }
 
 async function showsACut(page) {
-  for (const [a, b] of [["1", "3"], ["1", "4"], ["2", "3"], ["2", "4"]]) {
-    order("cut", a, b);
-  }
+  order("cut", "dc1", "dc2");
   await page.until("the cut is seen", says(page, "Cut: dc1 and dc2"));
   assert.match(await page.text("#datacenters"), /dc1\s+dc2\s+cut/);
   assert.match(await page.text("#alerts"), /dc1 and dc2 cannot reach each other/);
