@@ -20,6 +20,9 @@ fn check(files: &Files<'_>) -> Vec<Finding> {
         for root in sources.filter(|path| is_target(text, path)) {
             follow(&format!("{folder}{root}"), files, &mut live);
         }
+        for row in manifest::rows(text).iter().filter(|row| matches!(row.key, "path" | "build")) {
+            follow(&join(folder, row.value.trim_matches('"')), files, &mut live);
+        }
     }
     let rust = files.iter().map(|(path, _)| *path).filter(|path| path.ends_with(".rs"));
     let dead = rust.filter(|path| !live.contains(*path));
@@ -27,13 +30,9 @@ fn check(files: &Files<'_>) -> Vec<Finding> {
         .collect()
 }
 
-/// Whether cargo compiles `path`, relative to the package, as the root of a target.
+/// Whether cargo discovers `path`, relative to the package, as the root of a target.
 fn is_target(manifest: &str, path: &str) -> bool {
     let rows = manifest::rows(manifest);
-    let quoted = format!("\"{path}\"");
-    if rows.iter().any(|row| matches!(row.key, "path" | "build") && row.value == quoted) {
-        return true;
-    }
     let is_off = |key: &str| rows.iter().any(|row| row.key == key && row.value == "false");
     match path.split('/').collect::<Vec<_>>()[..] {
         ["build.rs"] => true,
@@ -57,7 +56,7 @@ fn follow(root: &str, files: &Files<'_>, live: &mut BTreeSet<String>) {
         let Some((_, text)) = files.iter().find(|(known, _)| *known == path) else { continue };
         for (name, given) in modules(text) {
             let candidates = match given {
-                Some(given) => vec![(format!("{}{given}", folder_of(&path)), String::new())],
+                Some(given) => vec![(join(folder_of(&path), &given), String::new())],
                 None => vec![
                     (format!("{children}{name}.rs"), format!("{children}{name}/")),
                     (format!("{children}{name}/mod.rs"), format!("{children}{name}/")),
@@ -72,6 +71,14 @@ fn follow(root: &str, files: &Files<'_>, live: &mut BTreeSet<String>) {
         }
         live.insert(path);
     }
+}
+
+/// The file that `path`, which may begin with `../`, names from `folder`.
+fn join(mut folder: &str, mut path: &str) -> String {
+    while let Some(rest) = path.strip_prefix("../") {
+        (folder, path) = (folder_of(folder.trim_end_matches('/')), rest);
+    }
+    format!("{folder}{path}")
 }
 
 /// The folder of `path`, empty or ending in `/`.
@@ -135,4 +142,16 @@ fn targets_named_in_the_manifest_count_and_discovery_can_be_off() {
     ];
     let dead: Vec<_> = check(&files).into_iter().map(|finding| finding.path).collect();
     assert_eq!(dead, ["crates/a/tests/forgotten.rs"]);
+}
+
+#[test]
+fn a_target_may_lie_outside_its_package() {
+    let files = [
+        ("crates/a/Cargo.toml", "[[test]]\npath = \"../../tests/b/main.rs\"\n"),
+        ("tests/b/main.rs", "mod story;\n"),
+        ("tests/b/story.rs", ""),
+        ("tests/b/forgotten.rs", ""),
+    ];
+    let dead: Vec<_> = check(&files).into_iter().map(|finding| finding.path).collect();
+    assert_eq!(dead, ["tests/b/forgotten.rs"]);
 }
