@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use kit::{Client, TIMEOUT, sleep, until};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::waiting::until;
+use crate::start;
 use crate::web::get;
 
 fn error(reply: &Reply) -> String {
@@ -16,7 +15,7 @@ fn error(reply: &Reply) -> String {
 
 #[test]
 fn clients_and_requests_over_the_limits_get_errors() {
-    let cluster = Cluster::start_with("clients_count_max = 2\nrequest_size_max = 4096");
+    let cluster = start::cluster_with("clients_count_max = 2\nrequest_size_max = 4096");
     // The client that asked for the links has left, which the node may not have noticed yet.
     let mut held = until("two clients are let in", TIMEOUT, || {
         let mut pair = [cluster.client(1), cluster.client(1)];
@@ -34,7 +33,7 @@ fn clients_and_requests_over_the_limits_get_errors() {
 fn a_value_of_many_megabytes_reaches_every_node() {
     // Where fresh memory is slow, three nodes take more than a second for this write, and a primary
     // would lose its term meanwhile. This is about replication, so no primary is asked.
-    let cluster = Cluster::start_with("request_timeout_ms = 10000");
+    let cluster = start::cluster_with("request_timeout_ms = 10000");
     let mut client = cluster.client(1);
     client.call(&["STARLING", "ORDER", "near"]).unwrap();
     assert!(client.set("large", &"v".repeat(20 << 20)));
@@ -51,14 +50,15 @@ fn a_value_of_many_megabytes_reaches_every_node() {
 
 #[test]
 fn low_disk_space_refuses_writes_but_allows_reads_and_deletes() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let mut client = cluster.client(1);
     assert!(client.set("k", "from before"));
     // Two owners are enough for the answer, and one is enough to be read from: all must have it.
     assert_eq!(client.call(&["WAIT", "2", "5000"]).unwrap(), Reply::Integer(2));
     cluster.stop_all();
     // No disk is that large, so each node is short of space from now on.
-    cluster.reconfigure("disk_free_min = 1152921504606846976");
+    (1..=3)
+        .for_each(|id| cluster.edit(id, "node_id", "disk_free_min = 1152921504606846976\nnode_id"));
     cluster.start_all();
     let mut client = cluster.client(2);
     assert_eq!(client.get("k").as_deref(), Some("from before"));
@@ -85,7 +85,7 @@ fn low_disk_space_refuses_writes_but_allows_reads_and_deletes() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "clients run side by side")]
 fn slow_readers_get_all_replies() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     assert!(cluster.client(1).set("large", &"v".repeat(LARGE_SIZE)));
     for _ in 0..3 {
         let clients: Vec<Client> = (0..8).map(|_| cluster.client(1)).collect();
@@ -98,11 +98,10 @@ fn slow_readers_get_all_replies() {
 const LARGE_SIZE: usize = 1_000_000;
 
 /// Requests more than a node buffers, and delays reading.
-#[expect(clippy::disallowed_methods, reason = "the client takes its time")]
 fn read_late(mut client: Client) {
     const COUNT: usize = 60;
     (0..COUNT).for_each(|_| client.send(&["GET", "large"]).unwrap());
-    std::thread::sleep(Duration::from_millis(300));
+    sleep(Duration::from_millis(300));
     for number in 0..COUNT {
         let reply = client.receive();
         let size = reply.as_ref().ok().and_then(Reply::as_bytes).map(<[u8]>::len);
@@ -112,7 +111,7 @@ fn read_late(mut client: Client) {
 
 #[test]
 fn a_log_over_its_limit_is_not_kept_for_an_owner_that_is_down() {
-    let mut cluster = Cluster::start_with("log_size_max = 100000");
+    let mut cluster = start::cluster_with("log_size_max = 100000");
     let mut client = cluster.client(1);
     assert!(client.set("deleted", "v"));
     assert_eq!(client.call(&["WAIT", "2", "10000"]).unwrap(), Reply::Integer(2));

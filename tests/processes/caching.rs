@@ -1,8 +1,9 @@
 //! Client-side caching on real nodes: a client is notified whichever node took the write.
 
-use crate::client::Client;
-use crate::cluster::Cluster;
+use kit::{Client, Cluster};
+
 use crate::races::{ask, show};
+use crate::start;
 
 /// A caching client and its invalidation connection.
 fn caching(
@@ -24,7 +25,7 @@ fn caching(
 
 #[test]
 fn cached_keys_are_invalidated_by_writes_expiry_and_a_lost_primary() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let mut writer = cluster.client(3);
     assert_eq!(ask(&mut cluster.client(2), "MSET own 0 other 0"), "OK");
     let (mut client, mut told) = caching(&cluster, (2, "default"), "NOLOOP");
@@ -47,7 +48,7 @@ fn cached_keys_are_invalidated_by_writes_expiry_and_a_lost_primary() {
 
 #[test]
 fn a_broadcast_names_only_keys_that_its_user_may_read() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut writer = cluster.client(2);
     assert_eq!(ask(&mut writer, "ACL SETUSER ann on nopass ~shop:* &* +@all"), "OK");
     assert_eq!(ask(&mut writer, "MSET a 0 b 0"), "OK");

@@ -6,7 +6,7 @@ use std::process::Output;
 
 use tempfile::TempDir;
 
-use crate::cluster::starling;
+use crate::start::starling;
 
 fn run(words: &[&str]) -> Output {
     starling().args(words).output().unwrap()

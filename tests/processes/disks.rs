@@ -1,7 +1,8 @@
 //! Operator procedures: replacing disks and restoring backups.
 
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::waiting::until;
+use kit::{Cluster, TIMEOUT, until};
+
+use crate::start;
 use crate::web::get;
 
 const KEYS: usize = 300;
@@ -36,7 +37,7 @@ fn check(cluster: &Cluster, value: &str) {
 
 #[test]
 fn every_disk_can_be_replaced_in_turn() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     write(&cluster, 1, "v");
     let mut client = cluster.client(1);
     client.call(&["ACL", "SETUSER", "ann", "on", ">secret", "~*", "+@all"]).unwrap();
@@ -66,14 +67,14 @@ fn every_disk_can_be_replaced_in_turn() {
 
 #[test]
 fn all_nodes_can_be_restored_from_backups() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     write(&cluster, 1, "old");
     cluster.stop_all();
-    (1..=3).for_each(|id| cluster.save_directory(id));
+    (1..=3).for_each(|id| _ = cluster.save_directory(id));
     cluster.start_all();
     write(&cluster, 2, "new");
     cluster.stop_all();
-    (1..=3).for_each(|id| cluster.restore_directory(id));
+    (1..=3).for_each(|id| cluster.restore_directory(id, id));
     cluster.start_all();
     (1..=3).for_each(|id| wait_until_ready(&cluster, id));
     check(&cluster, "old");
@@ -83,14 +84,14 @@ fn all_nodes_can_be_restored_from_backups() {
 
 #[test]
 fn restoring_one_node_from_a_backup_loses_nothing() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     write(&cluster, 1, "old");
     cluster.stop(1);
     cluster.save_directory(1);
     cluster.start_node(1);
     write(&cluster, 1, "new");
     cluster.kill(1);
-    cluster.restore_directory(1);
+    cluster.restore_directory(1, 1);
     cluster.start_node(1);
     check(&cluster, "new");
     write(&cluster, 1, "newer");

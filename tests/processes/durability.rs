@@ -1,7 +1,8 @@
 //! Acknowledged writes survive process failures.
 
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::waiting::until;
+use kit::{Cluster, TIMEOUT, until};
+
+use crate::start;
 
 const KEYS_COUNT: usize = 200;
 
@@ -29,7 +30,7 @@ fn find(cluster: &Cluster, node: usize, phase: &str) {
 
 #[test]
 fn acknowledged_writes_survive_crashes_and_restarts() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     write(&cluster, 1, "before");
     for node in 1..=3 {
         find(&cluster, node, "before");
@@ -64,7 +65,7 @@ fn acknowledged_writes_survive_crashes_and_restarts() {
 
 #[test]
 fn pipelined_replies_keep_their_order() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut client = cluster.client(1);
     for index in 0..500 {
         client.send(&["SET", &format!("p{index}"), &index.to_string()]).unwrap();
@@ -80,7 +81,7 @@ fn pipelined_replies_keep_their_order() {
 
 #[test]
 fn a_half_closed_client_still_gets_its_replies() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut client = cluster.client(2);
     // More than may be open at a time, so that reading stops and goes on in between.
     for index in 0..3000 {

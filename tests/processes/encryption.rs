@@ -2,17 +2,15 @@
 
 use std::fs;
 use std::io::Read as _;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::process::Output;
 use std::time::Duration;
 
+use kit::Client;
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 use tempfile::TempDir;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, starling};
-use crate::local_cluster::Up;
-use crate::lone::Lone;
+use crate::start::{self, starling};
 
 /// A directory with an authority and the certificate of one holder.
 struct Certificates(TempDir);
@@ -63,8 +61,8 @@ impl Certificates {
 }
 
 /// Runs a command of the small client against a node.
-fn run(words: &[&str], node: &str, access: &[&str]) -> Output {
-    starling().args(words).args(["--node", node]).args(access).output().unwrap()
+fn run(words: &[&str], node: SocketAddr, access: &[&str]) -> Output {
+    starling().args(words).args(["--node", &node.to_string()]).args(access).output().unwrap()
 }
 
 #[track_caller]
@@ -77,7 +75,7 @@ fn check_refused(output: &Output, expected: &str) {
 fn foreign_certificates_and_secrets_are_rejected_with_a_reason() {
     let (ours, theirs) = (Certificates::new(), Certificates::new());
     let plain_clients = "tls_clients = \"off\"\n";
-    let mut cluster = Cluster::start_with(&format!("{}{plain_clients}", ours.settings()));
+    let mut cluster = start::cluster_with(&format!("{}{plain_clients}", ours.settings()));
     assert!(cluster.client(1).set("k", "v"));
 
     cluster.stop(3);
@@ -120,10 +118,10 @@ fn an_expired_certificate_prevents_startup() {
 #[test]
 fn tls_clients_are_served_and_plain_ones_get_an_error() {
     let stranger = Certificates::new();
-    let cluster = Up::start(&["--tls", "--nodes", "2"]);
-    let ca = cluster.directory.path().join("certs/ca.pem");
+    let cluster = start::up(&["--tls", "--nodes", "2"]);
+    let ca = cluster.directory().join("certs/ca.pem");
     let ours: &[&str] = &["--tls-ca", ca.to_str().unwrap()];
-    let node = &cluster.redis[0].to_string();
+    let node = cluster.redis(1);
     assert!(run(&["set", "k", "v"], node, ours).status.success());
     assert_eq!(run(&["get", "k"], node, ours).stdout, b"v\n");
     assert!(run(&["status"], node, ours).status.success());
@@ -132,7 +130,7 @@ fn tls_clients_are_served_and_plain_ones_get_an_error() {
     let output = run(&["get", "k"], node, &["--tls-ca", &foreign]);
     check_refused(&output, "its certificate is not signed by our `tls_ca`");
     check_refused(&run(&["get", "k"], node, &[]), "requires TLS: pass --tls-ca");
-    let plain = Client::connect(cluster.redis[0]).unwrap().call(&["PING"]);
+    let plain = Client::connect(cluster.redis(1)).unwrap().call(&["PING"]);
     assert!(plain.is_err(), "{plain:?}");
     cluster.stop();
 }
@@ -141,12 +139,12 @@ fn tls_clients_are_served_and_plain_ones_get_an_error() {
 fn required_client_certificates_are_enforced() {
     let certificates = Certificates::new();
     certificates.make(&["user", "alice"]);
-    let node = Lone::start(&format!("{}tls_clients = \"certificate\"\n", certificates.settings()));
+    let node = start::lone(&format!("{}tls_clients = \"certificate\"\n", certificates.settings()));
     let ca = format!("{}/ca.pem", certificates.path());
     let alice = ["pem", "key"].map(|end| format!("{}/alice.{end}", certificates.path()));
     let access = ["--tls-ca", &ca, "--tls-certificate", &alice[0], "--tls-key", &alice[1]];
-    assert!(run(&["set", "k", "v"], &node.address, &access).status.success());
-    check_refused(&run(&["get", "k"], &node.address, &access[..2]), "requires a certificate");
+    assert!(run(&["set", "k", "v"], node.redis(1), &access).status.success());
+    check_refused(&run(&["get", "k"], node.redis(1), &access[..2]), "requires a certificate");
 }
 
 #[test]
@@ -161,8 +159,8 @@ fn a_certificate_authenticates_a_user_only_if_configured() {
     for (mode, is_let_in) in [("certificate", false), ("user", true)] {
         let text = certificates.settings();
         let node =
-            Lone::start(&format!("{text}tls_clients = {mode:?}\npassword_file = {path:?}\n"));
-        let output = run(&["set", "k", "v"], &node.address, &access);
+            start::lone(&format!("{text}tls_clients = {mode:?}\npassword_file = {path:?}\n"));
+        let output = run(&["set", "k", "v"], node.redis(1), &access);
         assert_eq!(output.status.success(), is_let_in, "{mode}: {output:?}");
     }
 }
@@ -170,11 +168,11 @@ fn a_certificate_authenticates_a_user_only_if_configured() {
 #[test]
 fn unfinished_handshakes_block_no_client() {
     let certificates = Certificates::new();
-    let node = Lone::start(&format!("{}clients_count_max = 20\n", certificates.settings()));
-    let hold = |number| TcpStream::connect(if number < 30 { &node.address } else { &node.http });
+    let node = start::lone(&format!("{}clients_count_max = 20\n", certificates.settings()));
+    let hold = |number| TcpStream::connect(if number < 30 { node.redis(1) } else { node.http(1) });
     let held: Vec<TcpStream> = (0..1100).map(|number| hold(number).unwrap()).collect();
     let ca = format!("{}/ca.pem", certificates.path());
-    let output = run(&["set", "k", "v"], &node.address, &["--tls-ca", &ca]);
+    let output = run(&["set", "k", "v"], node.redis(1), &["--tls-ca", &ca]);
     assert!(output.status.success(), "{output:?}");
     // Each port has closed its oldest connection, well before the handshake times out.
     for (port, mut oldest) in [("Redis", &held[0]), ("HTTP", &held[30])] {

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kit::{Client, now, until};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::local_cluster::Up;
-use crate::lone::Lone;
-use crate::spreading::{now, number};
-use crate::waiting::until;
+use crate::spreading::number;
+use crate::start;
 use crate::web::ask;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +28,7 @@ fn evicted_count(client: &mut Client) -> i64 {
 
 #[test]
 fn an_expiry_is_notified_once_at_every_node() {
-    let up = Up::start(&["--nodes", "3"]);
+    let up = start::up(&["--nodes", "3"]);
     for node in 1..=3 {
         configure(&mut up.client(node), &[("notify-keyspace-events", "Ex")]);
     }
@@ -59,8 +57,8 @@ fn an_expiry_is_notified_once_at_every_node() {
 
 #[test]
 fn keys_are_evicted_only_if_configured_and_are_counted() {
-    let lone = Lone::start("redis_parameters = [\"maxmemory 100kb\"]");
-    let mut client = lone.client();
+    let lone = start::lone("redis_parameters = [\"maxmemory 100kb\"]");
+    let mut client = lone.client(1);
     let value = "v".repeat(1_000);
     for number in 0..150 {
         assert!(client.set(&format!("stays:{number}"), &value));
@@ -72,18 +70,18 @@ fn keys_are_evicted_only_if_configured_and_are_counted() {
     assert_eq!(number(&mut client, &["DBSIZE"]), 300, "eviction is off");
 
     configure(&mut client, &[("maxmemory", "200kb"), ("maxmemory-policy", "volatile-ttl")]);
-    let until = |client: &mut Client, most: i64| {
+    let wait_for = |client: &mut Client, most: i64| {
         let start = now();
         while number(client, &["DBSIZE"]) > most {
             assert!(start.elapsed() < TIMEOUT, "no keys are evicted");
         }
     };
-    until(&mut client, 203);
+    wait_for(&mut client, 203);
     assert!(client.get("stays:0").is_some() && client.get("ends:149").is_some());
     assert_eq!(client.get("ends:0"), None, "the earliest expiry is evicted first");
 
     configure(&mut client, &[("maxmemory", "50kb"), ("maxmemory-policy", "allkeys-lru")]);
-    until(&mut client, 51);
+    wait_for(&mut client, 51);
     let left = number(&mut client, &["DBSIZE"]);
     assert!(left > 30, "too many evicted: {left} are left");
     assert_eq!(evicted_count(&mut client), 300 - left);
@@ -92,8 +90,8 @@ fn keys_are_evicted_only_if_configured_and_are_counted() {
 #[test]
 fn scripts_and_receipts_evict_no_key() {
     let lone =
-        Lone::start(r#"redis_parameters = ["maxmemory 50kb", "maxmemory-policy allkeys-lru"]"#);
-    let (mut client, large) = (lone.client(), "v".repeat(20_000));
+        start::lone(r#"redis_parameters = ["maxmemory 50kb", "maxmemory-policy allkeys-lru"]"#);
+    let (mut client, large) = (lone.client(1), "v".repeat(20_000));
     for number in 0..4 {
         let script = format!("return {number} --{large}");
         assert!(!client.call(&["SCRIPT", "LOAD", &script]).unwrap().is_error());
@@ -102,7 +100,7 @@ fn scripts_and_receipts_evict_no_key() {
             "POST /v1/keyspaces/db0/keys/queue/list/pop",
             format!("Idempotency-Key: {number}\r\n"),
         );
-        let popped = ask(lone.http.parse().unwrap(), line, &once, br#"{"end":"front"}"#);
+        let popped = ask(lone.http(1), line, &once, br#"{"end":"front"}"#);
         assert!(popped.body.len() > large.len(), "{}", popped.text());
     }
     (0..60).for_each(|number| assert!(client.set(&format!("k{number}"), &large[..1_000])));

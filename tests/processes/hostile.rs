@@ -4,11 +4,10 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use kit::{Client, Cluster, TIMEOUT, now, sleep, text, until};
 use resp::Reply;
 
-use crate::client::{Client, text};
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::waiting::until;
+use crate::start;
 use crate::web::{ask, exchange, get};
 
 const MB: usize = 1 << 20;
@@ -30,7 +29,7 @@ fn call_with(client: &mut Client, words: &[&str], more: &[String]) {
 fn clients_that_do_not_read_are_closed_and_others_are_served() {
     // Node 1 is the primary, so the replies of node 2 also cross a link.
     for node in [1, 2] {
-        let cluster = Cluster::start_with(SMALL_BUDGETS);
+        let cluster = start::cluster_with(SMALL_BUDGETS);
         let mut bystander = cluster.client(node);
         assert!(bystander.set("large", &"v".repeat(2 * MB)));
         let before = cluster.peak_memory(node);
@@ -55,7 +54,7 @@ fn clients_that_do_not_read_are_closed_and_others_are_served() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
-    let cluster = Cluster::start_with(SMALL_BUDGETS);
+    let cluster = start::cluster_with(SMALL_BUDGETS);
     let mut bystander = cluster.client(3);
     assert!(bystander.set("large", &"v".repeat(2 * MB)));
     let mut greedy: Vec<Client> = (0..300).map(|_| cluster.client(1)).collect();
@@ -76,13 +75,13 @@ fn a_burst_of_unread_replies_is_charged_and_costs_no_term() {
 
 #[test]
 fn a_pipeline_may_be_sent_whole_before_a_reply_is_read_as_far_as_the_budget_goes() {
-    let cluster = Cluster::start_with("client_memory_max = 67108864");
+    let cluster = start::cluster_with("client_memory_max = 67108864");
     let (key, value) = ("k".repeat(1_000), "v".repeat(1_000));
     assert!(cluster.client(1).set(&key, &value));
     let mut request = Vec::new();
     (0..1_000).for_each(|_| resp::encode_command(&mut request, ["GET", &key]));
     let send = |node: usize, megabytes: usize| {
-        let mut socket = TcpStream::connect(cluster.addresses()[node - 1])?;
+        let mut socket = TcpStream::connect(cluster.redis(node))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         (0..megabytes).try_for_each(|_| socket.write_all(&request)).map(|()| socket)
@@ -99,7 +98,7 @@ fn a_pipeline_may_be_sent_whole_before_a_reply_is_read_as_far_as_the_budget_goes
 
 #[test]
 fn a_request_over_the_budget_gets_an_error() {
-    let cluster = Cluster::start_with(SMALL_BUDGETS);
+    let cluster = start::cluster_with(SMALL_BUDGETS);
     let mut client = cluster.client(2);
     call_with(&mut client, &["MGET"], &vec!["k".into(); 100_000]);
     assert!(text(&client.receive().unwrap()).starts_with("OOM the connection would hold more"));
@@ -111,7 +110,7 @@ fn a_request_over_the_budget_gets_an_error() {
 
 #[test]
 fn a_published_message_is_not_copied_for_each_subscription() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let patterns: Vec<String> = (0..1_500).map(|number| format!("[c{number}]")).collect();
     let mut greedy = cluster.client(2);
     call_with(&mut greedy, &["PSUBSCRIBE"], &patterns);
@@ -131,11 +130,11 @@ fn a_published_message_is_not_copied_for_each_subscription() {
 
 #[test]
 fn a_client_without_a_password_holds_some_kilobytes() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut owner = cluster.client(1);
     assert_eq!(text(&owner.call(&["ACL", "SETUSER", "default", ">secret"]).unwrap()), "OK");
     let commands = "GET k\r\n".repeat(10_000);
-    let mut stranger = TcpStream::connect(cluster.addresses()[0]).unwrap();
+    let mut stranger = TcpStream::connect(cluster.redis(1)).unwrap();
     stranger.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
     let stopped = (0..10_000).find_map(|_| stranger.write_all(commands.as_bytes()).err());
     assert_eq!(stopped.unwrap().kind(), ErrorKind::WouldBlock);
@@ -153,10 +152,9 @@ fn a_client_without_a_password_holds_some_kilobytes() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "nothing is to happen for a while")]
 fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
     const COUNT: usize = 800;
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let mut clients: Vec<Client> = (0..COUNT).map(|_| cluster.client(2)).collect();
     for (number, client) in clients.iter_mut().enumerate() {
         client.send(&["BLPOP", &format!("q{number}"), "0"]).unwrap();
@@ -165,9 +163,9 @@ fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
         || metric(&cluster, 2, "starling_calls_for_primary_total{outcome=\"forwarded\"}");
     // Each looks at its key when it blocks, and once more shortly after.
     until("all are blocked", TIMEOUT, || (forwarded() >= 2 * COUNT).then_some(()));
-    std::thread::sleep(Duration::from_secs(1));
+    sleep(Duration::from_secs(1));
     let before = forwarded();
-    std::thread::sleep(Duration::from_secs(2));
+    sleep(Duration::from_secs(2));
     assert!(forwarded() - before < COUNT, "{} calls", forwarded() - before);
 
     // No command tells of these writes, and a client looks unasked only every eight seconds.
@@ -178,7 +176,7 @@ fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
             let answer = ask(cluster.http(3), &line, "Content-Type: application/json\r\n", body);
             (answer.status < 300).then_some(())
         });
-        let begun = std::time::Instant::now();
+        let begun = now();
         assert!(matches!(clients[number].receive().unwrap(), Reply::Array(_)));
         assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
     };
@@ -190,7 +188,7 @@ fn idle_blocked_clients_make_few_calls_and_are_woken_by_any_write() {
 #[test]
 fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
     const COUNT: usize = 40_000;
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut args: Vec<String> = (0..COUNT).map(|number| format!("s{number}")).collect();
     args.extend(vec!["0".to_owned(); COUNT]);
     let (mut reader, mut bystander) = (cluster.client(1), cluster.client(2));
@@ -207,7 +205,7 @@ fn a_client_that_blocks_on_many_keys_is_woken_by_the_last() {
 
 #[test]
 fn a_pop_from_many_keys_keeps_their_order() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut client = cluster.client(2);
     let mut pop = |seconds: &str| {
         let keys = (0..30_000).map(|number| format!("q{number}"));
@@ -230,7 +228,7 @@ fn a_pop_from_many_keys_keeps_their_order() {
 #[test]
 fn a_backlog_of_one_user_does_not_hold_up_another() {
     const COUNT: usize = 300;
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut bystander = cluster.client(1);
     bystander.call(&["ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "~*"]).unwrap();
     assert!(bystander.set("large", &"v".repeat(8 * MB)));
@@ -246,7 +244,7 @@ fn a_backlog_of_one_user_does_not_hold_up_another() {
 
 #[test]
 fn invalidations_cannot_be_redirected_to_another_user() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let (mut victim, mut other) = (cluster.client(1), cluster.client(1));
     victim.call(&["ACL", "SETUSER", "other", "on", "nopass", "+@all", "~*"]).unwrap();
     let id = text(&victim.call(&["CLIENT", "ID"]).unwrap());

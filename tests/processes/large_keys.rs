@@ -1,10 +1,9 @@
 //! Commands on large collections are cheap, run in slices, or are refused with nothing changed.
 
-use crate::client::Client;
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::lone::Lone;
+use kit::{Client, TIMEOUT, until};
+
 use crate::races::ask;
-use crate::waiting::until;
+use crate::start;
 
 const LIMITS: &str = "command_reads_max = 3000\ncommand_writes_max = 1000";
 
@@ -19,7 +18,7 @@ fn fill(client: &mut Client, count: usize, command: &str) {
 
 #[test]
 fn a_command_over_a_limit_is_refused_and_changes_nothing() {
-    let cluster = Cluster::start_with(LIMITS);
+    let cluster = start::cluster_with(LIMITS);
     let client = &mut cluster.client(2);
     assert!(client.set("{k}t", "kept"));
     for (add, length, writes, read) in [
@@ -49,8 +48,8 @@ fn a_command_over_a_limit_is_refused_and_changes_nothing() {
 
 #[test]
 fn counters_are_counted_and_paged_without_reading_them_all() {
-    let node = Lone::start(LIMITS);
-    let client = &mut node.client();
+    let node = start::lone(LIMITS);
+    let client = &mut node.client(1);
     fill(client, 3_500, "'HINCRBY', 'h', i, 1");
     fill(client, 3_500, "'ZINCRBY', 'z', 1, i");
     fill(client, 3_000, "'HDEL', 'h', i");
@@ -63,8 +62,8 @@ fn counters_are_counted_and_paged_without_reading_them_all() {
 
 #[test]
 fn expired_elements_and_large_values_make_no_command_quadratic() {
-    let node = Lone::start(LIMITS);
-    let client = &mut node.client();
+    let node = start::lone(LIMITS);
+    let client = &mut node.client(1);
     for (key, add) in [("h", "'HINCRBY', 'h', i, 1"), ("s", "'SADD', 's', i")] {
         fill(client, 2_000, add);
         assert_eq!(ask(client, &format!("PEXPIRE {key} 1")), "1");
@@ -83,26 +82,28 @@ fn expired_elements_and_large_values_make_no_command_quadratic() {
 /// With a cost that is quadratic in the counters, these deletions take minutes.
 #[test]
 fn large_keys_are_deleted_and_stay_deleted() {
-    let mut node = Lone::start("");
+    let mut node = start::lone("");
     for add in
         ["'SADD', 's', i", "'ZADD', 'z', i, i", "'HINCRBY', 'h', i, 1", "'ZINCRBY', 'c', 1, i"]
     {
-        fill(&mut node.client(), 10_000, add);
+        fill(&mut node.client(1), 10_000, add);
     }
-    node.restart();
-    let client = &mut node.client();
+    node.kill(1);
+    node.start_until_ready(1);
+    let client = &mut node.client(1);
     assert_eq!(ask(client, "DEL s z h c"), "4");
     assert_eq!(ask(client, "ZADD z 1 new"), "1");
-    node.restart();
-    let client = &mut node.client();
+    node.kill(1);
+    node.start_until_ready(1);
+    let client = &mut node.client(1);
     let replies = ["EXISTS s h c", "ZCOUNT z -inf +inf", "DBSIZE"].map(|one| ask(client, one));
     assert_eq!(replies, ["0", "1", "1"]);
 }
 
 #[test]
 fn a_node_answers_others_during_a_long_transaction() {
-    let node = Lone::start("");
-    let (client, other) = (&mut node.client(), &mut node.client());
+    let node = start::lone("");
+    let (client, other) = (&mut node.client(1), &mut node.client(1));
     assert_eq!(ask(client, "CONFIG SET busy-reply-threshold 100"), "OK");
     fill(client, 50_000, "'RPUSH', 'l', i");
     assert_eq!(ask(client, "MULTI"), "OK");
@@ -113,7 +114,7 @@ fn a_node_answers_others_during_a_long_transaction() {
 
 #[test]
 fn a_call_whose_prefetch_outlasts_a_turn_is_still_answered() {
-    let cluster = Cluster::start_with("request_timeout_ms = 10000");
+    let cluster = start::cluster_with("request_timeout_ms = 10000");
     let client = &mut cluster.client(1);
     // Only a store that is too large for the CPU cache prefetches.
     fill(client, 40_000, "'SET', 'k' .. i, i");

@@ -1,108 +1,23 @@
 //! `starling up` and what another terminal can do to it.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::{Child, Output, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use kit::{Client, TIMEOUT, Up, seconds, sleep, text, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::client::{Client, text};
-use crate::cluster::{TIMEOUT, starling};
-use crate::waiting::until;
+use crate::start::{self, starling};
 use crate::web::get;
 
-pub(crate) struct Up {
-    pub(crate) directory: TempDir,
-    child: Child,
-    pub(crate) redis: Vec<SocketAddr>,
-}
-
-impl Up {
-    /// Starts a cluster and waits for its ready line.
-    pub(crate) fn start(flags: &[&str]) -> Self {
-        let directory = TempDir::new().unwrap();
-        let mut child = starling()
-            .args(["up", "--json", "--port", &free_port().to_string(), "--data"])
-            .arg(directory.path())
-            .args(flags)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        let ready: Value = serde_json::from_str(&line).unwrap();
-        assert_eq!(ready["ready"], true);
-        let address = |value: &Value| value.as_str().unwrap().parse().unwrap();
-        let redis = ready["redis"].as_array().unwrap().iter().map(address).collect();
-        Self { directory, child, redis }
-    }
-
-    /// Runs `starling up VERB ...` as another terminal would.
-    fn ask(&self, words: &[&str]) -> Output {
-        let mut command = starling();
-        command.arg("up").args(words).arg("--data").arg(self.directory.path());
-        command.output().unwrap()
-    }
-
-    #[track_caller]
-    pub(crate) fn order(&self, words: &[&str]) {
-        let output = self.ask(words);
-        assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    pub(crate) fn client(&self, node: usize) -> Client {
-        Client::connect(self.redis[node - 1]).unwrap()
-    }
-
-    fn state(&self, node: usize) -> String {
-        let output = self.ask(&["status", "--json"]);
-        let status: Value = serde_json::from_slice(&output.stdout).unwrap();
-        status["nodes"][node - 1]["state"].as_str().unwrap().to_owned()
-    }
-
-    /// Stops the cluster as Ctrl-C does.
-    pub(crate) fn stop(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
-        let ended = until("the cluster stops", TIMEOUT, || self.child.try_wait().unwrap());
-        assert!(ended.success(), "{ended}");
-        for node in 1..=self.redis.len() {
-            let path = self.directory.path().join(format!("n{node}/pid"));
-            assert!(!path.exists(), "node {node} is still running");
-            let free = until("its port is free", TIMEOUT, || {
-                Client::connect(self.redis[node - 1]).is_err().then_some(true)
-            });
-            assert!(free);
-        }
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        // Its nodes notice that they have lost their parent.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-/// A base port with three free ports at each of the offsets 0, 1000 and 2000.
-fn free_port() -> u16 {
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    until("ports are free", TIMEOUT, || {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        // Below the ephemeral port range.
-        let port = port % 10_000 + 20_000;
-        let all = [0, 1000, 2000].into_iter().flat_map(|above| port + above..port + above + 4);
-        all.clone().all(is_free).then_some(port)
-    })
+fn state(up: &Up, node: usize) -> String {
+    let status: Value = serde_json::from_slice(&up.ask(&["status", "--json"]).stdout).unwrap();
+    status["nodes"][node - 1]["state"].as_str().unwrap().to_owned()
 }
 
 #[test]
 fn a_cluster_can_be_cut_and_healed() {
-    let up = Up::start(&[]);
+    let up = start::up(&[]);
     assert!(up.client(1).set("k", "everywhere"));
     up.order(&["cut", "2,3", "1"]);
     up.order(&["partition", "3"]);
@@ -125,15 +40,14 @@ fn a_cluster_can_be_cut_and_healed() {
 
 #[test]
 fn a_resumed_node_drops_calls_of_closed_connections() {
-    let up = Up::start(&[]);
+    let up = start::up(&[]);
     assert!(up.client(1).set("k", "first"));
     let mut given_up: Vec<Client> = (0..20).map(|_| up.client(1)).collect();
     up.order(&["pause", "1"]);
     given_up.iter_mut().for_each(|client| client.send(&["SET", "k", "given up"]).unwrap());
     drop(given_up);
     until("others go on", TIMEOUT, || up.client(2).set("k", "last").then_some(()));
-    #[expect(clippy::disallowed_methods, reason = "the node must stay paused")]
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    sleep(seconds(2));
     up.order(&["resume", "1"]);
     until("node 1 has caught up", TIMEOUT, || {
         (up.client(1).get("k").as_deref() != Some("first")).then_some(())
@@ -146,12 +60,11 @@ fn a_resumed_node_drops_calls_of_closed_connections() {
 
 #[test]
 fn one_dead_link_of_three_does_not_hide_convergence() {
-    let up = Up::start(&[]);
+    let up = start::up(&[]);
     up.order(&["cut", "1", "2"]);
     assert!((0..20).all(|n| up.client(1).set(&format!("k{n}"), "v")));
-    let http = SocketAddr::new(up.redis[0].ip(), up.redis[0].port() + 1000);
     until("node 1 knows that node 2 has its writes", TIMEOUT, || {
-        let cluster = get(http, "/v1/cluster").json();
+        let cluster = get(up.http(1), "/v1/cluster").json();
         let [first, second] = [0, 1].map(|at| cluster["nodes"][at].clone());
         let to_second = first["report"]["peers"].as_array()?.iter().find(|peer| peer[0] == 2)?;
         assert_ne!(to_second[1], "up");
@@ -162,19 +75,17 @@ fn one_dead_link_of_three_does_not_hide_convergence() {
 
 #[test]
 fn the_backlog_of_a_partition_is_reported() {
-    let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
-    let cut = [("1", "3"), ("1", "4"), ("2", "3"), ("2", "4")];
-    cut.iter().for_each(|(a, b)| up.order(&["cut", a, b]));
-    let http = |node: usize| SocketAddr::new(up.redis[0].ip(), up.redis[node - 1].port() + 1000);
+    let up = start::up(&["--nodes", "4", "--dcs", "2"]);
+    up.order(&["cut", "dc1", "dc2"]);
     until("the datacenters are apart", TIMEOUT, || {
-        let node = get(http(1), "/v1/node").json();
+        let node = get(up.http(1), "/v1/node").json();
         let peers = node["peers"].as_array().unwrap();
         (peers.iter().filter(|peer| peer["link"] != "up").count() == 2).then_some(())
     });
     assert!(up.client(1).set("met", "here"));
     assert!(up.client(3).set("met", "there"));
     let of_hints = |node: usize| -> Vec<Value> {
-        let tasks = get(http(node), "/v1/tasks").json()["tasks"].as_array().unwrap().clone();
+        let tasks = get(up.http(node), "/v1/tasks").json()["tasks"].as_array().unwrap().clone();
         tasks.into_iter().filter(|task| task["kind"] == "hints").collect()
     };
     // Which owner took the write depends on the key.
@@ -188,7 +99,7 @@ fn the_backlog_of_a_partition_is_reported() {
         of_hints(node).iter().all(|task| task["state"] == "done").then_some(())
     });
     let conflict = until("the values have met", TIMEOUT, || {
-        let conflicts = get(http(1), "/v1/conflicts").json();
+        let conflicts = get(up.http(1), "/v1/conflicts").json();
         conflicts["last"].as_array().unwrap().first().cloned()
     });
     assert_eq!((&conflict["key"], &conflict["place"]), (&json!("met"), &json!("string")));
@@ -198,17 +109,17 @@ fn the_backlog_of_a_partition_is_reported() {
 
 #[test]
 fn nodes_can_be_killed_started_paused_and_resumed() {
-    let up = Up::start(&[]);
+    let up = start::up(&[]);
     up.order(&["kill", "2"]);
-    assert_eq!(up.state(2), "stopped");
+    assert_eq!(state(&up, 2), "stopped");
     assert!(up.client(1).set("k", "without two"));
     up.order(&["start", "n2"]);
-    assert_eq!(up.state(2), "running");
+    assert_eq!(state(&up, 2), "running");
     until("node 2 catches up", TIMEOUT, || {
         (up.client(2).get("k").as_deref() == Some("without two")).then_some(())
     });
     up.order(&["pause", "3"]);
-    assert_eq!(up.state(3), "paused");
+    assert_eq!(state(&up, 3), "paused");
     up.order(&["resume", "3"]);
     assert!(up.client(3).set("k", "by three"));
 
@@ -220,11 +131,11 @@ fn nodes_can_be_killed_started_paused_and_resumed() {
 
 #[test]
 fn check_with_faults_reports_each_and_leaves_a_healthy_cluster() {
-    let up = Up::start(&[]);
+    let up = start::up(&[]);
     let check = |flags: &[&str]| {
         let mut command = starling();
         command.args(["check", "--faults", "--json", "--within", "30s"]).args(flags);
-        command.arg("--data").arg(up.directory.path()).output().unwrap()
+        command.arg("--data").arg(up.directory()).output().unwrap()
     };
     assert_eq!(check(&["--duration", "5s"]).status.code(), Some(1), "too short for a failover");
     let output = check(&[]);
@@ -241,28 +152,28 @@ fn check_with_faults_reports_each_and_leaves_a_healthy_cluster() {
     }
     assert_eq!(report["spread"]["unseen"], 0);
     for node in 1..=3 {
-        assert_eq!(up.state(node), "running");
+        assert_eq!(state(&up, node), "running");
     }
     up.stop();
 }
 
 #[test]
 fn a_cluster_locks_its_directory() {
-    let up = Up::start(&["--nodes", "1"]);
+    let up = start::up(&["--nodes", "1"]);
     let complain = |root: &Path, flags: &[&str]| {
         let output = starling().arg("up").args(flags).arg("--data").arg(root).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    let port = up.redis[0].port().to_string();
-    let files = ["n1/cut", "n1/starling.toml"].map(|name| up.directory.path().join(name));
+    let port = up.redis(1).port().to_string();
+    let files = ["n1/cut", "n1/starling.toml"].map(|name| up.directory().join(name));
     let contents = || files.each_ref().map(|path| fs::read_to_string(path).unwrap());
     fs::write(&files[0], "2\n").unwrap();
     let before = contents();
-    let said = complain(up.directory.path(), &["--nodes", "1", "--port", &port]);
+    let said = complain(up.directory(), &["--nodes", "1", "--port", &port]);
     assert!(said.contains("is running in"), "{said}");
     assert_eq!(contents(), before);
-    let said = complain(up.directory.path(), &["--nodes", "3"]);
+    let said = complain(up.directory(), &["--nodes", "3"]);
     assert!(said.contains("--nodes 1 --dcs 1"), "{said}");
     let elsewhere = TempDir::new().unwrap();
     let said = complain(elsewhere.path(), &["--nodes", "1", "--port", &port]);
@@ -272,7 +183,7 @@ fn a_cluster_locks_its_directory() {
 
 #[test]
 fn a_session_carried_to_another_node_reads_its_own_writes() {
-    let up = Up::start(&["--nodes", "3"]);
+    let up = start::up(&["--nodes", "3"]);
     let (mut first, mut third) = (up.client(1), up.client(3));
     up.order(&["cut", "3", "1"]);
     up.order(&["cut", "3", "2"]);

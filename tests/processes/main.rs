@@ -1,12 +1,10 @@
 //! The binary as people use it: real processes, real sockets, real crashes.
 
-#![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a test reports and stops")]
+#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
 
 mod addresses;
 mod bounds;
 mod caching;
-mod client;
-mod cluster;
 mod command_line;
 mod disks;
 mod durability;
@@ -15,7 +13,6 @@ mod eviction;
 mod hostile;
 mod large_keys;
 mod local_cluster;
-mod lone;
 mod members;
 mod ordering;
 mod races;
@@ -23,10 +20,10 @@ mod rolling;
 mod scripts;
 mod seeing;
 mod spreading;
+mod start;
 mod strangers;
 mod streams;
 mod tools;
 mod users;
-mod waiting;
 mod web;
 mod web_data;

@@ -7,13 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use kit::{Client, Cluster, Member, until};
 use resp::Reply;
 use serde_json::Value;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, starling};
 use crate::ordering::race;
-use crate::waiting::until;
+use crate::start::{self, starling};
 
 /// Rounds of gossip ten times as fast as usual: what takes half a minute takes three seconds.
 const LINES: &str = "gossip_interval_ms = 100\nflush = \"periodic\"";
@@ -86,6 +85,14 @@ fn connect(address: SocketAddr) -> Option<Client> {
     Some(client)
 }
 
+/// Starts a node that lists only itself and joins through node 1; returns its id.
+fn join(cluster: &mut Cluster, args: &[&str]) -> usize {
+    let id = cluster.add(Member::in_rack(cluster.nodes_count() + 1));
+    cluster.configure(id, &format!("{LINES}\n{}", start::SETTINGS), id..=id);
+    cluster.start_node_with(id, &[&["--join", &cluster.redis(1).to_string()], args].concat());
+    id
+}
+
 fn node_command(address: SocketAddr, words: &[&str]) -> (bool, String) {
     let ended = starling().arg("node").args(words).args(["--node", &address.to_string()]).output();
     let ended = ended.unwrap();
@@ -115,10 +122,10 @@ fn wait_for(address: SocketAddr, node: usize, state: &str) {
 }
 
 fn churn(cluster: &mut Cluster, writer: &Writer) {
-    let first = cluster.addresses()[0];
-    let joined = cluster.join(LINES, &[]);
+    let first = cluster.redis(1);
+    let joined = join(cluster, &[]);
     wait_for(first, joined, "active");
-    let with_joined = [first, cluster.addresses()[joined - 1]];
+    let with_joined = [first, cluster.redis(joined)];
     writer.addresses.lock().unwrap().extend(&with_joined[1..]);
 
     let (_, plan) = node_command(first, &["leave", "2"]);
@@ -131,7 +138,7 @@ fn churn(cluster: &mut Cluster, writer: &Writer) {
 
     let (is_done, text) = node_command(first, &["remove", "3", "--yes"]);
     assert!(!is_done && text.contains("node 3 is up"), "{text}");
-    let replacing = cluster.join(LINES, &["--replace", "3"]);
+    let replacing = join(cluster, &["--replace", "3"]);
     cluster.wait_for_log(replacing, "node 3 is up: stop it before another node takes its place");
     cluster.kill(3);
     wait_for(first, replacing, "active");
@@ -163,7 +170,7 @@ fn check(cluster: &Cluster, nodes: &[usize], written: &[Written]) {
 
 #[test]
 fn membership_changes_lose_no_acknowledged_write() {
-    let mut cluster = Cluster::start_with(LINES);
+    let mut cluster = start::cluster_with(LINES);
     let writer = Writer {
         addresses: Mutex::new(cluster.addresses()),
         is_told_to_stop: AtomicBool::new(false),
@@ -185,11 +192,11 @@ fn membership_changes_lose_no_acknowledged_write() {
 
 #[test]
 fn an_application_is_correct_while_a_member_joins_and_leaves() {
-    let mut cluster = Cluster::start_with(LINES);
+    let mut cluster = start::cluster_with(LINES);
     let addresses = cluster.addresses();
     // With more nodes than copies, only keys of one shard are updated atomically.
     race(&addresses, "{bank}", || {
-        let joined = cluster.join(LINES, &[]);
+        let joined = join(&mut cluster, &[]);
         wait_for(addresses[0], joined, "active");
         let (is_done, text) = node_command(addresses[0], &["leave", "4", "--yes", "--wait"]);
         assert!(is_done, "{text}");

@@ -6,15 +6,13 @@ use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use kit::{Client, TIMEOUT, now, sleep, until};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::local_cluster::Up;
 use crate::races::ask;
-use crate::waiting::until;
+use crate::start;
 
 const ACCOUNTS: usize = 8;
 const BALANCE: i64 = 100;
@@ -32,7 +30,6 @@ struct Given {
 
 /// Takes ids, locks and elements at one node, and transfers and audits money, until stopped.
 /// Reconnects on failure.
-#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
 fn use_as_one_redis(
     address: SocketAddr,
     accounts: &[String],
@@ -44,10 +41,10 @@ fn use_as_one_redis(
     while !ends.load(Ordering::Relaxed) {
         let turn = round.fetch_add(1, Ordering::Relaxed);
         let Some(mut connected) = client.take().or_else(|| Client::connect(address).ok()) else {
-            thread::sleep(Duration::from_millis(10));
+            sleep(Duration::from_millis(10));
             continue;
         };
-        let begun = Instant::now();
+        let begun = now();
         let lock = format!("lock{}", turn / 8);
         let (from, to) = (&accounts[turn % ACCOUNTS], &accounts[(turn * 3 + 1) % ACCOUNTS]);
         let is_whole = (|| {
@@ -133,12 +130,11 @@ pub(crate) fn race(addresses: &[SocketAddr], account_prefix: &str, happen: impl 
 }
 
 /// Gives the primary a fault for three seconds.
-#[expect(clippy::disallowed_methods, reason = "the fault lasts for a while")]
 fn race_through(faults: &[&[&str]], end: &[&str]) {
-    let up = Up::start(&[]);
-    race(&up.redis, "account", || {
+    let up = start::up(&[]);
+    race(&up.addresses(), "account", || {
         faults.iter().for_each(|fault| up.order(fault));
-        thread::sleep(Duration::from_secs(3));
+        sleep(Duration::from_secs(3));
         up.order(end);
     });
 }
@@ -165,12 +161,12 @@ fn an_application_is_correct_while_the_primary_is_cut_off_from_one_node() {
 
 #[test]
 fn every_node_names_the_primary_that_it_has_voted_for() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     assert!(cluster.client(3).set("k", "v"));
     cluster.kill(1);
     let master =
         |node| ask(&mut cluster.client(node), "CLUSTER SLOTS").split(' ').nth(3).map(str::to_owned);
-    let lost = Some(cluster.addresses()[0].port().to_string());
+    let lost = Some(cluster.redis(1).port().to_string());
     until("both name another", TIMEOUT, || {
         (master(2) == master(3) && master(2) != lost).then_some(())
     });
@@ -178,7 +174,7 @@ fn every_node_names_the_primary_that_it_has_voted_for() {
 
 #[test]
 fn a_command_on_one_shard_is_atomic_with_spread_primaries() {
-    let cluster = Cluster::start_with("primaries = \"spread\"");
+    let cluster = start::cluster_with("primaries = \"spread\"");
     let (mut writer, mut reader) = (cluster.client(1), cluster.client(2));
     // More calls than a node handles in one turn.
     let read: Vec<&str> = ["MGET"].into_iter().chain(std::iter::repeat_n("n", 20_000)).collect();

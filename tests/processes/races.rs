@@ -5,12 +5,10 @@ mod table;
 
 use std::time::Duration;
 
+use kit::{Client, TIMEOUT, Up, sleep, until};
 use serde_json::Value;
 
-use crate::client::Client;
-use crate::cluster::TIMEOUT;
-use crate::local_cluster::Up;
-use crate::waiting::until;
+use crate::start;
 use table::races;
 pub(crate) use table::show;
 
@@ -20,8 +18,7 @@ pub(crate) fn ask(client: &mut Client, line: &str) -> String {
 }
 
 fn status(up: &Up, node: usize) -> Value {
-    let status = up.client(node).call(&["STARLING", "STATUS"]).unwrap();
-    serde_json::from_slice(status.as_bytes().unwrap()).unwrap()
+    up.client(node).status().unwrap()
 }
 
 /// The numbers of the nodes, by datacenter.
@@ -32,10 +29,8 @@ pub(crate) fn sides(up: &Up) -> [Vec<usize>; 2] {
     [left, right]
 }
 
-pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
-    for (one, other) in left.iter().flat_map(|one| right.iter().map(move |other| (one, other))) {
-        up.order(&["cut", &one.to_string(), &other.to_string()]);
-    }
+pub(crate) fn cut_datacenters(up: &Up) {
+    up.order(&["cut", "dc1", "dc2"]);
     // Nodes check a few times a second which peers they are cut off from.
     until("each node is linked to its neighbour only", TIMEOUT, || {
         let links = |node| status(up, node)["peers"].as_array().unwrap().clone();
@@ -46,7 +41,7 @@ pub(crate) fn cut_between(up: &Up, left: &[usize], right: &[usize]) {
 
 #[test]
 fn concurrent_writes_converge_as_documented() {
-    let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
+    let up = start::up(&["--nodes", "4", "--dcs", "2"]);
     let [left, right] = sides(&up);
     assert_eq!((left.len(), right.len()), (2, 2));
     let mut clients: Vec<Client> = (1..=4).map(|node| up.client(node)).collect();
@@ -62,13 +57,12 @@ fn concurrent_writes_converge_as_documented() {
     }
     let spread = ask(&mut clients[left[0] - 1], "WAIT 3 10000");
     assert_eq!(spread, "3", "all nodes converge before the partition");
-    cut_between(&up, &left, &right);
+    cut_datacenters(&up);
     for race in &all {
         play(&mut clients[left[1] - 1], &race.left);
     }
     // The clock that orders writes counts milliseconds.
-    #[expect(clippy::disallowed_methods, reason = "real processes take real time")]
-    std::thread::sleep(Duration::from_millis(5));
+    sleep(Duration::from_millis(5));
     for race in &all {
         play(&mut clients[right[0] - 1], &race.right);
     }

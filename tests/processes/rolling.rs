@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::waiting::until;
+use kit::{Client, TIMEOUT, until};
+
+use crate::start;
 
 /// A client that writes without pause, each key through one node and, when that fails, once more
 /// through the next.
@@ -61,7 +61,7 @@ fn write_once(client: &mut Option<Client>, address: SocketAddr, key: &str) -> bo
 
 #[test]
 fn a_rolling_restart_fails_no_request_that_is_tried_twice_and_loses_none() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let addresses = cluster.addresses();
     let writer = Writer::default();
     let refused = thread::scope(|scope| {

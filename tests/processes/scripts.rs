@@ -1,8 +1,9 @@
 //! Scripts on real nodes: they are replicated, and an endless loop hangs no node.
 
-use crate::cluster::{Cluster, TIMEOUT};
+use kit::{TIMEOUT, until};
+
 use crate::races::{ask, show};
-use crate::waiting::until;
+use crate::start;
 
 /// An endless loop that catches errors, in coroutines and around them.
 const ELUSIVE: &str = "local function spin() while true do end end \
@@ -10,7 +11,7 @@ const ELUSIVE: &str = "local function spin() while true do end end \
 
 #[test]
 fn scripts_and_functions_reach_a_node_that_was_away_and_deleted_ones_stay_deleted() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let mut client = cluster.client(2);
     let mut load = |name: &str| {
         let code = format!(
@@ -36,7 +37,7 @@ fn scripts_and_functions_reach_a_node_that_was_away_and_deleted_ones_stay_delete
 
 #[test]
 fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     for node in 1..=3 {
         assert_eq!(ask(&mut cluster.client(node), "CONFIG SET lua-time-limit 100"), "OK");
     }
@@ -62,7 +63,7 @@ fn a_script_that_loops_is_killed_from_any_node_or_ended_at_its_limit() {
 #[test]
 fn what_one_node_has_run_or_loaded_serves_at_the_others() {
     for lines in ["", "primaries = \"spread\""] {
-        let cluster = Cluster::start_with(lines);
+        let cluster = start::cluster_with(lines);
         let mut client = cluster.client(1);
         let code = "#!lua name=l\nredis.register_function('f', function(keys) return keys[1] end)";
         assert_eq!(show(&client.call(&["FUNCTION", "LOAD", code]).unwrap()), "l");
@@ -82,7 +83,7 @@ fn what_one_node_has_run_or_loaded_serves_at_the_others() {
 
 #[test]
 fn a_pipeline_that_waits_for_a_script_keeps_its_order() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     for node in [1, 2] {
         let (mut client, key) = (cluster.client(node), node.to_string());
         client.send(&["EVAL", "for i = 1, 5e7 do end", "0"]).unwrap();

@@ -2,13 +2,13 @@
 
 use std::process::Output;
 
+use kit::{Cluster, TIMEOUT, until};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, TIMEOUT, starling};
-use crate::waiting::until;
+use crate::start::{self, starling};
 
 fn run(cluster: &Cluster, words: &[&str]) -> Output {
-    let node = cluster.addresses()[0].to_string();
+    let node = cluster.redis(1).to_string();
     starling().args(words).args(["--node", &node]).output().unwrap()
 }
 
@@ -18,7 +18,7 @@ fn text(output: &Output) -> String {
 
 #[test]
 fn a_key_is_traced_and_the_lag_is_shown() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     assert!(cluster.client(2).set("a/b", "value"));
     let traced = until("every owner has it", TIMEOUT, || {
         let traced = run(&cluster, &["trace", "a/b"]);
@@ -66,7 +66,7 @@ fn a_key_is_traced_and_the_lag_is_shown() {
 
 #[test]
 fn a_healthy_cluster_passes_the_check_and_its_history_can_be_checked_again() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let folder = tempfile::TempDir::new().unwrap();
     let path = folder.path().join("history.jsonl");
     let path = path.to_str().unwrap();

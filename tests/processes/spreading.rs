@@ -1,14 +1,12 @@
 //! `WAIT`, `CLIENT PAUSE`, `SLOWLOG` and keyspace notifications between real processes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use kit::{Client, TIMEOUT, now, sleep, until};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::local_cluster::Up;
 use crate::races::{ask, show};
-use crate::waiting::until;
+use crate::start;
 
 pub(crate) fn number(client: &mut Client, args: &[&str]) -> i64 {
     match client.call(args).unwrap() {
@@ -17,14 +15,9 @@ pub(crate) fn number(client: &mut Client, args: &[&str]) -> i64 {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
-pub(crate) fn now() -> Instant {
-    Instant::now()
-}
-
 #[test]
 fn wait_counts_the_owners_that_have_a_write_and_no_others() {
-    let up = Up::start(&["--nodes", "3"]);
+    let up = start::up(&["--nodes", "3"]);
     let mut client = up.client(1);
     assert_eq!(number(&mut client, &["WAIT", "2", "0"]), 2, "nothing was written");
     for key in 0..40 {
@@ -49,7 +42,7 @@ fn wait_counts_the_owners_that_have_a_write_and_no_others() {
 
 #[test]
 fn wait_is_correct_at_a_non_owner() {
-    let up = Up::start(&["--nodes", "5"]);
+    let up = start::up(&["--nodes", "5"]);
     for node in 1..=5 {
         let mut client = up.client(node);
         for key in 0..30 {
@@ -63,7 +56,7 @@ fn wait_is_correct_at_a_non_owner() {
 
 #[test]
 fn wait_counts_every_shard_of_a_transaction_at_any_node() {
-    let up = Up::start(&["--nodes", "3"]);
+    let up = start::up(&["--nodes", "3"]);
     for node in 1..=3 {
         let mut client = up.client(node);
         assert!(!client.call(&["MSET", "a", "1", "b", "2", "c", "3"]).unwrap().is_error());
@@ -74,7 +67,7 @@ fn wait_counts_every_shard_of_a_transaction_at_any_node() {
 
 #[test]
 fn client_pause_blocks_writes_or_all_until_unpaused() {
-    let up = Up::start(&["--nodes", "1"]);
+    let up = start::up(&["--nodes", "1"]);
     let (mut operator, mut client) = (up.client(1), up.client(1));
     assert!(client.set("k", "before"));
     assert!(!operator.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap().is_error());
@@ -100,7 +93,7 @@ fn client_pause_blocks_writes_or_all_until_unpaused() {
 
 #[test]
 fn slow_commands_appear_in_slowlog_and_latency() {
-    let up = Up::start(&["--nodes", "1"]);
+    let up = start::up(&["--nodes", "1"]);
     let mut client = up.client(1);
     let mut set = |name: &str, value: &str| {
         assert!(!client.call(&["CONFIG", "SET", name, value]).unwrap().is_error());
@@ -137,7 +130,7 @@ fn slow_commands_appear_in_slowlog_and_latency() {
 
 #[test]
 fn a_key_change_is_notified_once_at_every_node() {
-    let up = Up::start(&["--nodes", "3"]);
+    let up = start::up(&["--nodes", "3"]);
     let mut writer = up.client(1);
     let set = writer.call(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]).unwrap();
     assert!(!set.is_error());
@@ -171,7 +164,7 @@ fn a_key_change_is_notified_once_at_every_node() {
 
 #[test]
 fn events_of_a_transaction_follow_its_own_node_and_wait_for_its_level() {
-    let up = Up::start(&["--nodes", "3"]);
+    let up = start::up(&["--nodes", "3"]);
     let (mut listener, mut at_primary, mut writer) = (up.client(1), up.client(1), up.client(2));
     listener.call(&["SUBSCRIBE", "__keyevent@0__:set"]).unwrap();
     let mut heard = || {
@@ -196,18 +189,17 @@ fn events_of_a_transaction_follow_its_own_node_and_wait_for_its_level() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
 fn a_waiter_that_was_woken_in_vain_is_woken_again_from_the_same_node() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let (mut waiter, mut writer) = (cluster.client(2), cluster.client(3));
-    let pause = || std::thread::sleep(Duration::from_millis(100));
+    let pause = || sleep(Duration::from_millis(100));
     let waits = (0..5).map(|_| {
         waiter.send(&["BLPOP", "jobs", "0"]).unwrap();
         pause();
         assert_eq!(ask(&mut writer, "LPUSHX jobs nothing"), "0");
         pause();
         assert_eq!(ask(&mut writer, "RPUSH jobs job"), "1");
-        let pushed = Instant::now();
+        let pushed = now();
         assert_eq!(show(&waiter.receive().unwrap()), "jobs job");
         pushed.elapsed()
     });

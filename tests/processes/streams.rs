@@ -1,21 +1,19 @@
 //! Streams on real nodes: readers through a cut between datacenters, and a long trim.
 
+use kit::{TIMEOUT, until};
 use resp::Reply;
 
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::local_cluster::Up;
-use crate::races::{ask, cut_between, sides};
-use crate::waiting::until;
+use crate::races::{ask, cut_datacenters, sides};
+use crate::start;
 
 #[test]
 fn readers_and_groups_miss_no_entry_that_comes_late_with_a_lower_id() {
-    let up = Up::start(&["--nodes", "4", "--dcs", "2"]);
-    let sides = sides(&up);
-    let [mut left, mut right] = sides.each_ref().map(|nodes| up.client(nodes[1]));
+    let up = start::up(&["--nodes", "4", "--dcs", "2"]);
+    let [mut left, mut right] = sides(&up).map(|nodes| up.client(nodes[1]));
     assert_eq!(ask(&mut left, "XGROUP CREATE s g 0 MKSTREAM"), "OK");
     assert_eq!(ask(&mut left, "XADD s 1 at first"), "1-0");
     assert_eq!(ask(&mut left, "XREAD BLOCK 0 STREAMS s 0"), "s 1-0 at first");
-    cut_between(&up, &sides[0], &sides[1]);
+    cut_datacenters(&up);
     assert_eq!(ask(&mut left, "XADD s 3 at left"), "3-0");
     assert_eq!(ask(&mut right, "XADD s 2 at right"), "2-0");
     assert_eq!(ask(&mut left, "XREAD STREAMS s 0"), "s 1-0 at first");
@@ -30,7 +28,7 @@ fn readers_and_groups_miss_no_entry_that_comes_late_with_a_lower_id() {
 
 #[test]
 fn the_rows_of_a_long_trim_are_reclaimed_at_every_owner() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut client = cluster.client(2);
     let fill = "for i = 1, 500 do redis.call('XADD', 's', ARGV[1] + i, 'n', i) end";
     for first in (0..5_000).step_by(500) {

@@ -1,11 +1,9 @@
 //! Commands that Redis tools send, against real nodes.
 
+use kit::{Client, TIMEOUT, text, until};
 use resp::Reply;
 
-use crate::client::{Client, text};
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::lone::Lone;
-use crate::waiting::until;
+use crate::start;
 
 /// Returns all texts and numbers of a reply that is no error, with blanks between them.
 fn say(client: &mut Client, line: &str) -> String {
@@ -22,7 +20,7 @@ fn say(client: &mut Client, line: &str) -> String {
 
 #[test]
 fn redis_insight_commands_work() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let client = &mut cluster.client(2);
     for line in ["SET k v EX 1000", "HSET h f v", "SADD s m", "EXPIRE s 3000", "XADD x 1 f v"] {
         say(client, line);
@@ -68,8 +66,9 @@ fn redis_insight_commands_work() {
 
 #[test]
 fn waiters_for_two_keys_are_served_in_order_and_named_in_the_slow_log() {
-    let node = Lone::start("");
-    let (client, mut waiters) = (&mut node.client(), [node.client(), node.client(), node.client()]);
+    let node = start::lone("");
+    let (client, mut waiters) =
+        (&mut node.client(1), [node.client(1), node.client(1), node.client(1)]);
     say(client, "CONFIG SET slowlog-log-slower-than 0");
     for round in 0..10 {
         for (before, waiter) in waiters.iter_mut().enumerate() {

@@ -2,14 +2,13 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::client::{Client, text};
-use crate::cluster::{Cluster, TIMEOUT, starling};
-use crate::lone::{Lone, PASSWORD};
-use crate::waiting::until;
+use kit::{Client, Cluster, TIMEOUT, text, until};
+
+use crate::start::{self, PASSWORD, starling};
 use crate::web::ask;
 
 #[track_caller]
@@ -19,16 +18,16 @@ fn check(client: &mut Client, line: &str, expected: &str) {
     assert!(reply.starts_with(expected), "{line}: {reply:?}, not {expected:?}");
 }
 
-fn admin(node: &Lone) -> Client {
-    let mut admin = node.client();
+fn admin(node: &Cluster) -> Client {
+    let mut admin = node.client(1);
     check(&mut admin, &format!("AUTH {PASSWORD}"), "OK");
     admin
 }
 
 #[test]
 fn every_protocol_requires_the_password() {
-    let (_directory, node) = Lone::guarded("");
-    let mut client = node.client();
+    let node = start::guarded("");
+    let mut client = node.client(1);
     for line in [
         "GET k",
         "SET k v",
@@ -67,7 +66,7 @@ fn every_protocol_requires_the_password() {
     check(&mut client, "GET k", "NOAUTH ");
 
     // Everything that was sent behind a login waits for it, in order.
-    let mut client = node.client();
+    let mut client = node.client(1);
     let auth = ["AUTH", "default", PASSWORD];
     [&auth[..], &["GET", "k"], &["PING"]].iter().for_each(|args| client.send(args).unwrap());
     let replies: Vec<String> = (0..3).map(|_| text(&client.receive().unwrap())).collect();
@@ -76,14 +75,14 @@ fn every_protocol_requires_the_password() {
 
 #[test]
 fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
-    let (_directory, node) = Lone::guarded("");
+    let node = start::guarded("");
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER u on >p ~q +blpop +subscribe &news", "OK");
-    let mut listener = node.client();
+    let mut listener = node.client(1);
     check(&mut listener, "AUTH u p", "OK");
     check(&mut listener, "SUBSCRIBE other", "NOPERM No permissions to access a channel");
     listener.call(&["SUBSCRIBE", "news"]).unwrap();
-    let mut waiter = node.client();
+    let mut waiter = node.client(1);
     check(&mut waiter, "AUTH u p", "OK");
     check(&mut waiter, "BLPOP other 0", "NOPERM No permissions to access a key");
     waiter.send(&["BLPOP", "q", "0"]).unwrap();
@@ -105,7 +104,7 @@ fn subscribers_and_blocked_clients_are_closed_when_access_is_revoked() {
 
 #[test]
 fn rules_hold_over_redis_and_http_and_through_restarts() {
-    let (_directory, mut node) = Lone::guarded("");
+    let mut node = start::guarded("");
     let mut admin = admin(&node);
     check(
         &mut admin,
@@ -122,7 +121,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     check(&mut admin, "SET news:1 hello", "OK");
     check(&mut admin, "SET secret hidden", "OK");
 
-    let mut reader = node.client();
+    let mut reader = node.client(1);
     check(&mut reader, "AUTH reader peek", "OK");
     check(&mut reader, "GET news:1", "hello");
     for (line, expected) in [
@@ -140,7 +139,7 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
     check(&mut reader, "GET secret", "NOPERM ");
     check(&mut reader, "EXEC", "EXECABORT ");
 
-    let mut writer = node.client();
+    let mut writer = node.client(1);
     check(&mut writer, "AUTH writer poke", "OK");
     check(&mut writer, "SET news:1 again", "OK");
     check(&mut writer, "SET news:1 x GET", "NOPERM No permissions to access a key");
@@ -164,16 +163,17 @@ fn rules_hold_over_redis_and_http_and_through_restarts() {
         (Some("writer:poke"), "PUT", key("news%3A1"), 204),
         (Some(&format!("default:{PASSWORD}")), "GET", "/v1/cluster".into(), 200),
     ] {
-        assert_eq!(http(&node.http, method, &path, who), expected, "{who:?} {method} {path}");
+        assert_eq!(http(node.http(1), method, &path, who), expected, "{who:?} {method} {path}");
     }
 
-    node.restart();
-    let mut reader = node.client();
+    node.kill(1);
+    node.start_until_ready(1);
+    let mut reader = node.client(1);
     check(&mut reader, "AUTH reader peek", "OK");
     check(&mut reader, "GET secret", "NOPERM ");
     for hidden in [PASSWORD, "peek", "poke"] {
-        assert!(!node.log().contains(hidden), "{hidden} appears in the log");
-        check_absent(&node.directory.path().join("data"), hidden);
+        assert!(!node.log(1).contains(hidden), "{hidden} appears in the log");
+        check_absent(&node.data(1), hidden);
     }
 }
 
@@ -193,7 +193,7 @@ fn check_absent(directory: &Path, hidden: &str) {
 }
 
 /// Asks once; returns the status.
-fn http(address: &str, method: &str, path: &str, who: Option<&str>) -> u16 {
+fn http(address: SocketAddr, method: &str, path: &str, who: Option<&str>) -> u16 {
     let mut socket = TcpStream::connect(address).unwrap();
     let who = who.map(|pair| format!("Authorization: Bearer {pair}\r\n")).unwrap_or_default();
     let request =
@@ -206,7 +206,7 @@ fn http(address: &str, method: &str, path: &str, who: Option<&str>) -> u16 {
 
 #[test]
 fn an_acl_change_applies_to_all_nodes_and_open_connections() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let mut admin = cluster.client(1);
     check(&mut admin, "ACL SETUSER alice on >secret allkeys +@all", "OK");
     let mut alice = until("node 3 knows alice", TIMEOUT, || {
@@ -233,11 +233,11 @@ fn an_acl_change_applies_to_all_nodes_and_open_connections() {
 
 #[test]
 fn the_cli_authenticates() {
-    let (directory, node) = Lone::guarded("");
-    let password = directory.path().join("password");
+    let node = start::guarded("");
+    let password = node.file(1, "password");
     let run = |words: &[&str], file: Option<&Path>| {
         let mut command = starling();
-        command.args(words).args(["--node", &node.address]);
+        command.args(words).args(["--node", &node.redis(1).to_string()]);
         file.map(|file| command.arg("--password-file").arg(file));
         command.output().unwrap()
     };
@@ -249,18 +249,18 @@ fn the_cli_authenticates() {
 
 #[test]
 fn restricted_users_cannot_administer_or_read_through_writes() {
-    let (_directory, node) = Lone::guarded("");
+    let node = start::guarded("");
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER shop on >p ~shop:* %W~drop:* +@all -@dangerous db=0", "OK");
     check(&mut admin, "RPUSH drop:list hidden", "1");
-    let mut shop = node.client();
+    let mut shop = node.client(1);
     check(&mut shop, "AUTH shop p", "OK");
     for line in ["STARLING NODE LEAVE 1", "STARLING KEYSPACE db0 READ one", "WATCH other"] {
         check(&mut shop, line, "NOPERM ");
     }
     let post = |who: &str, path: &str, headers: &str, body: &str| {
         let headers = format!("Authorization: Bearer {who}\r\n{headers}");
-        ask(node.http.parse().unwrap(), &format!("POST {path}"), &headers, body.as_bytes())
+        ask(node.http(1), &format!("POST {path}"), &headers, body.as_bytes())
     };
     let (pop, front) = ("/v1/keyspaces/db0/keys/drop:list/list/pop", r#"{"end":"front"}"#);
     let once = "Idempotency-Key: a\r\n";
@@ -289,7 +289,7 @@ fn restricted_users_cannot_administer_or_read_through_writes() {
 
 #[test]
 fn passwords_reach_neither_the_slow_log_nor_monitors_nor_other_accounts() {
-    let (_directory, node) = Lone::guarded("");
+    let node = start::guarded("");
     let (mut monitor, mut admin) = (admin(&node), admin(&node));
     check(&mut admin, "CONFIG SET slowlog-log-slower-than 0", "OK");
     check(&mut monitor, "MONITOR", "OK");
@@ -308,14 +308,14 @@ fn passwords_reach_neither_the_slow_log_nor_monitors_nor_other_accounts() {
     let log = format!("{:?}", admin.call(&["SLOWLOG", "GET", "-1"]).unwrap());
     let has = |word: &str| log.contains(&format!("{:?}", word.as_bytes()));
     assert!(has("shown") && !has("hidden"));
-    let data = fs::metadata(node.directory.path().join("data")).unwrap();
+    let data = fs::metadata(node.data(1)).unwrap();
     assert_eq!(data.permissions().mode() & 0o077, 0);
 }
 
 #[test]
 fn users_are_limited_in_bytes() {
-    let node = Lone::start("");
-    let mut admin = node.client();
+    let node = start::lone("");
+    let mut admin = node.client(1);
     let rules: String = (0..100).map(|number| format!(" ~{number:0500}")).collect();
     let mut add = |number: &u32| {
         let line = format!("ACL SETUSER u{number}{rules}");
@@ -329,12 +329,12 @@ fn users_are_limited_in_bytes() {
 
 #[test]
 fn a_user_learns_only_the_names_of_its_own_keys() {
-    let (_directory, node) = Lone::guarded("");
+    let node = start::guarded("");
     let mut admin = admin(&node);
     check(&mut admin, "ACL SETUSER shop on >p ~shop:* +@all", "OK");
     (0..300).for_each(|number| assert!(admin.set(&format!("other:{number}"), "v")));
     check(&mut admin, "SET other:{a} v", "OK");
-    let mut shop = node.client();
+    let mut shop = node.client(1);
     check(&mut shop, "AUTH shop p", "OK");
     assert_eq!(shop.call(&["RANDOMKEY"]).unwrap().as_bytes(), None);
     check(&mut shop, "SET shop:{a} v", "OK");
@@ -352,6 +352,6 @@ fn a_user_learns_only_the_names_of_its_own_keys() {
         assert!(has("shop:{a}") && !has("other:"), "{command:?}: {reply}");
     }
     let (line, who) = ("GET /v1/keyspaces/db0/keys?limit=1000", "Authorization: Bearer shop:p\r\n");
-    let page = ask(node.http.parse().unwrap(), line, who, b"").text();
+    let page = ask(node.http(1), line, who, b"").text();
     assert!(page.contains("shop:{a}") && !page.contains("other:"), "{page}");
 }

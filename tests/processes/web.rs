@@ -3,10 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
+use kit::{TIMEOUT, until};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::waiting::until;
+use crate::start;
 
 /// A parsed response.
 pub(crate) struct Answer {
@@ -63,7 +63,7 @@ const KEY: &str = "/v1/keyspaces/db0/keys/a%2Fb";
 
 #[test]
 fn a_write_at_one_node_is_readable_at_another() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let [first, second, third] = [1, 2, 3].map(|id| cluster.http(id));
     let put = ask(first, &format!("PUT {KEY}?level=all&ttl=1h"), "", b"\0bytes\r\n");
     assert_eq!(put.status, 204, "{}", put.text());
@@ -85,7 +85,7 @@ fn a_write_at_one_node_is_readable_at_another() {
 
 #[test]
 fn a_level_that_cannot_be_met_says_how_many_answered() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     cluster.kill(3);
     let address = cluster.http(1);
     let answer = until("the link is down", TIMEOUT, || {
@@ -105,7 +105,7 @@ fn a_level_that_cannot_be_met_says_how_many_answered() {
 
 #[test]
 fn health_metrics_and_documents_are_served() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let address = cluster.http(1);
     assert_eq!(get(address, "/health/live").json()["status"], "pass");
     until("the node has compared what it holds", TIMEOUT, || {
@@ -122,7 +122,7 @@ fn health_metrics_and_documents_are_served() {
 
 #[test]
 fn keep_alive_and_pipelining_work() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let request = "GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n";
     let last = "GET /health/live HTTP/1.0\r\n\r\n";
     let answers = exchange(cluster.http(1), format!("{request}{request}{last}").as_bytes());
@@ -133,7 +133,7 @@ fn keep_alive_and_pipelining_work() {
 
 #[test]
 fn oversized_or_malformed_requests_close_with_an_error() {
-    let cluster = Cluster::start_with("request_size_max = 1024");
+    let cluster = start::cluster_with("request_size_max = 1024");
     let address = cluster.http(1);
     let status = |bytes: &[u8]| {
         let answer = String::from_utf8(exchange(address, bytes)).unwrap();
@@ -151,7 +151,7 @@ fn oversized_or_malformed_requests_close_with_an_error() {
 
 #[test]
 fn a_node_that_stops_does_not_wait_for_idle_connections() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let mut idle = TcpStream::connect(cluster.http(2)).unwrap();
     idle.write_all(b"GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     idle.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -167,7 +167,7 @@ fn a_node_that_stops_does_not_wait_for_idle_connections() {
 
 #[test]
 fn any_node_reports_all_members_including_unreachable_ones() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let address = cluster.http(2);
     let whole = until("every node has reported", TIMEOUT, || {
         let whole = get(address, "/v1/cluster").json();
@@ -191,7 +191,7 @@ fn any_node_reports_all_members_including_unreachable_ones() {
 
 #[test]
 fn a_session_continues_at_another_node_and_collections_merge() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let [first, second] = [1, 2].map(|id| cluster.http(id));
     let path = "/v1/keyspaces/db0/keys/fallbacks/counter?level=one";
     let begun = ask(first, &format!("POST {path}"), "Starling-Session: new\r\n", b"{\"by\":5}");
@@ -212,7 +212,7 @@ fn a_session_continues_at_another_node_and_collections_merge() {
 
 #[test]
 fn a_trace_shows_versions_by_owner_and_unreachable_owners() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let address = cluster.http(1);
     assert_eq!(ask(address, &format!("PUT {KEY}?level=all"), "", b"one").status, 204);
     let path = format!("{KEY}/trace");
@@ -249,7 +249,7 @@ fn a_trace_shows_versions_by_owner_and_unreachable_owners() {
 
 #[test]
 fn a_watcher_gets_an_event_every_second_and_at_shutdown() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let address = cluster.http(1);
     let mut socket = TcpStream::connect(address).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();

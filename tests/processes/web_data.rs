@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use kit::{TIMEOUT, until};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, TIMEOUT};
-use crate::lone::Lone;
-use crate::waiting::until;
+use crate::start;
 use crate::web::{ask, exchange, get};
 
 const KEY: &str = "/v1/keyspaces/db0/keys/draft";
@@ -14,7 +13,7 @@ const AS_JSON: &str = "Accept: application/json\r\n";
 
 #[test]
 fn a_context_replaces_only_the_versions_read() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let [first, second, third] = [1, 2, 3].map(|id| cluster.http(id));
     let with = |context: &Value| format!("Starling-Context: {}\r\n", context.as_str().unwrap());
     let put = format!("PUT {KEY}?level=all");
@@ -55,7 +54,7 @@ fn a_context_replaces_only_the_versions_read() {
 
 #[test]
 fn batches_work_and_a_scan_returns_every_key() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let [first, second] = [1, 2].map(|id| cluster.http(id));
     let path = |number: usize| format!("/v1/keyspaces/db3/keys/k{number}");
     let put = |number| json!({ "method": "PUT", "path": path(number) + "?level=all", "body": "v" });
@@ -90,7 +89,7 @@ fn batches_work_and_a_scan_returns_every_key() {
 
 #[test]
 fn a_second_save_supersedes_only_the_clients_own_version() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let (node, put) = (cluster.http(2), format!("PUT {KEY}"));
     let versions = || get(node, &format!("{KEY}/versions")).json();
     let mut context = versions()["context"].as_str().unwrap().to_owned();
@@ -107,7 +106,7 @@ fn a_second_save_supersedes_only_the_clients_own_version() {
 
 #[test]
 fn a_request_with_an_idempotency_key_is_done_once_though_the_primary_dies() {
-    let mut cluster = Cluster::start();
+    let mut cluster = start::cluster();
     let [second, third] = [2, 3].map(|id| cluster.http(id));
     let post = |node, path: &str, name: &str, body: &str| {
         let line = format!("POST /v1/keyspaces/db0/keys/{path}");
@@ -140,7 +139,7 @@ fn a_request_with_an_idempotency_key_is_done_once_though_the_primary_dies() {
 
 #[test]
 fn a_token_fits_through_a_proxy_and_a_repeated_member_is_refused() {
-    let cluster = Cluster::start();
+    let cluster = start::cluster();
     let put = |number| json!({ "method": "PUT", "path": format!("{KEY}{number}"), "body": "\":" });
     let body = json!({ "requests": (0..200).map(put).collect::<Vec<_>>() }).to_string();
     // Each node writes to each shard, which makes clocks long.
@@ -156,8 +155,8 @@ fn a_token_fits_through_a_proxy_and_a_repeated_member_is_refused() {
 
 #[test]
 fn a_write_with_a_context_keeps_an_addition_that_it_has_not_seen() {
-    let lone = Lone::start("");
-    let (node, put) = (lone.http.parse().unwrap(), format!("PUT {KEY}"));
+    let lone = start::lone("");
+    let (node, put) = (lone.http(1), format!("PUT {KEY}"));
     ask(node, &put, "", b"10");
     let shown = get(node, &format!("{KEY}/versions")).json();
     ask(node, &format!("POST {KEY}/counter"), "", br#"{"by":5}"#);
@@ -168,8 +167,8 @@ fn a_write_with_a_context_keeps_an_addition_that_it_has_not_seen() {
 
 #[test]
 fn the_answer_to_a_batch_is_bounded() {
-    let lone = Lone::start("");
-    let node = lone.http.parse().unwrap();
+    let lone = start::lone("");
+    let node = lone.http(1);
     assert_eq!(ask(node, &format!("PUT {KEY}"), "", &vec![b'v'; 1 << 20]).status, 204);
     let body = json!({ "requests": vec![json!({ "method": "GET", "path": KEY }); 200] });
     let answer = ask(node, "POST /v1/batch", "", body.to_string().as_bytes());
@@ -180,10 +179,10 @@ fn the_answer_to_a_batch_is_bounded() {
 
 #[test]
 fn http_1_0_keep_alive_is_confirmed() {
-    let lone = Lone::start("");
-    let head = format!("GET /health/live HTTP/1.0\r\nHost: {}\r\n", lone.http);
+    let lone = start::lone("");
+    let head = format!("GET /health/live HTTP/1.0\r\nHost: {}\r\n", lone.http(1));
     let requests = format!("{head}Connection: keep-alive\r\n\r\n{head}\r\n");
-    let answers = exchange(lone.http.parse().unwrap(), requests.as_bytes());
+    let answers = exchange(lone.http(1), requests.as_bytes());
     let answers = String::from_utf8(answers).unwrap();
     let counts = [" 200 ", "Connection: keep-alive"].map(|part| answers.matches(part).count());
     assert_eq!(counts, [2, 1], "{answers}");

@@ -5,10 +5,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use kit::{Client, now, sleep};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::clock;
 use crate::promises::{AttemptResult, Promises};
 
 const WRITERS_COUNT: usize = 4;
@@ -80,13 +79,13 @@ impl<'a> Writer<'a> {
     }
 
     fn run(mut self, pace: Duration, is_over: &AtomicBool) -> Self {
-        let mut due = clock::now();
+        let mut due = now();
         while !is_over.load(Ordering::Relaxed) {
             due += pace;
             // A delayed writer does not catch up in a burst.
-            due = due.max(clock::now() - pace);
-            clock::sleep(due.saturating_duration_since(clock::now()));
-            let started = clock::now();
+            due = due.max(now() - pace);
+            sleep(due.saturating_duration_since(now()));
+            let started = now();
             let action = self.promises.decide(&mut self.rng);
             let command = self.promises.command(&action);
             let result = self.attempt(&command);
@@ -103,7 +102,8 @@ impl<'a> Writer<'a> {
 
     fn attempt(&mut self, command: &[String]) -> AttemptResult {
         let node = self.nodes[self.at % self.nodes.len()];
-        let connected = self.client.take().or_else(|| Client::connect(node, REPLY_TIMEOUT).ok());
+        let connected =
+            self.client.take().or_else(|| Client::with_timeout(node, REPLY_TIMEOUT).ok());
         let reply = connected.map(|mut client| (client.call(command), client));
         match reply {
             Some((Ok(reply), client)) if !matches!(reply, Reply::Error(_)) => {
@@ -112,7 +112,7 @@ impl<'a> Writer<'a> {
             }
             _ => {
                 self.at += 1;
-                clock::sleep(PAUSE);
+                sleep(PAUSE);
                 AttemptResult::InDoubt
             }
         }

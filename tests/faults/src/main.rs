@@ -4,14 +4,12 @@
 //! from every node. Acknowledged writes must be present, deleted keys must stay deleted, and all
 //! nodes must agree.
 
-mod client;
-mod clock;
-mod cluster;
 mod load;
 mod promises;
 mod report;
 mod scenario;
 mod scenarios;
+mod shape;
 mod verify;
 mod world;
 

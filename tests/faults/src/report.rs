@@ -30,7 +30,8 @@ impl Report {
     pub(crate) fn of(scenario: &'static Scenario, settings: &Settings) -> Self {
         let end = match scenario.shape.world.lacks() {
             Some(what) => End::Skipped(what),
-            None => scenario::play(scenario, settings).map_or_else(End::Failed, End::Played),
+            None => scenario::caught(|| scenario::play(scenario, settings))
+                .map_or_else(End::Failed, End::Played),
         };
         Self { scenario, end }
     }

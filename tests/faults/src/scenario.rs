@@ -1,10 +1,14 @@
 //! Defines and runs a scenario: starts a cluster, injects faults under load, verifies the data.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Shape};
-use crate::{clock, load, verify};
+use kit::{Cluster, sleep};
+
+use crate::shape::Shape;
+use crate::world::Surroundings;
+use crate::{load, verify};
 
 // The command-line options shared by all scenarios.
 #[derive(Debug, clap::Args)]
@@ -32,39 +36,58 @@ pub(crate) struct Scenario {
     /// A short description for reports.
     pub(crate) what: &'static str,
     pub(crate) shape: Shape,
-    /// Injects the faults while the writers run. It must leave all members up and connected.
+    /// Injects the faults while the writers run. It must leave all members up and no link cut.
     pub(crate) during: fn(&mut Stage<'_>) -> anyhow::Result<()>,
 }
 
 /// The context passed to a running scenario.
 pub(crate) struct Stage<'a> {
     pub(crate) cluster: &'a mut Cluster,
+    pub(crate) surroundings: &'a Surroundings,
     pub(crate) rng: fastrand::Rng,
     /// The scenario's duration, excluding waits for nodes.
     pub(crate) span: Duration,
 }
 
 impl Stage<'_> {
+    /// Injects a scenario's faults, and waits until all members are linked again.
+    pub(crate) fn play(&mut self, scenario: &Scenario) -> anyhow::Result<()> {
+        caught(|| (scenario.during)(self).map(|()| self.cluster.wait_for_links()))
+    }
+
     /// Sleeps for the fraction `part` of the scenario's duration.
     pub(crate) fn wait(&self, part: f64) {
-        clock::sleep(self.span.mul_f64(part));
+        sleep(self.span.mul_f64(part));
     }
 
     /// Returns a stage on the same cluster for a nested scenario.
     pub(crate) fn part(&mut self, span: Duration) -> Stage<'_> {
-        Stage { cluster: self.cluster, rng: self.rng.fork(), span }
+        Stage { cluster: self.cluster, surroundings: self.surroundings, rng: self.rng.fork(), span }
     }
 
     /// Picks a random node.
     pub(crate) fn any_node(&mut self) -> usize {
-        self.rng.usize(..self.cluster.len())
+        self.rng.usize(..self.cluster.nodes_count()) + 1
     }
 
     /// Chooses one of three nodes; returns it and the two others.
     pub(crate) fn one_and_others(&mut self) -> (usize, [usize; 2]) {
         let one = self.any_node();
-        (one, [(one + 1) % 3, (one + 2) % 3])
+        (one, others(one))
     }
+}
+
+/// The two other nodes of three, the next one first.
+pub(crate) fn others(node: usize) -> [usize; 2] {
+    [node % 3 + 1, (node + 1) % 3 + 1]
+}
+
+/// Turns a panic, which is how the kit fails, into an error.
+pub(crate) fn caught<T>(work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        anyhow::bail!("{}", text.or(panic.downcast_ref().copied()).unwrap_or("a panic"))
+    })
 }
 
 /// The result of a scenario.
@@ -79,20 +102,21 @@ pub(crate) struct Outcome {
 }
 
 pub(crate) fn play(scenario: &Scenario, settings: &Settings) -> anyhow::Result<Outcome> {
-    let mut cluster = Cluster::start(&settings.binary, scenario.shape)?;
+    let (mut cluster, surroundings) = scenario.shape.prepare(&settings.binary)?;
+    if settings.keep {
+        cluster.keep();
+    }
+    cluster.start_all();
     let addresses = cluster.addresses();
     let (load, played) = load::run(&addresses, settings.rate, settings.seed, || {
         let rng = fastrand::Rng::with_seed(settings.seed);
         let span = Duration::from_secs(settings.seconds);
-        (scenario.during)(&mut Stage { cluster: &mut cluster, rng, span })
+        Stage { cluster: &mut cluster, surroundings: &surroundings, rng, span }.play(scenario)
     });
-    if settings.keep {
-        cluster.keep();
-    }
     played?;
     let findings = verify::check(&cluster.addresses(), &load.promises)?;
     let sum = |path: &str| {
-        let statuses = (0..cluster.len()).filter_map(|node| cluster.status(node).ok());
+        let statuses = (1..=cluster.nodes_count()).filter_map(|node| cluster.status(node));
         statuses.filter_map(|status| status["delivered"][path].as_u64()).sum()
     };
     Ok(Outcome {

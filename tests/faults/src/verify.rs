@@ -5,10 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use kit::{Client, now, poll, seconds};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::clock::{self, seconds, until};
 use crate::promises::{AttemptResult, COUNTERS_COUNT, Number, Promises, counter_key};
 
 /// How long nodes may take to agree before it is called divergence.
@@ -32,8 +31,8 @@ type Values = BTreeMap<String, Reply>;
 /// Waits until all nodes agree, and checks their data against the writers' histories.
 pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Result<Findings> {
     let commands = commands(promises);
-    let start = clock::now();
-    let agreed = until("all nodes agree", CONVERGE_TIMEOUT, || {
+    let start = now();
+    let agreed = poll(CONVERGE_TIMEOUT, || {
         let all: Option<Vec<Values>> =
             nodes.iter().map(|node| ask(*node, &commands).ok()).collect();
         let all = all?;
@@ -42,7 +41,7 @@ pub(crate) fn check(nodes: &[SocketAddr], promises: &[Promises]) -> anyhow::Resu
     let mut findings = Findings { converged_after: start.elapsed(), ..Findings::default() };
     let all: Vec<Values> =
         nodes.iter().map(|node| ask(*node, &commands)).collect::<anyhow::Result<_>>()?;
-    if agreed.is_err() {
+    if agreed.is_none() {
         let differs = |key: &&String| all.iter().any(|one| one.get(*key) != all[0].get(*key));
         findings.diverged = all[0].keys().filter(differs).cloned().collect();
     }
@@ -71,7 +70,7 @@ fn commands(promises: &[Promises]) -> Vec<[String; 2]> {
 }
 
 fn ask(node: SocketAddr, commands: &[[String; 2]]) -> anyhow::Result<Values> {
-    let mut client = Client::connect(node, seconds(10))?;
+    let mut client = Client::with_timeout(node, seconds(10))?;
     client.call(&["STARLING", "LEVEL", "READ", "one"])?;
     let mut values = Values::new();
     for batch in commands.chunks(BATCH) {

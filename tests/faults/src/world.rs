@@ -1,7 +1,7 @@
 //! Test environments: network namespaces, small disks and adjustable clocks. A scenario is skipped
 //! if the machine lacks what its environment needs.
 
-mod clocks;
+pub(crate) mod clocks;
 mod disks;
 mod hosts;
 
@@ -9,7 +9,6 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-pub(crate) use clocks::Clocks;
 pub(crate) use disks::Disk;
 pub(crate) use hosts::Hosts;
 
@@ -42,12 +41,29 @@ impl World {
     }
 }
 
+/// What a [`World`] has set up for one cluster; it is undone when this is dropped.
+pub(crate) struct Surroundings {
+    pub(crate) hosts: Option<Hosts>,
+    /// By node, the first at index 0.
+    pub(crate) disks: Vec<Disk>,
+}
+
+impl Surroundings {
+    pub(crate) fn hosts(&self) -> &Hosts {
+        self.hosts.as_ref().expect("the scenario asked for hosts")
+    }
+
+    pub(crate) fn disk(&self, node: usize) -> &Disk {
+        &self.disks[node - 1]
+    }
+}
+
 fn has(program: &str) -> bool {
     Command::new(program).arg("--version").output().is_ok()
 }
 
 /// Runs a system command; on failure the error has its stderr.
-pub(crate) fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {
+fn run(program: &str, args: &[&str]) -> anyhow::Result<()> {
     let output = Command::new(program).args(args).output();
     let output = output.with_context(|| format!("cannot run {program}"))?;
     let stderr = String::from_utf8_lossy(&output.stderr);

@@ -5,14 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::ensure;
+use kit::{Client, seconds};
 
-use crate::client::Client;
-use crate::clock::seconds;
-use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
+use crate::shape::Shape;
 
 /// The most that these clients may add to a node's memory, in bytes.
-const MEMORY_MAX: u64 = 250 << 20;
+const MEMORY_MAX: usize = 250 << 20;
 const IDLE_COUNT: usize = 9_000;
 const NON_READING_COUNT: usize = 20;
 
@@ -26,29 +25,29 @@ pub(super) const HOSTILE: Scenario = Scenario {
 fn hostile(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.wait(0.2);
     let victim = stage.any_node();
-    let address = stage.cluster.addresses()[victim];
-    let before = stage.cluster.memory(victim)?;
+    let address = stage.cluster.redis(victim);
+    let before = stage.cluster.memory(victim);
     let idle: Vec<TcpStream> =
         (0..IDLE_COUNT).map(|_| TcpStream::connect(address)).collect::<Result<_, _>>()?;
     let non_reading = non_reading_clients(address)?;
     check_oversized_requests(address)?;
-    for port in [address, stage.cluster.peer_address(victim)] {
+    for port in [address, stage.cluster.addresses_of(victim).peers] {
         for _ in 0..40 {
             send_garbage(port, &mut stage.rng)?;
         }
     }
     stage.wait(0.6);
-    let taken = stage.cluster.memory(victim)?.saturating_sub(before);
+    let taken = stage.cluster.memory(victim).saturating_sub(before);
     ensure!(taken <= MEMORY_MAX, "they cost node {victim} {} MiB", taken >> 20);
     drop((idle, non_reading));
     stage.wait(0.2);
-    stage.cluster.wait_for_links()
+    Ok(())
 }
 
 /// Opens connections that pipeline many `GET`s of a large value and never read a reply.
 fn non_reading_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
     let value = "x".repeat(100_000);
-    Client::connect(address, seconds(5))?.call(&["SET", "large", &value])?;
+    Client::with_timeout(address, seconds(5))?.call(&["SET", "large", &value])?;
     let non_reading = || {
         let mut socket = TcpStream::connect(address)?;
         socket.set_write_timeout(Some(Duration::from_millis(100)))?;
@@ -66,8 +65,8 @@ fn non_reading_clients(address: SocketAddr) -> anyhow::Result<Vec<TcpStream>> {
 /// Checks that an oversized request is rejected from its length prefix alone.
 fn check_oversized_requests(address: SocketAddr) -> anyhow::Result<()> {
     for size in ["100000000", "1099511627776"] {
-        let mut client = Client::connect(address, seconds(5))?;
-        client.send(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n").as_bytes())?;
+        let mut client = Client::with_timeout(address, seconds(5))?;
+        client.send_bytes(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n").as_bytes())?;
         let reply = client.receive();
         let is_refused = matches!(&reply, Ok(resp::Reply::Error(_)));
         ensure!(is_refused, "{size} bytes are not refused: {reply:?}");

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use kit::{Client, now, seconds, sleep, until};
 
-use crate::client::Client;
-use crate::clock::{self, seconds, until};
-use crate::cluster::Shape;
-use crate::scenario::{Scenario, Stage};
+use crate::scenario::{Scenario, Stage, others};
+use crate::shape::Shape;
 use crate::world::World;
+use crate::world::clocks::shift;
 
 /// The clock skew, in seconds.
 const SKEW_SECONDS: i64 = 600;
@@ -23,11 +23,11 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let node = stage.any_node();
-            stage.cluster.clocks().shift(node, SKEW_SECONDS)?;
+            shift(stage.cluster, node, SKEW_SECONDS)?;
             stage.wait(0.3);
-            stage.cluster.clocks().shift(node, 0)?;
+            shift(stage.cluster, node, 0)?;
             stage.wait(0.5);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -37,13 +37,13 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let node = stage.any_node();
-            stage.cluster.kill(node)?;
-            stage.cluster.clocks().shift(node, -SKEW_SECONDS)?;
-            stage.cluster.start_one(node)?;
+            stage.cluster.kill(node);
+            shift(stage.cluster, node, -SKEW_SECONDS)?;
+            stage.cluster.start_until_answer(node, &[]);
             stage.wait(0.4);
-            stage.cluster.clocks().shift(node, 0)?;
+            shift(stage.cluster, node, 0)?;
             stage.wait(0.4);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -52,10 +52,8 @@ pub(super) const ALL: &[Scenario] = &[
         shape: SHAPE,
         during: |stage| {
             let node = stage.any_node();
-            let ended = check_expiries(stage, node);
-            stage.cluster.clocks().shift(node, 0)?;
-            ended?;
-            stage.cluster.wait_for_links()
+            check_expiries(stage, node)?;
+            shift(stage.cluster, node, 0)
         },
     },
 ];
@@ -64,31 +62,30 @@ pub(super) const ALL: &[Scenario] = &[
 const SHIFT_DELAY: Duration = Duration::from_millis(1_500);
 
 fn check_expiries(stage: &Stage<'_>, node: usize) -> anyhow::Result<()> {
-    let addresses = stage.cluster.addresses();
-    let client = |node: usize| Client::connect(addresses[node % addresses.len()], seconds(3));
-    let (mut wrong, mut right) = (client(node)?, client(node + 1)?);
+    let client = |node: usize| Client::with_timeout(stage.cluster.redis(node), seconds(3));
+    let (mut wrong, mut right) = (client(node)?, client(others(node)[0])?);
     right.call(&["HSET", "session", "user", "ann"])?;
     right.call(&["EXPIRE", "session", "600"])?;
 
-    stage.cluster.clocks().shift(node, 5)?;
-    clock::sleep(SHIFT_DELAY);
+    shift(stage.cluster, node, 5)?;
+    sleep(SHIFT_DELAY);
     let is_taken = |client: &mut Client| {
         client
             .call(&["SET", "lock", "held", "NX", "PX", "4000"])
             .is_ok_and(|one| one.as_bytes() == Some(b"OK"))
     };
-    let taken = clock::now();
+    let taken = now();
     ensure!(is_taken(&mut right), "the lock cannot be acquired");
-    until("the lock expires", seconds(8), || is_taken(&mut wrong).then_some(()))?;
+    until("the lock expires", seconds(8), || is_taken(&mut wrong).then_some(()));
     let held_ms = taken.elapsed().as_millis();
     ensure!(
         (3_400..4_900).contains(&held_ms),
         "a lock of 4 s had another holder after {held_ms} ms"
     );
 
-    stage.cluster.clocks().shift(node, 3_600)?;
-    clock::sleep(2 * SHIFT_DELAY);
-    for node in 0..addresses.len() {
+    shift(stage.cluster, node, 3_600)?;
+    sleep(2 * SHIFT_DELAY);
+    for node in 1..=3 {
         let held = client(node)?.call(&["HGET", "session", "user"])?;
         ensure!(held.as_bytes() == Some(b"ann"), "node {node} has lost a session: {held:?}");
     }

@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 
-use crate::cluster::Shape;
 use crate::scenario::{Scenario, Stage};
+use crate::shape::Shape;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -38,8 +38,8 @@ pub(super) const ALL: &[Scenario] = &[
         what: "kill -9 of both nodes of one machine of three, restarted",
         shape: Shape { nodes: 6, nodes_per_machine: 2, ..Shape::THREE },
         during: |stage| {
-            let machine = stage.any_node() / 2;
-            kill_for_a_while(stage, &[2 * machine, 2 * machine + 1], 0.3, 0.4, 0.3)
+            let machine = stage.any_node().div_ceil(2);
+            kill_for_a_while(stage, &[2 * machine - 1, 2 * machine], 0.3, 0.4, 0.3)
         },
     },
     Scenario {
@@ -48,8 +48,8 @@ pub(super) const ALL: &[Scenario] = &[
         shape: Shape::THREE,
         during: |stage| {
             stage.wait(0.4);
-            (0..3).try_for_each(|node| stage.cluster.kill(node))?;
-            stage.cluster.start_all()?;
+            (1..=3).for_each(|node| stage.cluster.kill(node));
+            stage.cluster.start_all();
             stage.wait(0.4);
             Ok(())
         },
@@ -61,12 +61,12 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             for _ in 0..10 {
                 let node = stage.any_node();
-                stage.cluster.kill(node)?;
+                stage.cluster.kill(node);
                 stage.wait(0.05);
-                stage.cluster.start_one(node)?;
+                stage.cluster.start_until_answer(node, &[]);
                 stage.wait(0.05);
             }
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -83,11 +83,11 @@ pub(super) const ALL: &[Scenario] = &[
         what: "rolling restart",
         shape: Shape::THREE,
         during: |stage| {
-            for node in 0..3 {
+            for node in 1..=3 {
                 stage.wait(0.2);
-                stage.cluster.stop(node)?;
-                stage.cluster.start_one(node)?;
-                stage.cluster.wait_for_links()?;
+                stage.cluster.stop(node);
+                stage.cluster.start_until_answer(node, &[]);
+                stage.cluster.wait_for_links();
             }
             stage.wait(0.2);
             Ok(())
@@ -100,11 +100,11 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let node = stage.any_node();
-            stage.cluster.signal(node, Signal::STOP)?;
+            stage.cluster.signal(node, Signal::STOP);
             stage.wait(0.6);
-            stage.cluster.signal(node, Signal::CONT)?;
+            stage.cluster.signal(node, Signal::CONT);
             stage.wait(0.2);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
 ];
@@ -118,9 +118,9 @@ fn kill_for_a_while(
     after: f64,
 ) -> anyhow::Result<()> {
     stage.wait(before);
-    nodes.iter().try_for_each(|node| stage.cluster.kill(*node))?;
+    nodes.iter().for_each(|node| stage.cluster.kill(*node));
     stage.wait(meanwhile);
-    nodes.iter().try_for_each(|node| stage.cluster.start_one(*node))?;
+    nodes.iter().for_each(|node| stage.cluster.start_until_answer(*node, &[]));
     stage.wait(after);
-    stage.cluster.wait_for_links()
+    Ok(())
 }

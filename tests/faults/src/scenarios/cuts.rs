@@ -1,7 +1,11 @@
 //! Network partitions, simulated inside the nodes with the `simulated_cuts` setting.
 
-use crate::cluster::Shape;
+use std::fs;
+
+use kit::Cluster;
+
 use crate::scenario::Scenario;
+use crate::shape::Shape;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -11,10 +15,9 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let (alone, others) = stage.one_and_others();
-            stage.cluster.cut(&[alone], &others)?;
+            cut(stage.cluster, &[alone], &others)?;
             stage.wait(0.6);
-            stage.cluster.heal()?;
-            stage.cluster.wait_for_links()
+            heal(stage.cluster)
         },
     },
     Scenario {
@@ -23,13 +26,13 @@ pub(super) const ALL: &[Scenario] = &[
         shape: Shape::THREE,
         during: |stage| {
             for _ in 0..20 {
-                let alone = stage.any_node();
-                stage.cluster.cut(&[alone], &[(alone + 1) % 3])?;
+                let (alone, [next, _]) = stage.one_and_others();
+                cut(stage.cluster, &[alone], &[next])?;
                 stage.wait(0.03);
-                stage.cluster.heal()?;
+                heal(stage.cluster)?;
                 stage.wait(0.02);
             }
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -38,10 +41,22 @@ pub(super) const ALL: &[Scenario] = &[
         shape: Shape::TWO_BY_TWO,
         during: |stage| {
             stage.wait(0.2);
-            stage.cluster.cut(&[0, 1], &[2, 3])?;
+            cut(stage.cluster, &[1, 2], &[3, 4])?;
             stage.wait(0.6);
-            stage.cluster.heal()?;
-            stage.cluster.wait_for_links()
+            heal(stage.cluster)
         },
     },
 ];
+
+/// Cuts the links between each node of one side and each of the other.
+pub(super) fn cut(cluster: &Cluster, left: &[usize], right: &[usize]) -> anyhow::Result<()> {
+    for (side, others) in [(left, right), (right, left)] {
+        let others: String = others.iter().map(|other| format!("{other}\n")).collect();
+        side.iter().try_for_each(|node| fs::write(cluster.file(*node, "cuts"), &others))?;
+    }
+    Ok(())
+}
+
+pub(super) fn heal(cluster: &Cluster) -> anyhow::Result<()> {
+    cut(cluster, &cluster.members(), &[])
+}

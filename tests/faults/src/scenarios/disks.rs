@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
-use crate::cluster::Shape;
-use crate::scenario::{Scenario, Stage};
-use crate::world::{World, run};
+use crate::scenario::{Scenario, Stage, others};
+use crate::shape::Shape;
+use crate::world::World;
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario {
@@ -17,12 +17,12 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.3);
             let node = stage.any_node();
-            stage.cluster.kill(node)?;
-            fs::remove_dir_all(stage.cluster.data(node))?;
+            stage.cluster.kill(node);
+            stage.cluster.lose_directory(node);
             stage.wait(0.2);
-            stage.cluster.start_one(node)?;
+            stage.cluster.start_until_answer(node, &[]);
             stage.wait(0.5);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -32,17 +32,15 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let node = stage.any_node();
-            let (data, copy) = (stage.cluster.data(node), stage.cluster.scratch("copy")?);
-            stage.cluster.stop(node)?;
-            copy_directory(&data, &copy)?;
-            stage.cluster.start_one(node)?;
+            stage.cluster.stop(node);
+            stage.cluster.save_directory(node);
+            stage.cluster.start_until_answer(node, &[]);
             stage.wait(0.3);
-            stage.cluster.kill(node)?;
-            fs::remove_dir_all(&data)?;
-            copy_directory(&copy, &data)?;
-            stage.cluster.start_one(node)?;
+            stage.cluster.kill(node);
+            stage.cluster.restore_directory(node, node);
+            stage.cluster.start_until_answer(node, &[]);
             stage.wait(0.5);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -62,14 +60,14 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let node = stage.any_node();
-            stage.cluster.disk(node).fill()?;
+            stage.surroundings.disk(node).fill()?;
             stage.wait(0.4);
-            stage.cluster.disk(node).clear()?;
-            if !stage.cluster.is_running(node)? {
-                stage.cluster.start_one(node)?;
+            stage.surroundings.disk(node).clear()?;
+            if !stage.cluster.is_running(node) {
+                stage.cluster.start_until_answer(node, &[]);
             }
             stage.wait(0.4);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -79,10 +77,11 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.3);
             let node = stage.any_node();
-            let (status, stderr) = stage.cluster.start_again(node)?;
+            let (status, stderr) =
+                stage.cluster.run_beside(node, &stage.cluster.file(node, "toml"));
             ensure!(!status.success(), "the second process exited successfully: {stderr}");
             stage.wait(0.4);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -92,18 +91,18 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             stage.wait(0.2);
             let (node, other) = (stage.any_node(), stage.any_node());
-            let other = if node == other { (other + 1) % 3 } else { other };
-            let (own, foreign) = (stage.cluster.data(node), stage.cluster.data(other));
-            let aside = stage.cluster.scratch("aside")?;
-            stage.cluster.stop(other)?;
-            stage.cluster.stop(node)?;
+            let other = if node == other { others(node)[0] } else { other };
+            stage.cluster.stop(other);
+            stage.cluster.stop(node);
+            let (own, aside) = (stage.cluster.data(node), stage.cluster.file(node, "aside"));
             fs::rename(&own, &aside)?;
-            copy_directory(&foreign, &own)?;
-            let started = stage.cluster.try_start(node)?;
+            stage.cluster.save_directory(other);
+            stage.cluster.restore_directory(node, other);
+            let started = stage.cluster.try_start(node, &[]);
             ensure!(started.is_err(), "node {node} serves the files of node {other}");
             fs::remove_dir_all(&own)?;
             fs::rename(&aside, &own)?;
-            stage.cluster.start_all()?;
+            stage.cluster.start_all();
             stage.wait(0.4);
             Ok(())
         },
@@ -113,23 +112,19 @@ pub(super) const ALL: &[Scenario] = &[
 fn damage(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.wait(0.3);
     let node = stage.any_node();
-    stage.cluster.kill(node)?;
+    stage.cluster.kill(node);
     let data = stage.cluster.data(node);
     for file in files(&data)? {
         flip(&file, &mut stage.rng)?;
     }
-    if let Err(stderr) = stage.cluster.try_start(node)? {
+    if let Err(stderr) = stage.cluster.try_start(node, &[]) {
         // The node must report the damage. Then wipe it, as an operator would.
         ensure!(stderr.contains("damaged"), "the node does not report the damage: {stderr}");
         fs::remove_dir_all(&data)?;
-        stage.cluster.start_one(node)?;
+        stage.cluster.start_until_answer(node, &[]);
     }
     stage.wait(0.5);
-    stage.cluster.wait_for_links()
-}
-
-fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
-    run("cp", &["-r", &from.to_string_lossy(), &to.to_string_lossy()])
+    Ok(())
 }
 
 /// Lists the non-empty files under a directory, recursively.

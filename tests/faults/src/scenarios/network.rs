@@ -1,7 +1,7 @@
 //! Networks that silently drop, delay and black-hole traffic.
 
-use crate::cluster::Shape;
-use crate::scenario::{Scenario, Stage};
+use crate::scenario::{Scenario, Stage, others};
+use crate::shape::Shape;
 use crate::world::{Hosts, World};
 
 const SHAPE: Shape = Shape { world: World::Hosts, ..Shape::THREE };
@@ -15,7 +15,7 @@ pub(super) const ALL: &[Scenario] = &[
         // before its write arrives there, and LOCAL_QUORUM gives no guarantee for that case.
         during: |stage| {
             stage.wait(1.0);
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -46,12 +46,12 @@ pub(super) const ALL: &[Scenario] = &[
         during: |stage| {
             for _ in 0..10 {
                 let (alone, others) = stage.one_and_others();
-                stage.cluster.hosts().drop_incoming(alone, &others)?;
+                stage.surroundings.hosts().drop_incoming(alone, &others)?;
                 stage.wait(0.05);
-                stage.cluster.hosts().heal()?;
+                stage.surroundings.hosts().heal()?;
                 stage.wait(0.05);
             }
-            stage.cluster.wait_for_links()
+            Ok(())
         },
     },
     Scenario {
@@ -60,7 +60,7 @@ pub(super) const ALL: &[Scenario] = &[
         shape: SHAPE,
         during: |stage| {
             with_network_fault(stage, |hosts| {
-                (0..3).try_for_each(|node| hosts.lose(node, &[(node + 1) % 3, (node + 2) % 3], 30))
+                (1..=3).try_for_each(|node| hosts.lose(node, &others(node), 30))
             })
         },
     },
@@ -80,8 +80,7 @@ fn with_network_fault(
     begin: impl FnOnce(&Hosts) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     stage.wait(0.2);
-    begin(stage.cluster.hosts())?;
+    begin(stage.surroundings.hosts())?;
     stage.wait(0.6);
-    stage.cluster.hosts().heal()?;
-    stage.cluster.wait_for_links()
+    stage.surroundings.hosts().heal()
 }

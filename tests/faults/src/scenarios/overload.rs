@@ -5,15 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use anyhow::ensure;
+use kit::{Client, seconds};
 use resp::Reply;
 
-use crate::client::Client;
-use crate::clock::seconds;
-use crate::cluster::Shape;
-use crate::scenario::{Scenario, Stage};
+use crate::scenario::{Scenario, Stage, caught};
+use crate::shape::Shape;
 
 /// The limit on a node's resident memory under overload, in bytes.
-const MEMORY_MAX: u64 = 1 << 30;
+const MEMORY_MAX: usize = 1 << 30;
 /// The number of closed-loop clients, and their pipeline depth.
 const CLIENTS_COUNT: usize = 48;
 const PIPELINE: usize = 64;
@@ -40,7 +39,7 @@ pub(super) const ALL: &[Scenario] = &[
             let key = format!("hot{}", stage.rng.u64(..));
             let (done, doubtful) =
                 storm(stage, |_| ["INCRBY".to_owned(), key.clone(), "1".to_owned()])?;
-            let mut client = Client::connect(stage.cluster.addresses()[0], seconds(10))?;
+            let mut client = Client::with_timeout(stage.cluster.redis(1), seconds(10))?;
             client.call(&["STARLING", "LEVEL", "READ", "all"])?;
             let Reply::Bulk(text) = client.call(&["GET", &key])? else {
                 anyhow::bail!("the counter is gone")
@@ -63,7 +62,7 @@ fn storm(
     let (addresses, is_over) = (stage.cluster.addresses(), AtomicBool::new(false));
     let (asked, done) = (AtomicU64::new(0), AtomicU64::new(0));
     let ask = |address: SocketAddr| -> anyhow::Result<()> {
-        let mut client = Client::connect(address, seconds(30))?;
+        let mut client = Client::with_timeout(address, seconds(30))?;
         while !is_over.load(Ordering::Relaxed) {
             let first = asked.fetch_add(PIPELINE as u64, Ordering::Relaxed);
             let replies = client.pipeline((first..first + PIPELINE as u64).map(&command))?;
@@ -77,17 +76,17 @@ fn storm(
         let clients: Vec<_> =
             (0..CLIENTS_COUNT).map(|client| scope.spawn(move || ask(at(client)))).collect();
         stage.wait(0.7);
-        let memory = (0..addresses.len()).map(|node| stage.cluster.memory(node));
-        let memory = memory.collect::<anyhow::Result<Vec<u64>>>();
+        // The clients must stop even if a node has died, or the scope never ends.
+        let most = caught(|| Ok((1..=3).map(|node| stage.cluster.memory(node)).max()));
         is_over.store(true, Ordering::Relaxed);
         let mut ended = clients.into_iter().map(|one| one.join().expect("clients do not panic"));
         ended.try_for_each(|ended| ended)?;
-        let most = memory?.into_iter().max().unwrap_or(0);
+        let most = most?.unwrap_or(0);
         ensure!(most <= MEMORY_MAX, "a node holds {} MiB", most >> 20);
         Ok(())
     })?;
     stage.wait(0.2);
-    stage.cluster.wait_for_links()?;
+    stage.cluster.wait_for_links();
     let done = done.into_inner();
     Ok((done, asked.into_inner() - done))
 }

@@ -2,42 +2,30 @@
 //! unaffected.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
 use anyhow::Context as _;
+use kit::Cluster;
 
 /// How often libfaketime rereads the offset file, in seconds.
 const CACHE_SECONDS: &str = "1";
 
-pub(crate) struct Clocks(PathBuf);
+/// Sets a node's clock offset.
+pub(crate) fn shift(cluster: &Cluster, node: usize, seconds: i64) -> anyhow::Result<()> {
+    Ok(fs::write(cluster.file(node, "clock"), format!("{seconds:+}"))?)
+}
 
-impl Clocks {
-    pub(crate) fn new(directory: &Path, count: usize) -> anyhow::Result<Self> {
-        let clocks = Self(directory.into());
-        (0..count).try_for_each(|node| clocks.shift(node, 0))?;
-        Ok(clocks)
-    }
-
-    fn file(&self, node: usize) -> PathBuf {
-        self.0.join(format!("n{node}.clock"))
-    }
-
-    /// Sets a node's clock offset.
-    pub(crate) fn shift(&self, node: usize, seconds: i64) -> anyhow::Result<()> {
-        Ok(fs::write(self.file(node), format!("{seconds:+}"))?)
-    }
-
-    /// Preloads libfaketime for a node's process.
-    pub(crate) fn preload(&self, node: usize, command: &mut Command) -> anyhow::Result<()> {
-        let library = library().context("libfaketime was there a moment ago")?;
-        command
-            .env("LD_PRELOAD", library)
-            .env("FAKETIME_TIMESTAMP_FILE", self.file(node))
-            .env("FAKETIME_CACHE_DURATION", CACHE_SECONDS)
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-        Ok(())
-    }
+/// Gives a node a clock that is right; returns the command that runs a program with it.
+pub(crate) fn wrapper(cluster: &Cluster, node: usize) -> anyhow::Result<Vec<String>> {
+    shift(cluster, node, 0)?;
+    let library = library().context("libfaketime was there a moment ago")?;
+    Ok(vec![
+        "env".into(),
+        format!("LD_PRELOAD={}", library.display()),
+        format!("FAKETIME_TIMESTAMP_FILE={}", cluster.file(node, "clock").display()),
+        format!("FAKETIME_CACHE_DURATION={CACHE_SECONDS}"),
+        "FAKETIME_DONT_FAKE_MONOTONIC=1".into(),
+    ])
 }
 
 /// The path of libfaketime, if it is installed.

@@ -1,9 +1,9 @@
 //! A network namespace for each node, on one bridge, with packet loss and rate limits between them.
 //! Clients connect from outside, and their packets are not dropped.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
-use std::process::Command;
+use std::net::Ipv4Addr;
+
+use kit::Addresses;
 
 use super::run;
 
@@ -23,7 +23,7 @@ impl Hosts {
         // Derive the subnet from the process id, so that concurrent runs rarely collide.
         let net = u8::try_from(20 + id % 200).expect("it is below 220");
         let mut hosts = Self { bridge: format!("sl{id}"), names: Vec::new(), net };
-        let (bridge, here) = (hosts.bridge.clone(), format!("{}/24", hosts.ip(253)));
+        let (bridge, here) = (hosts.bridge.clone(), format!("{}/24", hosts.ip(254)));
         run("ip", &["link", "add", &bridge, "type", "bridge"])?;
         run("ip", &["address", "add", &here, "dev", &bridge])?;
         run("ip", &["link", "set", &bridge, "up"])?;
@@ -32,7 +32,7 @@ impl Hosts {
     }
 
     fn add(&mut self) -> anyhow::Result<()> {
-        let node = self.names.len();
+        let node = self.names.len() + 1;
         let name = format!("{}-{node}", self.bridge);
         let address = format!("{}/24", self.ip(node));
         run("ip", &["netns", "add", &name])?;
@@ -49,18 +49,16 @@ impl Hosts {
     }
 
     fn ip(&self, node: usize) -> Ipv4Addr {
-        Ipv4Addr::new(10, self.net, 0, u8::try_from(node + 1).expect("few hosts"))
+        Ipv4Addr::new(10, self.net, 0, u8::try_from(node).expect("few hosts"))
     }
 
-    pub(crate) fn address(&self, node: usize, port: u16) -> SocketAddr {
-        (self.ip(node), port).into()
+    pub(crate) fn addresses(&self, node: usize) -> Addresses {
+        Addresses::at(self.ip(node).into(), 7001)
     }
 
-    /// Builds a command that runs `program` in a node's namespace.
-    pub(crate) fn command(&self, node: usize, program: &Path) -> Command {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.names[node]]).arg(program);
-        command
+    /// The command that runs a program in a node's namespace.
+    pub(crate) fn wrapper(&self, node: usize) -> Vec<String> {
+        ["ip", "netns", "exec", &self.names[node - 1]].map(String::from).into()
     }
 
     /// Drops all packets that `node` receives from these hosts.
@@ -84,21 +82,22 @@ impl Hosts {
     /// Limits a host's outgoing traffic to 1 Mbit/s.
     pub(crate) fn slow_down(&self, node: usize) -> anyhow::Result<()> {
         let rate = ["tbf", "rate", "1mbit", "burst", "16kb", "latency", "400ms"];
-        let device = ["-n", &self.names[node], "qdisc", "replace", "dev", "eth0", "root"];
+        let device = ["-n", &self.names[node - 1], "qdisc", "replace", "dev", "eth0", "root"];
         run("tc", &[&device[..], &rate[..]].concat())
     }
 
     /// Removes all network faults.
     pub(crate) fn heal(&self) -> anyhow::Result<()> {
-        (0..self.names.len()).try_for_each(|node| {
+        (1..=self.names.len()).try_for_each(|node| {
             // Fails harmlessly if the host was not slowed down.
-            let _ = run("tc", &["-n", &self.names[node], "qdisc", "del", "dev", "eth0", "root"]);
+            let _ =
+                run("tc", &["-n", &self.names[node - 1], "qdisc", "del", "dev", "eth0", "root"]);
             self.rule(node, &[&["flush", "chain"], &TABLE[..]].concat())
         })
     }
 
     fn rule(&self, node: usize, args: &[&str]) -> anyhow::Result<()> {
-        run("ip", &[&["netns", "exec", &self.names[node], "nft"], args].concat())
+        run("ip", &[&["netns", "exec", &self.names[node - 1], "nft"], args].concat())
     }
 }
 

@@ -1,0 +1,20 @@
+//! Starts real clusters and talks to them, for the process tests, the fault runs and the examples.
+//!
+//! Nodes count from 1, as in their configurations. What cannot be started, stopped or awaited
+//! panics; only a [`Client`] returns errors, since callers expect some. Processes end, and their
+//! directories are deleted, when their cluster is dropped. Settings are left to the caller.
+
+#![expect(clippy::unwrap_used, reason = "a test reports and stops")]
+
+mod client;
+mod clock;
+mod cluster;
+mod ports;
+mod process;
+mod up;
+
+pub use client::{Client, text};
+pub use clock::{TIMEOUT, now, poll, seconds, sleep, until};
+pub use cluster::{Cluster, Member};
+pub use ports::Addresses;
+pub use up::Up;

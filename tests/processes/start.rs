@@ -1,0 +1,63 @@
+//! The clusters that these tests start, all from the binary of this build.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use kit::{Cluster, Member, TIMEOUT, Up};
+
+const BINARY: &str = env!("CARGO_BIN_EXE_starling");
+
+/// What every node with peers is configured with.
+pub(crate) const SETTINGS: &str = "cluster_secret = \"s\"\nexchange_interval_ms = 100";
+
+pub(crate) const PASSWORD: &str = "correct-horse";
+
+pub(crate) fn starling() -> Command {
+    Command::new(BINARY)
+}
+
+/// A cluster of `starling up`.
+pub(crate) fn up(flags: &[&str]) -> Up {
+    Up::start(Path::new(BINARY), flags)
+}
+
+/// Three linked nodes in one datacenter.
+pub(crate) fn cluster() -> Cluster {
+    cluster_with("")
+}
+
+/// The same with more lines in each configuration.
+pub(crate) fn cluster_with(lines: &str) -> Cluster {
+    let mut cluster = Cluster::new(Path::new(BINARY), TIMEOUT);
+    for id in [1, 2, 3].map(|rack| cluster.add(Member::in_rack(rack))) {
+        cluster.configure(id, &format!("{lines}\n{SETTINGS}"), 1..=3);
+    }
+    cluster.start_all();
+    cluster
+}
+
+/// One node that is its own cluster, and is ready.
+pub(crate) fn lone(lines: &str) -> Cluster {
+    let mut node = configured_alone(lines);
+    node.start_until_ready(1);
+    node
+}
+
+/// The same with [`PASSWORD`] required, which is in the node's file `password`.
+pub(crate) fn guarded(lines: &str) -> Cluster {
+    let mut node = configured_alone(lines);
+    let path = node.file(1, "password");
+    fs::write(&path, format!("{PASSWORD}\n")).unwrap();
+    node.edit(1, "node_id", &format!("password_file = {path:?}\nnode_id"));
+    node.start_until_ready(1);
+    node
+}
+
+/// One node that is not started yet.
+pub(crate) fn configured_alone(lines: &str) -> Cluster {
+    let mut node = Cluster::new(Path::new(BINARY), TIMEOUT);
+    let id = node.add(Member::in_rack(1));
+    node.configure_alone(id, lines);
+    node
+}
