@@ -3,9 +3,7 @@
 //! Read `user.rs` first: it is the whole application. `cluster.rs` starts Starling for it.
 
 mod cluster;
-mod connection;
 mod user;
 
-pub use cluster::Cluster;
-pub use connection::Connection;
+pub use cluster::{HERE, THERE, start, trace};
 pub use user::{Post, User};

@@ -1,16 +1,14 @@
 //! The demo: users keep posting while two datacenters are partitioned.
 #![allow(clippy::print_stdout, reason = "the demo prints its steps")]
 
-use std::thread::sleep;
-use std::time::Duration;
-
-use timeline::{Cluster, Post, User};
+use kit::{seconds, until};
+use timeline::{HERE, Post, THERE, User};
 
 fn main() -> anyhow::Result<()> {
     println!("Starting four nodes in two datacenters, here and there ...");
-    let cluster = Cluster::start()?;
-    println!("(While this runs, the dashboard is at {}.)\n", cluster.dashboard());
-    let (here, there) = (cluster.node(0, 0), cluster.node(1, 0));
+    let cluster = timeline::start()?;
+    println!("(While this runs, the dashboard is at http://{}.)\n", cluster.http(HERE[0]));
+    let (here, there) = (cluster.redis(HERE[0]), cluster.redis(THERE[0]));
 
     let mut ann = User::at(here, "ann")?;
     let mut bob = User::at(there, "bob")?;
@@ -19,13 +17,13 @@ fn main() -> anyhow::Result<()> {
     wait(|| Ok(ann.followers()?.contains("bob") && bob.followers()?.contains("ann")))?;
     let first = ann.post("Good morning!")?;
     show("Ann posts here, and sees it at once", &ann.read()?);
-    ann.travel(cluster.node(0, 1))?;
+    ann.travel(cluster.redis(HERE[1]))?;
     show("She goes to another node, and still sees it", &ann.read()?);
     wait(|| Ok(bob.read()?.len() == 1))?;
     show("Bob sees it there", &bob.read()?);
 
     println!("--- The datacenters are cut apart. ---\n");
-    cluster.cut()?;
+    cluster.order(&["cut", "dc1", "dc2"]);
     let second = ann.post("Is anybody there?")?;
     bob.post("It is so quiet today.")?;
     ann.like(&first)?;
@@ -34,16 +32,16 @@ fn main() -> anyhow::Result<()> {
     show("Bob's timeline", &bob.read()?);
     println!("Ann travels to the other datacenter, which has not heard of her post:");
     let before = ann.read()?.len();
-    ann.travel(cluster.node(1, 1))?;
+    ann.travel(cluster.redis(THERE[1]))?;
     match ann.read() {
         Ok(posts) => assert!(posts.len() >= before, "her timeline went backwards"),
         Err(refusal) => println!("  {refusal}\n"),
     }
     println!("Where is her post? `starling trace post:{second}`:");
-    println!("{}", cluster.trace(&format!("post:{second}"))?);
+    println!("{}", timeline::trace(&cluster, &format!("post:{second}"))?);
 
     println!("--- The cut heals. ---\n");
-    cluster.heal()?;
+    cluster.order(&["heal"]);
     wait(|| Ok(ann.read().is_ok_and(|posts| posts.len() == 3) && bob.read()?.len() == 3))?;
     show("Ann's timeline, there", &ann.read()?);
     show("Bob's timeline", &bob.read()?);
@@ -63,12 +61,5 @@ fn show(title: &str, posts: &[Post]) {
 
 /// Polls until a timeout.
 fn wait(mut holds: impl FnMut() -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    for _ in 0..600 {
-        if holds()? {
-            return Ok(());
-        }
-        #[expect(clippy::disallowed_methods, reason = "the demo runs in real time")]
-        sleep(Duration::from_millis(50));
-    }
-    anyhow::bail!("timed out after 30 s")
+    until("the nodes catch up", seconds(30), || holds().map(|is| is.then_some(())).transpose())
 }

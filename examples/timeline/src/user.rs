@@ -1,12 +1,16 @@
 //! The application: one person at one node, who posts, follows, likes and reads.
 
 use std::collections::BTreeSet;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::net::SocketAddr;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::connection::{Connection, text, texts};
+use redis_rs::{Client, Connection, TypedCommands as _, cmd};
 
 /// How many posts a timeline shows.
-const SHOWN: usize = 100;
+const SHOWN: isize = 100;
+
+/// How long a reply may take.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A person with a session.
 pub struct User {
@@ -29,18 +33,18 @@ impl User {
     ///
     /// # Errors
     /// It cannot be reached.
-    pub fn at(address: &str, name: &str) -> anyhow::Result<Self> {
-        Ok(Self { name: name.into(), connection: Connection::open(address)?, posted: 0 })
+    pub fn at(address: SocketAddr, name: &str) -> anyhow::Result<Self> {
+        Ok(Self { name: name.into(), connection: connect(address)?, posted: 0 })
     }
 
     /// Moves to another node with the session token, so earlier reads and writes stay visible.
     ///
     /// # Errors
     /// One of the two nodes does not answer.
-    pub fn travel(&mut self, address: &str) -> anyhow::Result<()> {
-        let token = text(&self.connection.call(&["STARLING", "TOKEN"])?);
-        let mut there = Connection::open(address)?;
-        there.call(&["STARLING", "TOKEN", "SET", &token])?;
+    pub fn travel(&mut self, address: SocketAddr) -> anyhow::Result<()> {
+        let token: String = cmd("STARLING").arg("TOKEN").query(&mut self.connection)?;
+        let mut there = connect(address)?;
+        cmd("STARLING").arg("TOKEN").arg("SET").arg(token).exec(&mut there)?;
         self.connection = there;
         Ok(())
     }
@@ -50,7 +54,7 @@ impl User {
     /// # Errors
     /// The command failed.
     pub fn follow(&mut self, author: &str) -> anyhow::Result<()> {
-        self.connection.call(&["SADD", &format!("followers:{author}"), &self.name])?;
+        self.connection.sadd(format!("followers:{author}"), &self.name)?;
         Ok(())
     }
 
@@ -59,8 +63,8 @@ impl User {
     /// # Errors
     /// The command failed.
     pub fn followers(&mut self) -> anyhow::Result<BTreeSet<String>> {
-        let followers = self.connection.call(&["SMEMBERS", &format!("followers:{}", self.name)])?;
-        Ok(texts(&followers).into_iter().collect())
+        let followers = self.connection.smembers(format!("followers:{}", self.name))?;
+        Ok(followers.into_iter().collect())
     }
 
     /// Writes a post's text, then adds it to the timelines of the author and all known followers.
@@ -72,11 +76,11 @@ impl User {
         let now = now_ms().to_string();
         self.posted += 1;
         let id = format!("{now}-{}-{}", self.name, self.posted);
-        self.connection.call(&["SET", &format!("post:{id}"), text])?;
+        self.connection.set(format!("post:{id}"), text)?;
         let mut readers = self.followers()?;
         readers.insert(self.name.clone());
         for reader in readers {
-            self.connection.call(&["ZADD", &format!("timeline:{reader}"), &now, &id])?;
+            self.connection.zadd(format!("timeline:{reader}"), &id, &now)?;
         }
         Ok(id)
     }
@@ -86,7 +90,7 @@ impl User {
     /// # Errors
     /// The command failed.
     pub fn like(&mut self, id: &str) -> anyhow::Result<()> {
-        self.connection.call(&["INCR", &format!("likes:{id}")])?;
+        self.connection.incr(format!("likes:{id}"), 1)?;
         Ok(())
     }
 
@@ -95,7 +99,7 @@ impl User {
     /// # Errors
     /// The command failed.
     pub fn likes(&mut self, id: &str) -> anyhow::Result<u64> {
-        Ok(text(&self.connection.call(&["GET", &format!("likes:{id}")])?).parse().unwrap_or(0))
+        Ok(self.connection.get(format!("likes:{id}"))?.map_or(Ok(0), |count| count.parse())?)
     }
 
     /// This user's timeline, newest first. Skips posts whose text has not replicated here yet.
@@ -103,18 +107,21 @@ impl User {
     /// # Errors
     /// A command failed. A node returns an error rather than data older than this session has seen.
     pub fn read(&mut self) -> anyhow::Result<Vec<Post>> {
-        let last = (SHOWN - 1).to_string();
-        let timeline = format!("timeline:{}", self.name);
-        let ids = texts(&self.connection.call(&["ZREVRANGE", &timeline, "0", &last])?);
         let mut posts = Vec::new();
-        for id in ids {
-            let reply = self.connection.call(&["GET", &format!("post:{id}")])?;
-            if reply.as_bytes().is_some() {
-                posts.push(Post { text: text(&reply), id });
+        for id in self.connection.zrevrange(format!("timeline:{}", self.name), 0, SHOWN - 1)? {
+            if let Some(text) = self.connection.get(format!("post:{id}"))? {
+                posts.push(Post { id, text });
             }
         }
         Ok(posts)
     }
+}
+
+/// Opens a connection, which is also a session.
+fn connect(address: SocketAddr) -> anyhow::Result<Connection> {
+    let connection = Client::open(format!("redis://{address}"))?.get_connection()?;
+    connection.set_read_timeout(Some(TIMEOUT))?;
+    Ok(connection)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a post has the time of its author's clock")]

@@ -3,21 +3,13 @@
 #![expect(clippy::unwrap_used, reason = "a test reports and stops")]
 
 use std::collections::BTreeSet;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
-use timeline::{Cluster, User};
+use timeline::{HERE, THERE, User};
 
 const NAMES: [&str; 4] = ["ann", "bob", "cleo", "dan"];
-const TIMEOUT: Duration = Duration::from_secs(60);
 
-#[expect(clippy::disallowed_methods, reason = "a test against real processes waits for them")]
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < TIMEOUT, "timed out: {what}");
-        sleep(Duration::from_millis(20));
-    }
+    kit::until(what, kit::seconds(60), || holds().then_some(()));
 }
 
 /// A person, with everything ever shown to them and everything they posted.
@@ -47,8 +39,9 @@ impl Reader {
 
 #[test]
 fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
-    let cluster = Cluster::start().unwrap();
-    let home = |person: usize| cluster.node(person % 2, person / 2);
+    let cluster = timeline::start().unwrap();
+    let node = |datacenter: usize, which: usize| cluster.redis([HERE, THERE][datacenter][which]);
+    let home = |person: usize| node(person % 2, person / 2);
     let mut readers: Vec<Reader> = (0..NAMES.len())
         .map(|person| {
             let user = User::at(home(person), NAMES[person]).unwrap();
@@ -68,11 +61,11 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
         readers.iter().all(|reader| reader.shown.contains(&first))
     });
 
-    cluster.cut().unwrap();
+    cluster.order(&["cut", "dc1", "dc2"]);
     for round in 0..10 {
         for (person, reader) in readers.iter_mut().enumerate() {
             // Alternate between the two nodes of the user's datacenter.
-            reader.user.travel(cluster.node(person % 2, (person / 2 + round) % 2)).unwrap();
+            reader.user.travel(node(person % 2, (person / 2 + round) % 2)).unwrap();
             reader.read();
             reader.post(&format!("{} says {round}", NAMES[person]));
             reader.user.like(&first).unwrap();
@@ -81,10 +74,10 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
     let apart = readers[0].shown.symmetric_difference(&readers[1].shown).count();
     assert!(apart > 0, "the partition had no effect");
     // A user crosses the partition: reads are complete or refused, and stay monotonic.
-    readers[2].user.travel(cluster.node(1, 0)).unwrap();
+    readers[2].user.travel(node(1, 0)).unwrap();
     readers[2].read();
 
-    cluster.heal().unwrap();
+    cluster.order(&["heal"]);
     let everything: BTreeSet<String> =
         readers.iter().flat_map(|reader| reader.posted.iter().cloned()).collect();
     assert_eq!(everything.len(), 41);
@@ -94,5 +87,5 @@ fn authors_see_their_posts_timelines_never_go_back_and_nothing_is_lost() {
     });
     let likes = |reader: &mut Reader| reader.user.likes(&first).unwrap();
     until("likes of both sides have added up", || readers.iter_mut().all(|one| likes(one) == 40));
-    assert!(cluster.trace(&format!("post:{first}")).unwrap().contains("has it"));
+    assert!(timeline::trace(&cluster, &format!("post:{first}")).unwrap().contains("has it"));
 }

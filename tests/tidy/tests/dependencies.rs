@@ -64,7 +64,7 @@ const TABLE: &[(&str, May)] = &[
     // For tests only. `decoders` has the fuzz entry points for the decoders of all crates.
     ("decoders", All),
     ("tidy", Use(&[])),
-    ("timeline", Use(&["resp"])),
+    ("timeline", Use(&["kit"])),
 ];
 
 /// Checks the manifest of the crate `name`; `crates` lists all workspace crates.
