@@ -19,6 +19,15 @@ pub(crate) struct IncomingCall {
     pub(crate) needs: Needs,
     /// When the caller stops waiting.
     pub(crate) deadline: Instant,
+    /// Its last attempt was refused, because the owner lacked what its session has seen.
+    pub(crate) is_ahead: bool,
+}
+
+impl IncomingCall {
+    /// The error for a call that waits to be retried at its deadline.
+    pub(super) fn timeout_error(&self, otherwise: CallError) -> CallError {
+        if self.is_ahead { CallError::SessionAhead } else { otherwise }
+    }
 }
 
 /// A call that waits for other owners.
@@ -106,7 +115,14 @@ impl PendingCall {
         match self.phase {
             Phase::Reading { call, until, .. } => {
                 let needs = until.map_or(Needs::Nothing, Needs::Clock);
-                Ok(IncomingCall { requester, shard: self.shard, call, needs, deadline })
+                Ok(IncomingCall {
+                    requester,
+                    shard: self.shard,
+                    call,
+                    needs,
+                    deadline,
+                    is_ahead: false,
+                })
             }
             Phase::Replicating(_) => Err(requester),
         }

@@ -143,6 +143,7 @@ impl Coordinator {
         let Some(mut forwarded) = self.forwards.remove(request) else { return };
         if had_no_effect(&outcome) {
             forwarded.attempts.retain(|(to, _)| *to != from);
+            forwarded.incoming.is_ahead = outcome == Outcome::Failed(CallError::SessionAhead);
             if forwarded.attempts.is_empty() {
                 self.forward_to_next(cx, forwarded, outcome);
             } else {

@@ -25,7 +25,7 @@ impl Coordinator {
     pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,
-        IncomingCall { requester, shard, call, needs, deadline }: IncomingCall,
+        IncomingCall { requester, shard, call, needs, deadline, .. }: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
         if self.is_full(cx) {

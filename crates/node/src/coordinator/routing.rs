@@ -31,8 +31,8 @@ impl Coordinator {
             self.fail(requester, CallError::EmptyKey);
             return;
         };
-        let incoming =
-            IncomingCall { requester, shard, call, needs: Needs::Nothing, deadline: cx.deadline() };
+        let (needs, deadline) = (Needs::Nothing, cx.deadline());
+        let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
         let route = self.route(cx, &incoming);
         let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
@@ -69,7 +69,7 @@ impl Coordinator {
             if self.pipelines.must_hold(position, access) {
                 self.pipelines.put_back(held);
             } else if incoming.deadline <= cx.now {
-                self.fail(incoming.requester, CallError::Busy);
+                self.fail(incoming.requester, incoming.timeout_error(CallError::Busy));
             } else {
                 self.start(cx, held.incoming, route, position, access);
             }
@@ -151,7 +151,7 @@ impl Coordinator {
             if self.transactions.run_time == RunTime::TooLong {
                 self.fail(incoming.requester, CallError::HeldUp);
             } else if incoming.deadline <= cx.now {
-                self.fail(incoming.requester, CallError::NoPrimary);
+                self.fail(incoming.requester, incoming.timeout_error(CallError::NoPrimary));
             } else if self.has_answered_enough() {
                 self.parked.push(Parked { incoming, since });
             } else if route != Route::Later {
@@ -184,7 +184,7 @@ impl Coordinator {
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
-        let incoming = IncomingCall { requester, shard, call, needs, deadline };
+        let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
         if cx.is_mutated(Mutation::ForwardedTwice) && cx.serves(shard) {
             let again = IncomingCall { requester: Requester::Peer(u64::MAX), ..incoming.clone() };
             self.coordinate(cx, again, AckPolicy::All);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{Call, CallError, Level, Operation, Outcome, SessionId, SetCondition};
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome, SessionId, SetCondition};
 use causality::ContextKey;
 
 use crate::net::{Net, call, id};
@@ -61,6 +61,22 @@ fn a_session_ahead_of_all_reachable_owners_fails_until_the_partition_heals() {
     assert_eq!(net.ask(id(2), other_session), Outcome::Nothing, "others are served");
     net.heal();
     assert_eq!(net.ask(id(2), read), Outcome::Value(b"mine".to_vec()));
+}
+
+#[test]
+fn a_session_ahead_of_a_primary_is_told_so_at_every_node() {
+    let mut net = Net::start_with(&[3, 3], 1, |config| config.coordination.has_primaries = true);
+    net.run(1_500);
+    (1..=3).for_each(|one| (4..=6).for_each(|other| net.cut(id(one), id(other))));
+    let ordered = |operation| Call { order: CallOrder::Primary, ..at_one("k", operation, SESSION) };
+    assert_eq!(net.ask(id(1), ordered(set("mine"))), Outcome::Done);
+    for node in 4..=6 {
+        move_session(&mut net, SESSION, 1, node);
+        for operation in [Operation::Get, set("later")] {
+            let outcome = net.ask(id(node), ordered(operation));
+            assert_eq!(outcome, Outcome::Failed(CallError::SessionAhead), "node {node}");
+        }
+    }
 }
 
 #[test]
