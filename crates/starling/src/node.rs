@@ -16,11 +16,13 @@ use server::config::Config;
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
-use crate::clock::sleep;
+use crate::clock::{now, sleep};
 use crate::{Exit, output};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// For how long `--wait` repeats a change that is refused for now.
+const RETRY_TIME: Duration = Duration::from_secs(10);
 
 /// List or change the members of a cluster
 ///
@@ -126,14 +128,14 @@ impl Node {
             }
             Action::Leave(Leave { id, wait, options }) => {
                 let arguments = ["LEAVE", &id.to_string()];
-                let exit = options.change(&arguments, &format!("node {id} leaves"))?;
+                let exit = options.change(&arguments, &format!("node {id} leaves"), wait)?;
                 options.finish(wait, exit, id)
             }
             Action::Remove(Remove { id, force, wait, options }) => {
                 let text = id.to_string();
                 let arguments: &[&str] =
                     if force { &["REMOVE", &text, "FORCE"] } else { &["REMOVE", &text] };
-                let exit = options.change(arguments, &format!("node {id} is removed"))?;
+                let exit = options.change(arguments, &format!("node {id} is removed"), wait)?;
                 options.finish(wait, exit, id)
             }
         }
@@ -141,12 +143,22 @@ impl Node {
 }
 
 impl ChangeOptions {
-    /// Shows the plan of a change, and starts it with `--yes`.
-    fn change(&self, arguments: &[&str], title: &str) -> anyhow::Result<Exit> {
+    /// Shows the plan of a change, and starts it with `--yes`. With `--wait`, that is repeated
+    /// while the refusal is a temporary one, as just after another change.
+    fn change(&self, arguments: &[&str], title: &str, wait: bool) -> anyhow::Result<Exit> {
         let node = self.address.endpoint()?;
         let plan: Vec<&str> = [&["PLAN"], arguments].concat();
-        let forecast = ask(&node, if self.yes { arguments } else { &plan })?;
-        plan::show(&forecast, title, self.yes, self.json)
+        let deadline = now() + RETRY_TIME;
+        loop {
+            match ask(&node, if self.yes { arguments } else { &plan }) {
+                Err(error)
+                    if wait && now() < deadline && error.to_string().starts_with("TRYAGAIN") =>
+                {
+                    sleep(POLL_INTERVAL);
+                }
+                forecast => return plan::show(&forecast?, title, self.yes, self.json),
+            }
+        }
     }
 
     /// With `--wait`, waits until the change is complete and the node has handed off all shards.
