@@ -153,7 +153,7 @@ function alerts(facts) {
   for (const node of facts.nodes) {
     if (node.state !== "up" && !isExplained(node)) {
       const age = node.state === "never" ? "It has not answered since node " +
-        `${facts.me} started.` : `It answered last ${span(node.age_ms)} ago.`;
+        `${facts.me} began to ask.` : `It answered last ${span(node.age_ms)} ago.`;
       found.push({
         level: "bad",
         what: `Node ${node.node} in ${node.datacenter} does not answer`,
