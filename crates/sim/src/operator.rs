@@ -19,6 +19,9 @@ use crate::world::{Due, START, World};
 /// The delay before a refused change is retried.
 const AGAIN_MS: u64 = 500;
 
+/// The name of the violation when the id of a former member is admitted.
+const UNIQUE_IDS: &str = "unique member ids";
+
 /// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
@@ -251,12 +254,29 @@ impl World<'_> {
     fn admit(&mut self, by: usize, datacenter: usize, replaces: Option<NodeId>, seed: u64) {
         let number = u32::try_from(self.machines.len() + 1).unwrap_or(u32::MAX);
         let (id, place) = (NodeId(number), format!("dc{datacenter}"));
+        self.offer_used_id(by, &place, replaces);
         let Some(roster) = self.order(by, &admission(id, &place, replaces)) else { return };
         self.orders.dismissed.extend(replaces);
         let clock = Clock::new(START, 0, 0);
         let seed = seed | u64::from(number);
         self.machines.push(Machine::new(id, datacenter, Some(roster), seed, clock));
         self.boot(self.machines.len() - 1);
+    }
+
+    /// Asks a node to admit a newcomer under the id of a former member, which it must refuse. A
+    /// refusal changes nothing, so this takes no turn.
+    fn offer_used_id(&mut self, by: usize, datacenter: &str, replaces: Option<NodeId>) {
+        let machine = &mut self.machines[by];
+        let clock = machine.clock.monotonic(self.now);
+        let Some(process) = &mut machine.process else { return };
+        // A node unaware of a removal would take the newcomer for a member that returns.
+        let former = process.members().into_iter().filter(|member| member.state.is_out());
+        let is_admitted = |id: &NodeId| {
+            process.change_members(clock, &admission(*id, datacenter, replaces)).is_ok()
+        };
+        if let Some(id) = former.map(|member| member.id).find(is_admitted) {
+            self.fail(UNIQUE_IDS, format!("n{} admits another n{}", by + 1, id.0));
+        }
     }
 
     /// Orders a removal. A node that has only begun to join may be gone at once.

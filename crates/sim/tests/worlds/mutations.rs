@@ -67,9 +67,10 @@ fn coordinator_mutations_are_caught() {
 }
 
 /// Membership mutations, each with a `members` seed known to catch it.
-const OF_MEMBERS: [(node::Mutation, u64); 3] = [
+const OF_MEMBERS: [(node::Mutation, u64); 4] = [
     (node::Mutation::DroppedEarly, 0),
     (node::Mutation::ServedBeforeReady, 11),
+    (node::Mutation::IdReused, 0),
     (node::Mutation::DetectorRemoves, 0),
 ];
 
