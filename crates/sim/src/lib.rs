@@ -11,6 +11,7 @@
 mod actions;
 mod applications;
 mod check;
+mod churn;
 mod clients;
 mod clock;
 #[cfg(test)]
@@ -41,6 +42,7 @@ pub use actions::Mix;
 pub use measures::{Measures, Moment, Path, Sent, percentile};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
+pub use operator::Change;
 pub use page::{Page, page};
 pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};

@@ -24,7 +24,7 @@ const UNIQUE_IDS: &str = "unique member ids";
 
 /// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
     /// A new node joins.
     Join,
     /// A member leaves.
@@ -40,6 +40,8 @@ pub(crate) enum Change {
 pub(crate) struct Orders {
     /// Members that left, or were removed or replaced.
     pub(crate) dismissed: BTreeSet<NodeId>,
+    /// The changes that a node has accepted.
+    pub(crate) accepted: Vec<Change>,
     /// The lost machine whose member is not removed yet, and whether it is to be replaced.
     lost: Option<(usize, bool)>,
 }
@@ -301,7 +303,14 @@ impl World<'_> {
             None => format!("crashes when asked to {}", describe(change)),
         });
         self.turned(by, out, true);
-        answer?.ok()
+        let roster = answer?.ok()?;
+        self.orders.accepted.push(match change {
+            MemberChange::Admit(Admission { replaces: None, .. }) => Change::Join,
+            MemberChange::Admit(_) => Change::Replace,
+            MemberChange::Leave(_) => Change::Leave,
+            MemberChange::Remove(..) => Change::Remove,
+        });
+        Some(roster)
     }
 }
 

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use storage::Crash;
 
+use crate::churn::DISTURB_EVERY_MS;
 use crate::faults::Fault;
 use crate::setup::Setup;
 
@@ -23,6 +24,8 @@ pub(crate) enum Act {
     Ask { client: u32, seed: u64 },
     /// A fault starts.
     Inject(Rc<Fault>),
+    /// A fault may start, drawn from the seed and the members of the moment.
+    Disturb { seed: u64 },
 }
 
 /// Nodes that are cut off or down for a while.
@@ -62,6 +65,12 @@ impl Plan {
     pub fn draw(seed: u64, setup: Setup) -> Self {
         let mut steps = commands(&mut fastrand::Rng::with_seed(seed), &setup);
         steps.extend(fault_steps(&mut fastrand::Rng::with_seed(!seed), &setup));
+        if setup.has_churn {
+            steps.extend(disturbances(
+                &mut fastrand::Rng::with_seed(!seed.swap_bytes() ^ 1),
+                &setup,
+            ));
+        }
         steps.sort_by_key(|step| step.at_ms);
         Self { seed, setup, steps }
     }
@@ -100,7 +109,7 @@ impl Plan {
     /// Removes the commands scheduled before `READY_MS`.
     pub fn ask_when_ready(&mut self) {
         let is_ready = |step: &Step| step.at_ms >= Self::READY_MS;
-        self.steps.retain(|step| is_ready(step) || matches!(step.act, Act::Inject(_)));
+        self.steps.retain(|step| is_ready(step) || !matches!(step.act, Act::Ask { .. }));
     }
 
     /// Crashes nodes, and keeps them down for the outage.
@@ -143,6 +152,12 @@ fn fault_steps(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
     let moments = moments(rng, every_ms, setup.duration_ms);
     let inject = |at_ms| Step { at_ms, act: Act::Inject(Rc::new(Fault::draw(rng, setup))) };
     moments.into_iter().map(inject).collect()
+}
+
+fn disturbances(rng: &mut fastrand::Rng, setup: &Setup) -> Vec<Step> {
+    let moments = moments(rng, DISTURB_EVERY_MS, setup.duration_ms);
+    let disturb = |at_ms| Step { at_ms, act: Act::Disturb { seed: rng.u64(..) } };
+    moments.into_iter().map(disturb).collect()
 }
 
 /// Random times with a given mean interval.

@@ -20,13 +20,14 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
         Self { name: "true_clocks", draw: true_clocks },
         Self { name: "calm", draw: calm },
         Self { name: "members", draw: members },
+        Self { name: "churn", draw: churn },
         Self { name: "wilder", draw: wilder },
         Self { name: "echoes", draw: echoes },
         Self { name: "behind", draw: behind },
@@ -179,6 +180,32 @@ fn members(rng: &mut Rng) -> Setup {
         levels: levels(rng),
         timeout_ms: 300_000,
         flush: FlushPolicy::Always,
+        ..Setup::default()
+    }
+}
+
+/// Members come and go under calls at quorum, and faults are aimed at the changes. A datacenter may
+/// begin with fewer members than copies.
+fn churn(rng: &mut Rng) -> Setup {
+    Setup {
+        datacenters: match rng.u8(0..4) {
+            0 => vec![rng.u32(1..=2), 2],
+            _ => vec![rng.u32(3..=4)],
+        },
+        replication: *pick(rng, &[1, 2, 3, 3, 3]),
+        shards: 8,
+        clients: 8,
+        sessions: 0,
+        duration_ms: rng.u64(40_000..=100_000),
+        ask_every_ms: 100,
+        fault_every_ms: Some(6_000),
+        near: Delay::between(1, 30),
+        exchange_interval_ms: *pick(rng, &[500, 2_000, 4_000]),
+        request_timeout_ms: 800,
+        faults: vec!["members"],
+        has_churn: true,
+        mix: Mix::accumulating(),
+        timeout_ms: 300_000,
         ..Setup::default()
     }
 }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::check;
 use crate::measures::Measures;
+use crate::operator::Change;
 use crate::plan::Plan;
 use crate::trace::Trace;
 use crate::world::{START, World};
@@ -26,6 +27,8 @@ pub struct Report {
     pub promised_count: usize,
     /// Commands that were sent.
     pub attempted_count: usize,
+    /// The changes of members that were accepted.
+    pub changes: Vec<Change>,
     /// Events that nodes handled.
     pub event_count: u64,
     /// How long the run took in virtual time.
@@ -108,6 +111,7 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     Ok(Report {
         promised_count: world.history.success_count() + done_count,
         attempted_count: world.history.records().len() + begun_count,
+        changes: world.orders.accepted.clone(),
         event_count: world.event_count,
         span_ms: world.now.0 - START.0,
         converged_after_ms,

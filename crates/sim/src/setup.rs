@@ -79,6 +79,9 @@ pub struct Setup {
     pub exchange_interval_ms: u64,
     /// The names of the enabled faults.
     pub faults: Vec<&'static str>,
+    /// Whether more faults are aimed at changes of members, and lost machines may come back. All
+    /// levels must then be `Quorum`, at which a lost machine excuses no missing write.
+    pub has_churn: bool,
     /// What clients do.
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
@@ -226,6 +229,7 @@ impl Default for Setup {
             request_timeout_ms: 400,
             exchange_interval_ms: 1_000,
             faults: DEFAULT_FAULTS.into(),
+            has_churn: false,
             mix: Mix::default(),
             scripts: false,
             applications: false,

@@ -52,7 +52,7 @@ impl Shrinking {
             let mut plan = self.plan.clone();
             plan.steps.retain(|step| match step.act {
                 Act::Ask { client: asking, .. } => asking != client,
-                Act::Inject(_) => true,
+                Act::Inject(_) | Act::Disturb { .. } => true,
             });
             self.offer(plan);
         }

@@ -151,18 +151,26 @@ impl<'a> World<'a> {
     pub(crate) fn act(&mut self, step: &Step) {
         match &step.act {
             Act::Ask { client, seed } => self.ask(*client, &mut Rng::with_seed(*seed)),
-            Act::Inject(fault) => {
-                let span_ms = fault.span_ms();
-                self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
-                fault.inject(self);
-                if let Some(meter) = &mut self.meter {
-                    let from_ms = self.now.0 - START.0;
-                    let words = format!("{fault:?}");
-                    meter.measures.faults.push((from_ms, from_ms + span_ms, words));
+            Act::Inject(fault) => self.inject(Rc::clone(fault)),
+            Act::Disturb { seed } => {
+                if let Some(fault) = self.draw_disturbance(&mut Rng::with_seed(*seed)) {
+                    self.inject(Rc::new(fault));
                 }
-                self.after(span_ms, Due::End(Rc::clone(fault)));
             }
         }
+    }
+
+    /// Starts a fault, and schedules its end.
+    fn inject(&mut self, fault: Rc<Fault>) {
+        let span_ms = fault.span_ms();
+        self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
+        fault.inject(self);
+        if let Some(meter) = &mut self.meter {
+            let from_ms = self.now.0 - START.0;
+            let words = format!("{fault:?}");
+            meter.measures.faults.push((from_ms, from_ms + span_ms, words));
+        }
+        self.after(span_ms, Due::End(fault));
     }
 
     /// Starts a machine's process and links it with the others.
@@ -217,7 +225,10 @@ impl<'a> World<'a> {
 
     /// Records that a disk may have lost acknowledged writes.
     pub(crate) fn record_data_loss(&mut self, at: usize) {
-        self.history.record_data_loss(at, self.setup);
+        // A lost machine is in no later quorum, so quorums still overlap.
+        if !(self.setup.has_churn && self.machines[at].is_lost) {
+            self.history.record_data_loss(at, self.setup);
+        }
         self.with_data_loss.insert(self.machines[at].id);
         self.data_loss_count += 1;
         self.equal_since = None;
@@ -236,6 +247,9 @@ impl<'a> World<'a> {
         let ends = self.agenda.extract_if(.., |_, due| matches!(due, Due::End(_)));
         for (_, due) in ends.collect::<Vec<_>>() {
             self.now_due(due);
+        }
+        if self.setup.has_churn {
+            self.find_lost_machines();
         }
         for at in 0..self.machines.len() {
             // The restart cancels any torn write that is still armed.

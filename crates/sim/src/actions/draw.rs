@@ -35,6 +35,13 @@ impl Mix {
         Self { weights, extends: true, varies: true, places: PLACES }
     }
 
+    /// Only counters and sets, in which every missing write shows.
+    pub(crate) fn accumulating() -> Self {
+        let weights =
+            KINDS.map(|kind| u32::from(matches!(kind(0), Place::Counter(_) | Place::Set(_))));
+        Self { weights, extends: false, varies: false, places: PLACES }
+    }
+
     /// Only registers, with `places` of each kind. Fewer places mean more conflicts.
     #[must_use]
     pub fn values(places: u8) -> Self {

@@ -66,18 +66,20 @@ fn coordinator_mutations_are_caught() {
     check_caught(Mutation::Node(node::Mutation::RemovalReadsLocalOnly));
 }
 
-/// Membership mutations, each with a `members` seed known to catch it.
-const OF_MEMBERS: [(node::Mutation, u64); 4] = [
-    (node::Mutation::DroppedEarly, 0),
-    (node::Mutation::ServedBeforeReady, 11),
-    (node::Mutation::IdReused, 0),
-    (node::Mutation::DetectorRemoves, 0),
+/// Membership mutations, each with a profile and a seed known to catch it.
+const OF_MEMBERS: [(node::Mutation, &str, u64); 5] = [
+    (node::Mutation::DroppedEarly, "members", 0),
+    (node::Mutation::LevelInOldOwnersOnly, "churn", 22),
+    (node::Mutation::ServedBeforeReady, "members", 11),
+    (node::Mutation::IdReused, "members", 0),
+    (node::Mutation::DetectorRemoves, "members", 0),
 ];
 
 #[test]
 fn membership_mutations_are_caught() {
-    for (mutation, known) in OF_MEMBERS {
-        check_caught_in("members", Mutation::Node(mutation), known, 200);
+    assert_eq!(OF_MEMBERS.map(|(mutation, ..)| mutation), node::Mutation::OF_MEMBERS);
+    for (mutation, name, known) in OF_MEMBERS {
+        check_caught_in(name, Mutation::Node(mutation), known, 200);
     }
 }
 

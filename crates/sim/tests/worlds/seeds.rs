@@ -4,7 +4,7 @@
 //! to replay it; add `STARLING_TRACE=1` for every event. `STARLING_FIRST_SEED` sets the first seed
 //! (default 0).
 
-use sim::{Plan, Profile, Report, Violation, replay, run_plan, shrink};
+use sim::{Change, Plan, Profile, Report, Violation, replay, run_plan, shrink};
 
 /// How many seeds of each profile are run twice, to check that the runs are the same.
 const REPEATED_SEEDS: u64 = 5;
@@ -40,7 +40,9 @@ fn check(name: &str, count: u64, promised_percent: usize) {
     check_first(name, number("STARLING_SEEDS").unwrap_or(count), promised_percent);
 }
 
-fn check_first(name: &str, count: u64, promised_percent: usize) {
+/// Runs the first seeds of a profile; returns the changes of members in them.
+fn check_first(name: &str, count: u64, promised_percent: usize) -> Vec<Change> {
+    let mut changes = Vec::new();
     let (mut promised, mut attempted, mut slowest_ms, mut events) = (0, 0, 0, 0);
     let first = number("STARLING_FIRST_SEED").unwrap_or(0);
     for seed in first..first + count {
@@ -52,12 +54,14 @@ fn check_first(name: &str, count: u64, promised_percent: usize) {
         attempted += report.attempted_count;
         events += report.event_count;
         slowest_ms = report.converged_after_ms.max(slowest_ms);
+        changes.extend(report.changes);
     }
     println!(
         "{name}: {count} seeds, {events} events, {promised} of {attempted} commands \
          acknowledged, converged within {slowest_ms} ms"
     );
     assert!(promised * 100 >= attempted * promised_percent, "too few commands were acknowledged");
+    changes
 }
 
 #[test]
@@ -103,6 +107,16 @@ fn true_clocks() {
 fn members() {
     let count = number("STARLING_SEEDS").map_or(20, |count| count / 10);
     check_first("members", count, 40);
+}
+
+#[test]
+fn churn() {
+    let count = number("STARLING_SEEDS").map_or(11, |count| count / 10);
+    let changes = check_first("churn", count, 51);
+    let made = |kind| changes.iter().filter(|change| **change == kind).count();
+    let lost = made(Change::Remove) + made(Change::Replace);
+    let has_all = made(Change::Join) > 5 && made(Change::Leave) > 5 && lost > 1;
+    assert!(has_all || count < 11, "too few changes: {changes:?}");
 }
 
 #[test]
