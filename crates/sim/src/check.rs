@@ -9,6 +9,7 @@ mod lost;
 mod monotonic;
 mod names;
 mod order;
+mod quorums;
 mod quotas;
 mod removal;
 mod resurrected;
@@ -163,6 +164,11 @@ pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
             world.judge("equal final reads", same.check(&read))?;
             world.judge("fallback cleanup", fallback_actors::check(world, at))?;
             world.judge("no pending calls", quotas::check_none_pending(world, at))?;
+            // Elsewhere messages may still be lost, and keys expire.
+            if world.setup.has_churn {
+                let found = quorums::check(world, &read);
+                world.judge("final quorums", found)?;
+            }
         }
     }
     Ok(true)
