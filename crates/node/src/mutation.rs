@@ -73,6 +73,12 @@ pub enum Mutation {
     GapsCount,
     /// A primary's lease outlasts the election timeout.
     LeaseTooLong,
+    /// A transaction waits for a primary of all shards, although the members allow none.
+    PrimaryOfAllAwaited,
+    /// A primary counts as voted out if its successor is heard before its release.
+    HandoverTakenForFailover,
+    /// A primary releases a shard that it no longer owns without answering its pending calls.
+    LostShardReleasedEarly,
     /// Stream readers get every local entry, also those beyond the watermark.
     WatermarkIgnored,
     /// A watermark uses only the fence of the reader's datacenter.

@@ -70,16 +70,21 @@ impl World<'_> {
 
     /// Runs a checker's call and waits for the outcome.
     pub(crate) fn look(&mut self, at: usize, call: Call) -> Option<Outcome> {
-        self.checked = None;
-        let request = RequestId(CHECK_BIT | self.event_count);
-        self.event(at, Event::Called { request, call });
+        let request = self.begin_look(at, call);
         for _ in 0..500 {
-            if self.checked.is_some() {
+            if self.checked.contains_key(&request) {
                 break;
             }
             self.run_for(10);
         }
-        self.checked.take()
+        self.checked.remove(&request)
+    }
+
+    /// Sends a checker's call, whose outcome will be in `checked`.
+    pub(crate) fn begin_look(&mut self, at: usize, call: Call) -> RequestId {
+        let request = RequestId(CHECK_BIT | self.event_count);
+        self.event(at, Event::Called { request, call });
+        request
     }
 
     pub(crate) fn reply(&mut self, request: RequestId, outcome: Outcome, is_sloppy: bool) {
@@ -90,7 +95,7 @@ impl World<'_> {
         let outcome = if is_script { actions::outcome_of(outcome) } else { outcome };
         let outcome = actions::first_failure(outcome);
         if request.0 & CHECK_BIT != 0 {
-            self.checked = Some(outcome);
+            self.checked.insert(request, outcome);
             return;
         }
         let Some(open) = self.open.remove(&request) else { return };

@@ -3,6 +3,9 @@
 //! Rules: a datacenter keeps at least as many members as copies, so that levels keep their meaning;
 //! at most one machine is lost and not yet removed; a refused removal or replacement is retried.
 
+#[cfg(test)]
+mod planned;
+
 use std::collections::BTreeSet;
 
 use causality::{Clock as Known, Incarnation, NodeId};

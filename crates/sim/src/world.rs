@@ -83,7 +83,8 @@ pub(crate) struct World<'a> {
     wakes: BTreeSet<(Millis, usize)>,
     agenda: BTreeMap<(Millis, u64), Due>,
     agenda_count: u64,
-    pub(crate) checked: Option<Outcome>,
+    /// The outcomes of checkers' calls, until they are taken.
+    pub(crate) checked: BTreeMap<RequestId, Outcome>,
     /// Since when all owners have been equal, and how many records there were then.
     pub(crate) equal_since: Option<(Millis, usize)>,
 }
@@ -119,7 +120,7 @@ impl<'a> World<'a> {
             wakes: BTreeSet::new(),
             agenda: BTreeMap::new(),
             agenda_count: 0,
-            checked: None,
+            checked: BTreeMap::new(),
             equal_since: None,
         };
         for at in 0..world.machines.len() {

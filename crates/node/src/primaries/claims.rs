@@ -284,6 +284,7 @@ impl Primaries {
         // of a handover may come from the successor first; one just heard is not voted out.
         let will_answer = match state.vacancy {
             Vacancy::Released(..) => true,
+            Vacancy::No if cx.is_mutated(Mutation::HandoverTakenForFailover) => false,
             Vacancy::No => cx.now < state.heard.plus(DOUBT_MS),
             Vacancy::Gone(_) => false,
         };

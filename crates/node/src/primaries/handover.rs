@@ -12,6 +12,7 @@ use causality::{Instant, NodeId};
 use super::messages::{NO_NODE, PrimaryMessage, Term};
 use super::{Primaries, Role, ShardPrimary, Vacancy, has_one_primary, near_peers, send_message};
 use crate::context::Context;
+use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
 /// How long an owner must have been linked and serving before it gets its shards back.
@@ -88,7 +89,9 @@ impl Primaries {
                 self.update_lease(cx, shard);
             }
             let Some(to) = successor else { continue };
-            if busy.contains(shard) {
+            let is_hasty = cx.is_mutated(Mutation::LostShardReleasedEarly)
+                && !cx.topology.is_reader(shard, me);
+            if busy.contains(shard) && !is_hasty {
                 continue;
             }
             let Some(state) = self.state_mut(shard) else { continue };

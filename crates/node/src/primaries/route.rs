@@ -106,7 +106,9 @@ impl Primaries {
 /// Whether one node may soon be primary of all shards: in this node's view, or in that of a peer
 /// which has learnt of a change first. If not, a transaction is confined to the shard of its key.
 fn may_unite(cx: &Context) -> bool {
-    has_one_primary(cx) || near_peers(cx).into_iter().any(|peer| !cx.shares_view(peer))
+    has_one_primary(cx)
+        || near_peers(cx).into_iter().any(|peer| !cx.shares_view(peer))
+        || cx.is_mutated(Mutation::PrimaryOfAllAwaited)
 }
 
 fn without_primary(cx: &Context, shard: u16, call: &Call) -> Route {
