@@ -5,6 +5,8 @@
 
 #[cfg(test)]
 mod planned;
+#[cfg(test)]
+mod returning;
 
 use std::collections::BTreeSet;
 

@@ -1,0 +1,100 @@
+//! Nodes that return after missing a member's join and removal, or after losing their disk.
+
+use api::{Call, CallOrder, Level, Outcome};
+use causality::NodeId;
+use node::{Loss, Node};
+use storage::Crash;
+
+use crate::actions::{self, Action, Place};
+use crate::machine::SimStore;
+use crate::mutation::Mutation;
+use crate::setup::Setup;
+use crate::trace::Trace;
+use crate::world::{Due, World};
+
+fn setup(founder_count: u32) -> Setup {
+    Setup {
+        datacenters: vec![founder_count],
+        shards: 8,
+        faults: vec!["members"],
+        request_timeout_ms: 800,
+        exchange_interval_ms: 500,
+        ..Setup::default()
+    }
+}
+
+fn run(world: &mut World<'_>, span_ms: u64) {
+    world.run_for(span_ms);
+    assert_eq!(world.violation, None);
+}
+
+fn node<'a>(world: &'a World<'_>, at: usize) -> &'a Node<SimStore> {
+    world.machines[at].process.as_ref().unwrap()
+}
+
+fn ask(world: &mut World<'_>, at: usize, action: &Action) -> Option<Outcome> {
+    let call = actions::command(action, (Level::LocalOne, Level::LocalQuorum), None);
+    let asked = world.now;
+    let outcome = world.look(at, Call { order: CallOrder::Near, ..call });
+    outcome.filter(|_| world.now <= asked.plus(2_000))
+}
+
+/// Whether the restarted third node serves any shard right after it learns from one peer that a
+/// member it never knew was forcibly removed.
+fn serves_immediately(mutation: Option<node::Mutation>) -> bool {
+    let setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+    let world = &mut World::start(1, &setup, Trace::new(None));
+    run(world, 5_000);
+    world.crash(2, Crash::Process);
+    world.admit(0, 0, None, 0);
+    run(world, 120_000);
+    let owners = node(world, 0).owners();
+    assert!(owners.iter().any(|owners| !owners.contains(&NodeId(3))), "no shard moved off n3");
+    world.lose(3);
+    run(world, 60_000);
+    world.remove(0, NodeId(4), Loss::Accepted);
+    assert!(world.orders.dismissed.contains(&NodeId(4)), "the removal was refused");
+    run(world, 5_000);
+    world.cut(0, 2);
+    world.boot(2);
+    run(world, 3_000);
+    assert_eq!(node(world, 1).view_hash(), node(world, 2).view_hash(), "n3 knows of the removal");
+    (0..setup.shards).any(|shard| node(world, 2).serves(shard))
+}
+
+#[test]
+fn a_node_that_missed_a_member_catches_up_before_serving() {
+    assert!(!serves_immediately(None));
+    assert!(serves_immediately(Some(node::Mutation::RejoinSkipsBootstrap)), "it was not caught");
+}
+
+/// The cluster has grown from one founder, whose configuration lists no peers.
+#[test]
+fn a_founder_rejoins_its_cluster_after_disk_loss() {
+    let setup = setup(1);
+    let world = &mut World::start(5, &setup, Trace::new(None));
+    run(world, 3_000);
+    for _ in 0..2 {
+        world.admit(0, 0, None, 0);
+        run(world, 20_000);
+    }
+    for key in 0..50 {
+        let write = Action::Write { place: Place::Register(key), number: key.into() };
+        assert_eq!(ask(world, usize::from(key % 3), &write), Some(Outcome::Done));
+    }
+    world.crash(0, Crash::Power);
+    world.machines[0].wipe();
+    world.record_data_loss(0);
+    run(world, 2_000);
+    // Unlike `boot`, this lets the first read arrive before any link is up.
+    world.machines[0].start(world.now, &setup).unwrap();
+    (1..3).for_each(|peer| world.after(0, Due::Connect(0, peer)));
+    for key in 0..50 {
+        let read = ask(world, 0, &Action::Read { place: Place::Register(key) });
+        assert_eq!(read, Some(Outcome::Value(key.to_string().into())), "right after its start");
+    }
+    run(world, 20_000);
+    assert_eq!(node(world, 0).view_hash(), node(world, 1).view_hash());
+    let now = world.machines[0].clock.monotonic(world.now);
+    assert_eq!(node(world, 0).check_ready(now, 10_000).map(|_| ()), Ok(()));
+}
