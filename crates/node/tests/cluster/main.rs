@@ -6,7 +6,6 @@
 mod actor_retirement;
 mod batches;
 mod behaviour;
-mod churn;
 mod clocks;
 mod contexts;
 mod costs;
