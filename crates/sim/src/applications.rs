@@ -98,6 +98,8 @@ impl World<'_> {
 
     /// Lets readers catch up at the end of a run, and checks that they missed nothing.
     pub(crate) fn end_applications(&mut self) {
+        // A stall that outlasts a primary's tenure deposes it, so progress needs them to end.
+        self.network.end_stalls();
         self.applications.connections.clear();
         self.applications.promises.is_over = true;
         for at in self.members().into_iter().cycle().take(LAST_READS_COUNT as usize) {

@@ -25,6 +25,8 @@ pub(crate) struct Arrival {
 pub(crate) struct Network {
     rng: Rng,
     noise: Noise,
+    /// Whether messages may still be late, which holds up all behind them on their link.
+    has_stalls: bool,
     in_flight: BTreeMap<(Millis, u64), Arrival>,
     /// The count in flight per link, so that resetting an idle link needs no scan.
     in_flight_counts: BTreeMap<Link, u32>,
@@ -42,6 +44,7 @@ impl Network {
         Self {
             rng: Rng::with_seed(seed),
             noise,
+            has_stalls: true,
             in_flight: BTreeMap::new(),
             in_flight_counts: BTreeMap::new(),
             last_arrival: BTreeMap::new(),
@@ -75,6 +78,7 @@ impl Network {
     fn put_in_flight(&mut self, now: Millis, delay: &Delay, arrival: Arrival) {
         let link = (arrival.from, arrival.to);
         let slow_ms = self.slow_ms.get(&link).copied().unwrap_or(0);
+        let delay = if self.has_stalls { *delay } else { Delay { late_permille: 0, ..*delay } };
         let mut at = now.plus(delay.draw(&mut self.rng) + slow_ms);
         if !self.is_drawn(self.noise.overtaking_permille) {
             let last = self.last_arrival.entry(link).or_default();
@@ -142,6 +146,11 @@ impl Network {
     pub(crate) fn slow(&mut self, link: Link, by_ms: i64) {
         let held = self.slow_ms.entry(link).or_default();
         *held = held.saturating_add_signed(by_ms);
+    }
+
+    /// Lets no message be late from now on; the usual delays and the noise remain.
+    pub(crate) const fn end_stalls(&mut self) {
+        self.has_stalls = false;
     }
 
     /// Drops the messages in flight between two nodes that reconnect.

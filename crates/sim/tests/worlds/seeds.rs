@@ -398,6 +398,10 @@ fn named_seeds() {
         ("mixed", 1_225_417_463),
         // A node woke from a pause, had heard from no majority, and ran an INCR without a primary.
         ("applications", 3_000_001_246),
+        // Checker bug: it expected readers to catch up while the only link of a datacenter stalled
+        // for up to two seconds again and again, so that no primary lasted.
+        ("applications", 8_812_431),
+        ("applications", 4_000_003_347),
     ];
     for (name, seed) in named {
         pass(name, seed);
