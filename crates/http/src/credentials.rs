@@ -2,14 +2,14 @@
 //!
 //! `Basic` follows RFC 7617. `Bearer` takes `user:password` unencoded, for token-only clients.
 
-use crate::text::decode_base64;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 /// Reads a user and a password; `None` if the header holds something else.
 #[must_use]
 pub fn credentials(header: &str) -> Option<(String, Vec<u8>)> {
     let (scheme, rest) = header.trim().split_once(' ')?;
     let pair = match scheme.to_ascii_lowercase().as_str() {
-        "basic" => decode_base64(rest.trim())?,
+        "basic" => BASE64_STANDARD.decode(rest.trim()).ok()?,
         "bearer" => rest.trim().as_bytes().to_vec(),
         _ => return None,
     };

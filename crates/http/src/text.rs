@@ -1,17 +1,16 @@
 //! How bytes, dots and times are written in JSON documents.
 
 use api::Score;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use causality::Dot;
 use serde_json::{Value, json};
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 /// Bytes as a string if they are UTF-8, and otherwise as `{"base64": "..."}`.
 #[must_use]
 pub fn show(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => json!(text),
-        Err(_) => json!({ "base64": base64(bytes) }),
+        Err(_) => json!({ "base64": BASE64_STANDARD.encode(bytes) }),
     }
 }
 
@@ -47,52 +46,10 @@ pub(crate) fn read(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Object(members) if members.len() == 1 => {
-            decode_base64(members.get("base64")?.as_str()?)
+            BASE64_STANDARD.decode(members.get("base64")?.as_str()?).ok()
         }
         _ => None,
     }
-}
-
-/// Decodes padded base64; `None` unless it is canonical.
-pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let (groups, []) = text.as_bytes().as_chunks::<4>() else { return None };
-    let mut out = Vec::with_capacity(groups.len() * 3);
-    for (index, group) in groups.iter().enumerate() {
-        let digits = group.iter().take_while(|byte| **byte != b'=').count();
-        let is_last = index + 1 == groups.len();
-        let is_padded = group[digits..].iter().all(|byte| *byte == b'=');
-        if digits < 2 || !is_padded || (digits < 4 && !is_last) {
-            return None;
-        }
-        let mut number = 0;
-        for byte in &group[..digits] {
-            let digit = ALPHABET.iter().position(|known| known == byte)?;
-            number = number << 6 | u32::try_from(digit).ok()?;
-        }
-        number <<= 6 * (4 - digits);
-        let bytes = number.to_be_bytes();
-        let (kept, dropped) = bytes[1..].split_at(digits - 1);
-        if dropped.iter().any(|byte| *byte != 0) {
-            return None;
-        }
-        out.extend_from_slice(kept);
-    }
-    Some(out)
-}
-
-/// Bytes in base 64, with padding.
-fn base64(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for group in bytes.chunks(3) {
-        let number = group.iter().fold(0_u32, |number, byte| number << 8 | u32::from(*byte));
-        let number = number << (8 * (3 - group.len()));
-        for place in 0..4 {
-            let digit = number >> (18 - 6 * place) & 63;
-            let is_padding = place > group.len();
-            out.push(if is_padding { '=' } else { char::from(ALPHABET[digit as usize]) });
-        }
-    }
-    out
 }
 
 #[cfg(test)]
@@ -103,10 +60,6 @@ mod tests {
     fn binary_data_is_encoded() {
         assert_eq!(show(b"plain"), json!("plain"));
         assert_eq!(show(b"\xff"), json!({ "base64": "/w==" }));
-        for (bytes, coded) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v")] {
-            assert_eq!(base64(bytes.as_bytes()), coded);
-        }
-        assert_eq!(base64(b"foobar"), "Zm9vYmFy");
     }
 
     #[test]
