@@ -11,6 +11,7 @@ use std::io::Write as _;
 
 use causality::{Millis, NodeId};
 use serde_json::Value;
+use time::UtcDateTime;
 
 use crate::clock;
 
@@ -111,28 +112,12 @@ struct Timestamp(Millis);
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Millis(total) = self.0;
-        let (seconds, millis) = (total / 1000, total % 1000);
-        let (days, second) = (seconds / 86_400, seconds % 86_400);
-        let (year, month, day) = date(days);
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        let nanos = i128::from(self.0.0) * 1_000_000;
+        let time = UtcDateTime::from_unix_timestamp_nanos(nanos).unwrap_or(UtcDateTime::MAX);
+        let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+        let (hour, minute, second, millis) = time.as_hms_milli();
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
     }
-}
-
-/// Converts days since 1970 to year, month and day. The calculation starts years in March, so that
-/// the leap day is the last day of a year.
-const fn date(days: u64) -> (u64, u64, u64) {
-    const DAYS_TO_1970: u64 = 719_468;
-    const DAYS_OF_400_YEARS: u64 = 146_097;
-    let since = days + DAYS_TO_1970;
-    let (era, day) = (since / DAYS_OF_400_YEARS, since % DAYS_OF_400_YEARS);
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (era * 400 + year + carry, month, day)
 }
 
 #[cfg(test)]
