@@ -204,15 +204,13 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
     }
 }
 
-/// Which owner executes the calls on a shard in its datacenter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Primaries {
-    /// The same node for all shards, if it owns them all.
-    One,
-    /// Primaries are spread over the nodes, shard by shard.
-    Spread,
-    /// No primaries: any owner executes calls.
-    Off,
+fn spreads_primaries(settings: &Settings) -> Result<bool, ConfigError> {
+    if settings.primaries.as_deref() == Some("off") {
+        let expected = "\"one\" or \"spread\"; `STARLING KEYSPACE db0 ORDER near` lets any owner \
+                        run the calls on a keyspace";
+        return Err(invalid("primaries", "off", expected));
+    }
+    choice(&settings.primaries, "primaries", &[("one", false), ("spread", true)])
 }
 
 fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> {
@@ -222,9 +220,6 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         ("background", ReadRepair::Background),
         ("off", ReadRepair::Off),
     ];
-    let primaries =
-        [("one", Primaries::One), ("spread", Primaries::Spread), ("off", Primaries::Off)];
-    let primaries = choice(&settings.primaries, "primaries", &primaries)?;
     let per_mille = required(settings.read_repair_per_mille, "read_repair_per_mille")?;
     Ok(CoordinationConfig {
         quorum: choice(&settings.quorum, "quorum", &quorums)?,
@@ -236,11 +231,10 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         command_reads_max: element_limit(settings.command_reads_max, "command_reads_max")?,
         command_writes_max: element_limit(settings.command_writes_max, "command_writes_max")?,
         receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?,
-        relays: required(settings.relays, "relays")?,
         read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
         read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,
-        has_primaries: primaries != Primaries::Off,
-        spreads_primaries: primaries == Primaries::Spread,
+        has_primaries: true,
+        spreads_primaries: spreads_primaries(settings)?,
         ..CoordinationConfig::default()
     })
 }

@@ -102,11 +102,8 @@ settings! {
     request_timeout_ms: u64, "MS", "STARLING_REQUEST_TIMEOUT_MS";
     /// Whether fallback nodes count in writes while owners are down: strict, sloppy
     quorum: String, "MODE", "STARLING_QUORUM";
-    /// Which owner runs the calls on a shard in its datacenter: one, spread, off
+    /// Which owner runs the calls on a shard in its datacenter: one, spread
     primaries: String, "MODE", "STARLING_PRIMARIES";
-    /// Send a write once to each remote datacenter, where an owner passes it on
-    #[arg(num_args = 0..=1, default_missing_value = "true")]
-    relays: bool, "BOOL", "STARLING_RELAYS";
     /// How a read repairs a stale owner: blocking, background, off
     read_repair: String, "MODE", "STARLING_READ_REPAIR";
     /// How many of a thousand reads at one owner compare with the others
