@@ -90,8 +90,6 @@ pub struct CoordinationConfig {
     pub command_writes_max: usize,
     /// The bytes of one user's receipts at this node at which new idempotency keys are refused.
     pub receipt_bytes_max: u64,
-    /// Whether a write crosses once to each remote datacenter, where a relay passes it on.
-    pub relays: bool,
     /// What owners do when a read finds them stale.
     pub read_repair: ReadRepair,
     /// How many single-owner reads per thousand start a background read repair.
@@ -116,7 +114,6 @@ impl Default for CoordinationConfig {
             command_reads_max: 2_000_000,
             command_writes_max: 100_000,
             receipt_bytes_max: 256 << 20,
-            relays: true,
             read_repair: ReadRepair::Blocking,
             read_repair_per_mille: 0,
             has_primaries: false,

@@ -93,7 +93,7 @@ impl Relays {
         let Batch { shard, request } = batch;
         let mut by_datacenter: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
         for owner in owners {
-            if owner.is_local || !cx.config.coordination.relays || !hints.has_room() {
+            if owner.is_local || !hints.has_room() {
                 replicate_to(cx, owner.node, batch, ops);
             } else {
                 by_datacenter.entry(owner.datacenter).or_default().push(owner.node);

@@ -73,11 +73,12 @@ fn a_frozen_relay_is_replaced_before_the_call_fails() {
 }
 
 #[test]
-fn without_relays_every_owner_is_sent_a_copy() {
-    let mut net = Net::start_with(&[3, 3], 1, |config| config.coordination.relays = false);
+fn an_owner_alone_in_its_datacenter_is_sent_its_own_copy() {
+    let mut net = Net::start_with(&[3, 1, 1, 1], 1, |_| {});
     net.run(2_000);
     assert_eq!(net.ask(id(1), add(Level::All, 1)), Outcome::Integer(1));
     assert_eq!(net.cross_datacenter_batches, 3);
+    assert_eq!(net.nodes[&id(1)].status().relays.saved, 0);
 }
 
 /// Relayed messages are lost: in the remote datacenter only the relay has the write.
