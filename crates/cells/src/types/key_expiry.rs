@@ -13,9 +13,6 @@
 //! payload: expiry 8 B (all ones: never) | expired before 8 B, milliseconds, big-endian
 //!        | 1, or 2 | clock of later versions that expire too | clock of those already expired
 //! ```
-//!
-//! Without the last part, as earlier releases wrote it, the record covers versions written before
-//! the expiry itself.
 
 use causality::format::{put_clock, read_clock};
 use causality::{Clock, Dot, Dots, HybridTime, Millis, SKEW_BOUND_MS};
@@ -222,18 +219,14 @@ fn decode(payload: &[u8]) -> Result<(Millis, ExpiredVersions, ExpiredVersions), 
     let mut reader = Reader::new(payload);
     let mut moment = || reader.array().map(u64::from_be_bytes).map(Millis);
     let (expiry, expired_before) = (moment()?, moment()?);
-    let mut expiring = ExpiredVersions { before: expiry, named: Clock::new() };
+    let mut expiring = ExpiredVersions { before: expiry.plus(AHEAD_MS), named: Clock::new() };
     let mut expired = ExpiredVersions { before: expired_before, named: Clock::new() };
-    if !reader.is_empty() {
-        let is_named = match reader.byte()? {
-            UNNAMED => false,
-            NAMED => true,
-            _ => return Err(DecodeError::Unknown("end of a key")),
-        };
-        expiring.before = expiry.plus(AHEAD_MS);
-        if is_named {
+    match reader.byte()? {
+        UNNAMED => {}
+        NAMED => {
             (expiring.named, expired.named) = (read_clock(&mut reader)?, read_clock(&mut reader)?);
         }
+        _ => return Err(DecodeError::Unknown("end of a key")),
     }
     reader.finish().map(|()| (expiry, expiring, expired))
 }

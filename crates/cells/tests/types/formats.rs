@@ -3,7 +3,7 @@
 use causality::{Actor, Dot, Incarnation, Millis, NodeId};
 use cells::types::list::{self, End};
 use cells::types::map;
-use cells::types::{Draft, between, key, register, set, sketch, string, zset};
+use cells::types::{between, key, register, set, sketch, string, zset};
 
 use crate::cluster::Cluster;
 
@@ -75,21 +75,6 @@ fn key_expiry_records() {
     let ends = [0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0];
     let seen = [1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0];
     assert_eq!(record(&cluster), [&ends[..], &[2], &seen, &[0]].concat());
-}
-
-/// In records of earlier releases, any write at or after the expiry belongs to a new key.
-#[test]
-fn legacy_key_expiry_records() {
-    let mut cluster = Cluster::new(1);
-    cluster.run(0, |v, d| set::add(v, b"old", d)).unwrap();
-    cluster.run(0, |v, d| key::expire(v, Millis(1_300), d)).unwrap();
-    let record = &mut cluster.replicas[0].cells.get_mut(&vec![2]).unwrap().live[0].3;
-    record.truncate(16);
-    cluster.set_time(1_300);
-    let mut draft = Draft::new(cluster.replicas[0].next_dot());
-    set::add(&mut cluster.replicas[0].view(), b"new", &mut draft).unwrap();
-    cluster.mint(0, &draft);
-    assert_eq!(cluster.query(0, |view| set::members(view)), [b"new"]);
 }
 
 #[test]
