@@ -44,26 +44,20 @@ impl Identity {
     fn encode(&self) -> Vec<u8> {
         let mut out = self.store.to_le_bytes().to_vec();
         out.extend_from_slice(&self.cluster.to_le_bytes());
-        out.push(0);
         put_varint(&mut out, self.run);
         put_varint(&mut out, self.run_in_data);
-        put_varint(&mut out, 0);
         put_varint(&mut out, self.durable.0);
         put_varint(&mut out, self.closed_at.map_or(0, |position| position.0));
-        put_varint(&mut out, 0);
         out
     }
 
     fn decode(payload: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         let (store, cluster) = (reader.u128()?, reader.u128()?);
-        // This byte, the number after the runs and the trailing bytes are unused fields of earlier
-        // releases.
-        reader.byte()?;
         let (run, run_in_data) = (reader.varint()?, reader.varint()?);
-        reader.varint()?;
         let durable = Position(reader.varint()?);
         let closed_at = Some(Position(reader.varint()?)).filter(|position| position.0 > 0);
+        reader.finish()?;
         Ok(Self { store, cluster, run, run_in_data, durable, closed_at })
     }
 }
