@@ -11,10 +11,9 @@ use wire::{Contact, Roster, RosterHash};
 
 use crate::config::{Config, Origin};
 
-/// The roster's shard number in the store: after the shards, the fallback replicas and one that is
-/// no longer used.
+/// The roster's shard number in the store: after the shards and the fallback replicas.
 const fn place(shards: u16) -> u16 {
-    2 * shards + 1
+    2 * shards
 }
 
 /// The membership state that a node saves.

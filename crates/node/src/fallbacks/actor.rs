@@ -8,7 +8,7 @@ use causality::{Actor, Incarnation, NodeId};
 /// Incarnations of fallback replicas have the top bit set; those of nodes do not.
 const FALLBACK_BIT: u32 = 1 << 31;
 
-/// The second bit keeps new actors above those of earlier releases, which are still sealed.
+/// The first incarnation of fallback replicas; a node's own uses neither of these two bits.
 const FALLBACK_BASE: u32 = FALLBACK_BIT | 1 << 30;
 
 /// Returns the actor of a node's fallback replicas during one of its incarnations.

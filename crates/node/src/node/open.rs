@@ -49,7 +49,6 @@ impl<S: Store + 'static> Node<S> {
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, me, config.shard_count, at)?;
-        drop_journal(&mut store, 2 * config.shard_count, &fallback)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
@@ -115,14 +114,6 @@ impl Node<dyn Store> {
         }
         self.cx.fallbacks.save(&mut self.cx.store)
     }
-}
-
-/// Deletes the journal of fallback actors that earlier releases kept: it would pin a log segment.
-fn drop_journal(store: &mut dyn Store, shard: u16, replayed: &[Entry]) -> Result<(), OpenError> {
-    if store.state(shard)?.is_some() || replayed.iter().any(|entry| entry.shard == shard) {
-        store.drop_shard(shard)?;
-    }
-    Ok(())
 }
 
 fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, OpenError> {
