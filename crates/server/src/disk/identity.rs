@@ -70,20 +70,17 @@ struct Record {
     incarnation: u32,
     /// Detects corruption, which could cause an incarnation to be reused.
     checksum: String,
-    /// Written by some earlier releases, and covered by their checksums.
-    #[serde(default)]
-    file: String,
 }
 
 impl Record {
     fn new(cluster: String, node: u32, incarnation: u32) -> Self {
-        Self { cluster, node, incarnation, checksum: String::new(), file: String::new() }
+        Self { cluster, node, incarnation, checksum: String::new() }
     }
 
     fn expected_checksum(&self) -> String {
-        let Self { cluster, node, incarnation, file, .. } = self;
-        let text = format!("{cluster} {node} {incarnation} {file}");
-        format!("{:016x}", xxh3_64(text.trim_end().as_bytes()))
+        let Self { cluster, node, incarnation, .. } = self;
+        let text = format!("{cluster} {node} {incarnation}");
+        format!("{:016x}", xxh3_64(text.as_bytes()))
     }
 }
 

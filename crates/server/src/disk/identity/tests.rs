@@ -44,24 +44,6 @@ fn every_start_takes_a_new_incarnation() {
 }
 
 #[test]
-fn older_identity_files_are_accepted() {
-    let directory = TempDir::new().unwrap();
-    let config = config(directory.path(), "node_id = 1");
-    let Record { cluster, .. } = open(&config).unwrap().record;
-    let mut record = Record::new(cluster.clone(), 1, 7);
-    for file in ["", "2af-17"] {
-        record.file = file.into();
-        let checksum = record.expected_checksum();
-        let text = format!(
-            "cluster = \"{cluster}\"\nnode = 1\nincarnation = 7\nchecksum = \"{checksum}\"\n\
-             file = \"{file}\"\n"
-        );
-        fs::write(directory.path().join("identity.toml"), text).unwrap();
-        assert!(!open(&config).unwrap().is_new());
-    }
-}
-
-#[test]
 fn a_lost_directory_does_not_reuse_an_incarnation() {
     let directory = TempDir::new().unwrap();
     let config = config(&directory.path().join("a"), "node_id = 1");
