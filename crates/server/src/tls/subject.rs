@@ -1,19 +1,10 @@
 //! Extracts the common name and the expiry from an X.509 certificate.
 //!
-//! ```text
-//! Certificate { tbs { [0] version, serial, algorithm, issuer, validity, subject, .. }, .. }
-//! ```
-//!
 //! Only certificates that were verified are parsed; malformed bytes yield nothing.
 
-/// Object identifier 2.5.4.3.
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-
-const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
-const OBJECT_IDENTIFIER: u8 = 0x06;
-const VERSION: u8 = 0xa0;
-const UTC_TIME: u8 = 0x17;
+use x509_cert::Certificate;
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::{Any, Decode as _, Tag, Tagged as _};
 
 /// The holder of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,104 +18,62 @@ pub(crate) struct Subject {
 impl Subject {
     /// Reads a certificate.
     pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
-        let mut certificate = Der(Der(certificate).expect(SEQUENCE)?);
-        let mut body = Der(certificate.expect(SEQUENCE)?);
-        if body.0.first() == Some(&VERSION) {
-            body.next()?;
-        }
-        let [_serial, _algorithm, _issuer] = [body.next()?, body.next()?, body.next()?];
-        let mut validity = Der(body.expect(SEQUENCE)?);
-        let _from = validity.next()?;
-        let (kind, until) = validity.next()?;
-        let subject = Der(body.expect(SEQUENCE)?);
-        Some(Self { common_name: common_name(subject), expires: seconds(kind, until)? })
+        let certificate = Certificate::from_der(certificate).ok()?;
+        let body = certificate.tbs_certificate();
+        let last = body.subject().iter().filter(|attribute| attribute.oid == COMMON_NAME).last();
+        Some(Self {
+            common_name: last.and_then(|name| text(&name.value)),
+            expires: body.validity().not_after.to_unix_duration().as_secs(),
+        })
     }
 }
 
-fn common_name(mut subject: Der<'_>) -> Option<String> {
-    let mut found = None;
-    while let Some(set) = subject.expect(SET) {
-        let mut pair = Der(Der(set).expect(SEQUENCE)?);
-        if pair.expect(OBJECT_IDENTIFIER)? == COMMON_NAME {
-            let (_, text) = pair.next()?;
-            found = String::from_utf8(text.to_vec()).ok();
-        }
-    }
-    found
-}
-
-/// Converts an ASN.1 `UTCTime` or `GeneralizedTime` to Unix seconds.
-fn seconds(kind: u8, text: &[u8]) -> Option<u64> {
-    let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
-    let (year, rest) = text.split_at_checked(if kind == UTC_TIME { 2 } else { 4 })?;
-    let year: u64 = year.parse().ok()?;
-    let year = match kind {
-        UTC_TIME if year < 50 => 2000 + year,
-        UTC_TIME => 1900 + year,
-        _ => year,
-    };
-    let part = |from: usize| rest.get(from..from + 2)?.parse::<u64>().ok();
-    let (month, day) = (part(0)?, part(2)?);
-    let (hour, minute, second) = (part(4)?, part(6)?, part(8)?);
-    let days = days_since_1970(year, month, day)?;
-    Some(((days * 24 + hour) * 60 + minute) * 60 + second)
-}
-
-/// Converts a date to days since 1970. The calculation starts years in March.
-fn days_since_1970(year: u64, month: u64, day: u64) -> Option<u64> {
-    const DAYS_TO_1970: u64 = 719_468;
-    if !(1970..10_000).contains(&year) || !(1..=12).contains(&month) || !(1..=31).contains(&day) {
-        return None;
-    }
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1;
-    days.checked_sub(DAYS_TO_1970)
-}
-
-/// A reader of DER values: tag, length, content.
-struct Der<'a>(&'a [u8]);
-
-impl<'a> Der<'a> {
-    /// Takes the next value.
-    fn next(&mut self) -> Option<(u8, &'a [u8])> {
-        let (&kind, rest) = self.0.split_first()?;
-        let (&first, rest) = rest.split_first()?;
-        let (size, rest) = match first {
-            size @ ..=0x7f => (usize::from(size), rest),
-            // Lengths of 16 MiB or more are refused.
-            0x81..=0x83 => {
-                let (digits, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-                (digits.iter().fold(0, |size, digit| size << 8 | usize::from(*digit)), rest)
-            }
-            _ => return None,
-        };
-        let (value, rest) = rest.split_at_checked(size)?;
-        self.0 = rest;
-        Some((kind, value))
-    }
-
-    /// Takes the next value, which must have the tag `kind`.
-    fn expect(&mut self, kind: u8) -> Option<&'a [u8]> {
-        self.next().filter(|(found, _)| *found == kind).map(|(_, value)| value)
-    }
+/// A string in UTF-8 or ASCII. The bytes of a wider encoding could spell another user's name.
+fn text(value: &Any) -> Option<String> {
+    let is_narrow = matches!(
+        value.tag(),
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::TeletexString
+    );
+    std::str::from_utf8(value.value()).ok().filter(|_| is_narrow).map(str::to_owned)
 }
 
 #[cfg(test)]
 mod tests {
+    use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, KeyPair, date_time_ymd};
+
     use super::*;
 
-    #[test]
-    fn certificate_times_parse() {
-        for (kind, text, expected) in [
-            (UTC_TIME, "700101000000Z", Some(0)),
-            (UTC_TIME, "311231235959Z", Some(1_956_527_999)),
-            (0x18, "20310504070809Z", Some(1_935_644_889)),
-            (0x18, "20001301000000Z", None),
-            (0x18, "garbage", None),
-            (UTC_TIME, "7001010000Z", None),
-        ] {
-            assert_eq!(seconds(kind, text.as_bytes()), expected, "{text}");
+    /// Reads a certificate with these common names, which expires on 1 January of a year.
+    fn subject(names: &[DnValue], year: i32) -> Subject {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = DistinguishedName::new();
+        // rcgen keeps one value per type, so the second name has its type spelt out.
+        let types = [DnType::CommonName, DnType::CustomDnType(vec![2, 5, 4, 3])];
+        for (kind, name) in types.into_iter().zip(names) {
+            params.distinguished_name.push(kind, name.clone());
         }
+        params.distinguished_name.push(DnType::OrganizationName, "shop");
+        params.not_after = date_time_ymd(year, 1, 1);
+        Subject::of(params.self_signed(&KeyPair::generate().unwrap()).unwrap().der()).unwrap()
+    }
+
+    #[test]
+    fn the_last_common_name_counts_if_it_is_text() {
+        let check = |names: &[DnValue], expected: Option<&str>| {
+            assert_eq!(subject(names, 2040).common_name.as_deref(), expected, "{names:?}");
+        };
+        check(&[], None);
+        check(&["zo\u{eb}".into()], Some("zo\u{eb}"));
+        check(&[DnValue::PrintableString("ann".try_into().unwrap())], Some("ann"));
+        check(&["root".into(), "ann".into()], Some("ann"));
+        // In UTF-16, these two characters have the bytes of "root".
+        check(&["ann".into(), DnValue::BmpString("\u{726f}\u{6f74}".try_into().unwrap())], None);
+    }
+
+    #[test]
+    fn the_expiry_is_read_in_both_formats_of_time() {
+        assert_eq!(subject(&[], 2049).expires, 2_493_072_000);
+        assert_eq!(subject(&[], 2050).expires, 2_524_608_000);
     }
 
     #[test]
