@@ -12,6 +12,7 @@
 
 mod compression;
 mod credentials;
+pub mod documents;
 mod exposition;
 mod openapi;
 mod origin;

@@ -8,42 +8,17 @@ use crate::parameter::{Location, Parameter};
 use crate::problem::ProblemKind;
 use crate::route::{self, Media, ResponseSpec, Route};
 
-/// The schemas that routes name.
+/// The schemas that routes name; a test derives them from [`crate::documents`].
 const SCHEMAS: &str = include_str!("openapi/schemas.json");
 
 const ABOUT: &str = "Keys and values of a Starling cluster, and how far its replicas are apart. \
                      Any node answers for any key. Errors are problem documents (RFC 9457).";
 
-/// The schemas, read once.
-static PARSED_SCHEMAS: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(SCHEMAS).expect("schemas.json is valid"));
-
 /// The document as JSON, built once.
 pub(crate) static TEXT: LazyLock<String> = LazyLock::new(|| document().to_string());
 
-/// Finds a member of a document that is not in its schema.
-pub(crate) fn unknown_member(schema: &str, document: &Value) -> Option<String> {
-    unknown_in(&PARSED_SCHEMAS[schema], document)
-}
-
-fn unknown_in(schema: &Value, value: &Value) -> Option<String> {
-    if let Some(target) = schema["$ref"].as_str() {
-        return unknown_member(target.rsplit('/').next().unwrap_or_default(), value);
-    }
-    match value {
-        Value::Object(members) => {
-            let known = schema["properties"].as_object()?;
-            members.iter().find_map(|(name, member)| match known.get(name) {
-                Some(schema) => unknown_in(schema, member),
-                None => Some(name.clone()),
-            })
-        }
-        Value::Array(items) => items.iter().find_map(|item| unknown_in(&schema["items"], item)),
-        _ => None,
-    }
-}
-
 pub(crate) fn document() -> Value {
+    let schemas: Value = serde_json::from_str(SCHEMAS).expect("schemas.json is valid");
     let mut paths = Map::new();
     for route in route::all() {
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
@@ -68,7 +43,7 @@ pub(crate) fn document() -> Value {
         // Without credentials, a request runs as the user `default`.
         "security": [{ "basic": [] }, { "bearer": [] }, {}],
         "components": {
-            "schemas": *PARSED_SCHEMAS,
+            "schemas": schemas,
             "securitySchemes": {
                 "basic": { "type": "http", "scheme": "basic" },
                 "bearer": {

@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 use super::body::{body, invalid_value};
 use super::data::{Part, ResponseFormat};
+use crate::documents::requests::{BatchedRequest, REQUESTS_COUNT_MAX, Requests};
+use crate::documents::values::Bytes;
 use crate::parameter::{self, CONTEXT, SESSION, session};
 use crate::problem::{
     BAD_BODY, BAD_PARAMETER, BAD_REQUEST, BAD_SESSION, NOT_READY, Problem, TOO_LARGE,
@@ -15,9 +17,6 @@ use crate::request::{Method, Request};
 use crate::response::Response;
 use crate::route::{self, ResponseSpec, Route, RoutedRequest, document};
 use crate::{Pending, Step, text};
-
-/// The most requests in a batch.
-const REQUESTS_COUNT_MAX: usize = 1_000;
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     method: Method::Post,
@@ -43,21 +42,14 @@ fn batch(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
             "a batch takes no Idempotency-Key: give each request `idempotency_key`",
         ));
     }
-    let body = body(routed)?;
-    let expected = || {
-        invalid_value(
-            "`requests` is a list of objects with `method`, `path` and perhaps `body`, which is a \
-             text or an object with `base64` where a value is put",
-        )
-    };
-    let requests = body.get("requests").and_then(Value::as_array).ok_or_else(expected)?;
+    let Requests { requests } = body(routed)?;
     if requests.len() > REQUESTS_COUNT_MAX {
         let detail = format!("{} requests, at most {REQUESTS_COUNT_MAX}", requests.len());
         return Err(Problem::new(TOO_LARGE, detail));
     }
     let (mut calls, mut parts) = (Vec::new(), Vec::with_capacity(requests.len()));
     for request in requests {
-        let begun = match request_of(request).ok_or_else(expected)? {
+        let begun = match request_of(request)? {
             Some(request) => begin(&request, routed),
             None => Err(Problem::new(BAD_REQUEST, "the path is invalid")),
         };
@@ -77,24 +69,25 @@ fn batch(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     Ok(Step::Calls { calls, pending: Pending { format }, session: session(routed)? })
 }
 
-/// Parses one request of a batch: `None` if it is malformed, `Some(None)` if its path is invalid.
-fn request_of(value: &Value) -> Option<Option<Request>> {
-    let method = Method::parse(value.get("method")?.as_str()?);
-    let header = |name: &str, value: &str| (name.to_owned(), value.as_bytes().to_vec());
-    let mut headers = vec![header("accept", "application/json")];
-    for (member, name) in [("context", "starling-context"), ("idempotency_key", "idempotency-key")]
-    {
-        if let Some(raw) = value.get(member) {
-            headers.push(header(name, raw.as_str()?));
-        }
-    }
+/// Builds one request of a batch; `None` if its path is invalid.
+fn request_of(request: BatchedRequest) -> Result<Option<Request>, Problem> {
+    let method = Method::parse(&request.method);
+    let headers = [
+        ("accept", Some("application/json".to_owned())),
+        ("starling-context", request.context),
+        ("idempotency-key", request.idempotency_key),
+    ];
+    let header = |(name, value): (&str, Option<String>)| Some((name.into(), value?.into_bytes()));
+    let headers = headers.into_iter().filter_map(header).collect();
     // The body of a PUT is bytes; other bodies are JSON objects.
-    let body = match (method, value.get("body")) {
+    let body = match (method, request.body) {
         (_, None) => Vec::new(),
-        (Method::Put, Some(body)) => text::read(body)?,
+        (Method::Put, Some(body)) => serde_json::from_value::<Bytes>(body)
+            .map_err(|error| invalid_value(&format!("the `body` of a PUT: {error}")))?
+            .into(),
         (_, Some(body)) => body.to_string().into_bytes(),
     };
-    Some(Request::new(method, value.get("path")?.as_str()?, headers, body))
+    Ok(Request::new(method, &request.path, headers, body))
 }
 
 /// Begins one of the requests.

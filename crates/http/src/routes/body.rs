@@ -1,13 +1,15 @@
 //! Parses JSON request bodies.
 
 use api::{Batch, Operation, Part};
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 
 use super::data::{ResponseFormat, call};
+use crate::documents::strict;
+use crate::documents::values::Bytes;
 use crate::parameter::{self, session};
 use crate::problem::{BAD_BODY, Problem, TOO_LARGE};
 use crate::route::RoutedRequest;
-use crate::{Pending, Step, openapi, text};
+use crate::{Pending, Step};
 
 /// The longest set member or map field: half of the owners' limit, because a byte may be stored as
 /// two.
@@ -42,76 +44,26 @@ pub(super) fn invalid_value(detail: &str) -> Problem {
 }
 
 /// Parses the body as a JSON object; a missing body counts as an empty object.
-pub(super) fn body(routed: &RoutedRequest<'_>) -> Result<Value, Problem> {
-    if routed.request.body.is_empty() {
-        return Ok(json!({}));
-    }
-    let body: Value = serde_json::from_slice(&routed.request.body)
-        .map_err(|error| invalid_value(&format!("invalid JSON: {error}")))?;
-    if !body.is_object() {
-        return Err(invalid_value("the body is not a JSON object"));
-    }
-    if written_members_count(&routed.request.body) != members_count(&body) {
-        return Err(invalid_value("an object has a member twice"));
-    }
-    let schema = routed.route.body.and_then(|media| media.schema);
-    match schema.and_then(|schema| openapi::unknown_member(schema, &body)) {
-        Some(name) => Err(invalid_value(&format!("unknown member `{name}`"))),
-        None => Ok(body),
-    }
+pub(super) fn body<T: DeserializeOwned>(routed: &RoutedRequest<'_>) -> Result<T, Problem> {
+    let text: &[u8] = if routed.request.body.is_empty() { b"{}" } else { &routed.request.body };
+    strict::parse(text).map_err(|error| invalid_value(&error.to_string()))
 }
 
-/// Counts the object members in a valid JSON text, including duplicates, which parsing would drop.
-fn written_members_count(text: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'\\' => _ = bytes.next(),
-            b'"' => is_in_string = !is_in_string,
-            b':' if !is_in_string => count += 1,
-            _ => {}
-        }
-    }
-    count
+/// Converts each item of a list; `None` if it is empty, and so asks for no change.
+pub(super) fn each<T, U>(
+    items: Vec<T>,
+    convert: impl Fn(T) -> Result<U, Problem>,
+) -> Result<Option<Vec<U>>, Problem> {
+    (!items.is_empty()).then(|| items.into_iter().map(convert).collect()).transpose()
 }
 
-fn members_count(value: &Value) -> usize {
-    match value {
-        Value::Object(members) => members.values().map(|member| 1 + members_count(member)).sum(),
-        Value::Array(items) => items.iter().map(members_count).sum(),
-        _ => 0,
-    }
-}
-
-/// Reads the body's list of strings under `name`; `None` if it is missing or empty.
-pub(super) fn strings(body: &Value, name: &str) -> Result<Option<Vec<Vec<u8>>>, Problem> {
-    let expected = || invalid_value(&format!("`{name}` must be a list of strings"));
-    let Some(list) = body.get(name) else { return Ok(None) };
-    let list = list.as_array().ok_or_else(expected)?;
-    let strings: Option<Vec<Vec<u8>>> = list.iter().map(text::read).collect();
-    Ok(Some(strings.ok_or_else(expected)?).filter(|strings| !strings.is_empty()))
-}
-
-/// Reads a list of members or fields.
-pub(super) fn elements(body: &Value, name: &str) -> Result<Option<Vec<Vec<u8>>>, Problem> {
-    let elements = strings(body, name)?;
-    elements.iter().flatten().try_for_each(|element| check_size(name, element))?;
-    Ok(elements)
-}
-
-/// Refuses an oversized member or field before any call is made.
-pub(super) fn check_size(name: &str, element: &[u8]) -> Result<(), Problem> {
+/// Takes a member or field of the body's `name`; an oversized one is refused before any call.
+pub(super) fn element(name: &str, element: Bytes) -> Result<Vec<u8>, Problem> {
+    let element = Vec::from(element);
     if element.len() <= ELEMENT_SIZE_MAX {
-        return Ok(());
+        return Ok(element);
     }
     let detail =
         format!("`{name}` has an element of {} bytes, at most {ELEMENT_SIZE_MAX}", element.len());
     Err(Problem::new(TOO_LARGE, detail))
-}
-
-/// Reads an optional non-negative integer.
-pub(super) fn number(body: &Value, name: &str) -> Result<Option<u64>, Problem> {
-    let Some(number) = body.get(name) else { return Ok(None) };
-    let expected = || invalid_value(&format!("`{name}` must be a non-negative integer"));
-    Ok(Some(number.as_u64().ok_or_else(expected)?))
 }

@@ -3,8 +3,9 @@
 use api::{Operation, Outcome, Score};
 use serde_json::{Value, json};
 
-use super::body::{body, changes, check_size, elements, invalid_value};
+use super::body::{body, changes, each, element};
 use super::data::{ResponseFormat, one};
+use crate::documents::requests::{Addition, MapChange, SetChange};
 use crate::parameter::{
     IDEMPOTENCY_KEY, KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, WRITE_LEVEL,
 };
@@ -100,42 +101,26 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 fn add(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    let by = match body(routed)?.get("by") {
-        None => 1,
-        Some(by) => by.as_i64().ok_or_else(|| invalid_value("`by` must be a 64-bit integer"))?,
-    };
+    let Addition { by } = body(routed)?;
     one(routed, Operation::Increment { by }, ResponseFormat::Numbers(vec!["value"]))
 }
 
 fn change_set(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    let body = body(routed)?;
-    let (remove, add) = (elements(&body, "remove")?, elements(&body, "add")?);
+    let SetChange { remove, add } = body(routed)?;
+    let remove = each(remove, |member| element("remove", member))?;
+    let add = each(add, |member| element("add", member))?;
     let remove = remove.map(|members| ("removed", Operation::SetRemove { members }));
     let add = add.map(|members| ("added", Operation::SetAdd { members }));
     changes(routed, remove.into_iter().chain(add))
 }
 
 fn change_map(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    let body = body(routed)?;
-    let remove = elements(&body, "remove")?;
+    let MapChange { remove, set } = body(routed)?;
+    let remove = each(remove, |field| element("remove", field))?;
+    let write = each(set, |pair| Ok((element("set", pair.field)?, pair.value.into())))?;
     let remove = remove.map(|fields| ("removed", Operation::MapRemove { fields }));
-    let write = fields_of(&body)?.map(|fields| ("added", Operation::MapSet { fields }));
+    let write = write.map(|fields| ("added", Operation::MapSet { fields }));
     changes(routed, remove.into_iter().chain(write))
-}
-
-/// Fields and their values.
-type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
-
-/// The fields to write, if there are any.
-fn fields_of(body: &Value) -> Result<Option<Pairs>, Problem> {
-    let expected = || invalid_value("`set` must be a list of objects with `field` and `value`");
-    let Some(list) = body.get("set") else { return Ok(None) };
-    let list = list.as_array().ok_or_else(expected)?;
-    let pair = |entry: &Value| Some((text::read(&entry["field"])?, text::read(&entry["value"])?));
-    let fields: Option<Pairs> = list.iter().map(pair).collect();
-    let fields = fields.ok_or_else(expected)?;
-    fields.iter().try_for_each(|(field, _)| check_size("set", field))?;
-    Ok(Some(fields).filter(|fields| !fields.is_empty()))
 }
 
 /// A JSON object with the numeric result of each operation.

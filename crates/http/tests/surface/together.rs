@@ -50,6 +50,9 @@ fn a_malformed_batch_is_rejected() {
         ("{".to_owned(), 400),
         ("{}".to_owned(), 400),
         (json!({ "requests": [{ "path": "/" }] }).to_string(), 400),
+        (json!({ "requests": [["GET", "/"]] }).to_string(), 400),
+        (json!({ "requests": [{ "method": "PUT", "path": "/", "body": null }] }).to_string(), 400),
+        (r#"{"requests":[{"method":"POST","path":"/","body":{"by":1,"by":2}}]}"#.to_owned(), 400),
         // That one is refused by itself.
         (json!({ "requests": [{ "method": "GET", "path": "no path" }] }).to_string(), 200),
         (many.to_string(), 413),

@@ -1,0 +1,13 @@
+//! The JSON documents of requests and responses, as types.
+//!
+//! The schemas of the OpenAPI document are derived from these types by a test, so comments on types
+//! and members are written for clients.
+
+#![expect(missing_docs, reason = "a comment becomes a description, which not every member needs")]
+
+pub(crate) mod requests;
+pub(crate) mod strict;
+pub mod values;
+
+#[cfg(test)]
+mod tests;
