@@ -5,6 +5,7 @@
 
 #![expect(missing_docs, reason = "a comment becomes a description, which not every member needs")]
 
+pub mod data;
 pub(crate) mod requests;
 pub(crate) mod strict;
 pub mod values;

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use serde_json::Value;
+use serde::Serialize;
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,9 +62,13 @@ impl Response {
     }
 
     /// A JSON document.
+    ///
+    /// # Panics
+    /// The document has a map whose keys are not text.
     #[must_use]
-    pub fn json(status: u16, value: &Value) -> Self {
-        Self::new(status, "application/json", value.to_string().into_bytes())
+    pub fn json(status: u16, document: &impl Serialize) -> Self {
+        let body = serde_json::to_vec(document).expect("the keys of documents are text");
+        Self::new(status, "application/json", body)
     }
 
     /// Adds a header.

@@ -1,6 +1,5 @@
 //! How bytes, dots and times are written in JSON documents.
 
-use api::Score;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use causality::Dot;
 use serde_json::{Value, json};
@@ -18,14 +17,4 @@ pub fn show(bytes: &[u8]) -> Value {
 #[must_use]
 pub fn dot(dot: Dot) -> String {
     format!("{}.{}:{}", dot.actor.node().0, dot.actor.incarnation().0, dot.counter)
-}
-
-/// A score: a number, or `"inf"` and `"-inf"`, which JSON has no numbers for.
-pub(crate) fn score(score: Score) -> Value {
-    let number = score.get();
-    match (number.is_finite(), number > 0.0) {
-        (true, _) => json!(number),
-        (false, true) => json!("inf"),
-        (false, false) => json!("-inf"),
-    }
 }

@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
-use super::requests;
+use super::{data, requests};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
 
@@ -24,6 +24,17 @@ fn derive() -> Map<String, Value> {
     // Documents without a type are described by hand.
     let mut all: Map<String, Value> =
         serde_json::from_str(&std::fs::read_to_string(FILE).unwrap()).unwrap();
+    all.extend(schemas!(
+        settings().for_serialize(),
+        data::Elements,
+        data::Fields,
+        data::Keys,
+        data::Members,
+        data::Numbers,
+        data::Responses,
+        data::ScoredMembers,
+        data::VersionedValue,
+    ));
     all.extend(schemas!(
         settings().for_deserialize(),
         requests::Addition,

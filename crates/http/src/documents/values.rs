@@ -71,6 +71,16 @@ impl From<Bytes> for Vec<u8> {
     }
 }
 
+impl From<api::Score> for Score {
+    fn from(score: api::Score) -> Self {
+        match score.get() {
+            f64::INFINITY => Self::Infinite(Infinity::Positive),
+            f64::NEG_INFINITY => Self::Infinite(Infinity::Negative),
+            number => Self::Finite(number),
+        }
+    }
+}
+
 impl From<Score> for api::Score {
     fn from(score: Score) -> Self {
         let number = match score {

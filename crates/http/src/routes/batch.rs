@@ -3,10 +3,11 @@
 //! A batch is not atomic: other requests may interleave, and each of its requests fails separately.
 
 use api::Outcome;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::body::{body, invalid_value};
 use super::data::{Part, ResponseFormat};
+use crate::documents::data::{BatchedResponse, Responses};
 use crate::documents::requests::{BatchedRequest, REQUESTS_COUNT_MAX, Requests};
 use crate::documents::values::Bytes;
 use crate::parameter::{self, CONTEXT, SESSION, session};
@@ -16,7 +17,7 @@ use crate::problem::{
 use crate::request::{Method, Request};
 use crate::response::Response;
 use crate::route::{self, ResponseSpec, Route, RoutedRequest, document};
-use crate::{Pending, Step, text};
+use crate::{Pending, Step};
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     method: Method::Post,
@@ -120,20 +121,18 @@ pub(super) fn responses(parts: Vec<Part>, outcomes: Vec<Outcome>) -> Response {
                 format.finish(outcomes).unwrap_or_else(Problem::response)
             }
         };
-        show(&response)
+        show(response)
     });
-    let responses: Vec<Value> = responses.collect();
-    Response::json(200, &json!({ "responses": responses }))
+    Response::json(200, &Responses { responses: responses.collect() })
 }
 
-fn show(response: &Response) -> Value {
-    let mut shown = json!({ "status": response.status });
-    if let Some((_, context)) = response.headers.iter().find(|(name, _)| *name == CONTEXT.name) {
-        shown["context"] = json!(context);
+fn show(Response { status, headers, body }: Response) -> BatchedResponse {
+    let context = headers.into_iter().find(|(name, _)| *name == CONTEXT.name);
+    let document =
+        || serde_json::from_slice(&body).unwrap_or_else(|_| json!(Bytes::from(body.to_vec())));
+    BatchedResponse {
+        status,
+        context: context.map(|(_, context)| context),
+        body: (!body.is_empty()).then(document),
     }
-    if !response.body.is_empty() {
-        let document = serde_json::from_slice(&response.body);
-        shown["body"] = document.unwrap_or_else(|_| text::show(&response.body));
-    }
-    shown
 }

@@ -3,7 +3,7 @@
 use api::{Batch, Operation, Part};
 use serde::de::DeserializeOwned;
 
-use super::data::{ResponseFormat, call};
+use super::data::{Number, ResponseFormat, call};
 use crate::documents::strict;
 use crate::documents::values::Bytes;
 use crate::parameter::{self, session};
@@ -18,7 +18,7 @@ const ELEMENT_SIZE_MAX: usize = 32_000;
 /// Builds one call that applies several changes to a key in order.
 pub(super) fn changes(
     routed: &RoutedRequest<'_>,
-    changes: impl Iterator<Item = (&'static str, Operation)>,
+    changes: impl Iterator<Item = (Number, Operation)>,
 ) -> Result<Step, Problem> {
     let (names, operations): (Vec<_>, Vec<_>) = changes.unzip();
     if names.is_empty() {

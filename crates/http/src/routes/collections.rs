@@ -1,11 +1,13 @@
 //! The routes for counters, sets and maps.
 
-use api::{Operation, Outcome, Score};
-use serde_json::{Value, json};
+use api::{Operation, Outcome};
 
 use super::body::{body, changes, each, element};
-use super::data::{ResponseFormat, one};
+use super::data::{Number, ResponseFormat, one};
+use crate::Step;
+use crate::documents::data::{Fields, Members, Numbers};
 use crate::documents::requests::{Addition, MapChange, SetChange};
+use crate::documents::values::{Bytes, Field};
 use crate::parameter::{
     IDEMPOTENCY_KEY, KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, WRITE_LEVEL,
 };
@@ -17,7 +19,6 @@ use crate::problem::{
 use crate::request::Method;
 use crate::response::Response;
 use crate::route::{Handler, Media, ResponseSpec, Route, RoutedRequest, document};
-use crate::{Step, text};
 
 const READ: &[Parameter] = &[KEYSPACE, KEY, READ_LEVEL, MAX_STALENESS, SESSION];
 const WRITE: &[Parameter] = &[KEYSPACE, KEY, WRITE_LEVEL, SESSION, IDEMPOTENCY_KEY];
@@ -91,26 +92,26 @@ pub(crate) const ROUTES: &[Route] = &[
         add,
     ),
     read(SET, "getSet", "Read the members of a set", &[answer(&[document("Members")])], |routed| {
-        one(routed, Operation::SetMembers, ResponseFormat::Content("members"))
+        one(routed, Operation::SetMembers, ResponseFormat::Content(members))
     }),
     change(SET, "changeSet", "Remove members of a set, then add some", "SetChange", change_set),
     read(MAP, "getMap", "Read the fields of a map", &[answer(&[document("Fields")])], |routed| {
-        one(routed, Operation::MapAll, ResponseFormat::Content("fields"))
+        one(routed, Operation::MapAll, ResponseFormat::Content(fields))
     }),
     change(MAP, "changeMap", "Remove fields of a map, then write some", "MapChange", change_map),
 ];
 
 fn add(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let Addition { by } = body(routed)?;
-    one(routed, Operation::Increment { by }, ResponseFormat::Numbers(vec!["value"]))
+    one(routed, Operation::Increment { by }, ResponseFormat::Numbers(vec![Number::Value]))
 }
 
 fn change_set(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let SetChange { remove, add } = body(routed)?;
     let remove = each(remove, |member| element("remove", member))?;
     let add = each(add, |member| element("add", member))?;
-    let remove = remove.map(|members| ("removed", Operation::SetRemove { members }));
-    let add = add.map(|members| ("added", Operation::SetAdd { members }));
+    let remove = remove.map(|members| (Number::Removed, Operation::SetRemove { members }));
+    let add = add.map(|members| (Number::Added, Operation::SetAdd { members }));
     changes(routed, remove.into_iter().chain(add))
 }
 
@@ -118,40 +119,42 @@ fn change_map(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let MapChange { remove, set } = body(routed)?;
     let remove = each(remove, |field| element("remove", field))?;
     let write = each(set, |pair| Ok((element("set", pair.field)?, pair.value.into())))?;
-    let remove = remove.map(|fields| ("removed", Operation::MapRemove { fields }));
-    let write = write.map(|fields| ("added", Operation::MapSet { fields }));
+    let remove = remove.map(|fields| (Number::Removed, Operation::MapRemove { fields }));
+    let write = write.map(|fields| (Number::Added, Operation::MapSet { fields }));
     changes(routed, remove.into_iter().chain(write))
 }
 
-/// A JSON object with the numeric result of each operation.
-pub(crate) fn numbers(names: &[&'static str], outcomes: &[Outcome]) -> Response {
-    let number = |outcome: &Outcome| match outcome {
-        Outcome::Integer(number) => json!(number),
-        Outcome::Scores(scores) => match scores.first() {
-            Some(Some(score)) => text::score(*score),
-            _ => Value::Null,
-        },
-        _ => Value::Null,
-    };
-    let members = names.iter().zip(outcomes).map(|(name, one)| ((*name).to_owned(), number(one)));
-    Response::json(200, &Value::Object(members.collect()))
+/// The result of each operation, under its name.
+pub(super) fn numbers(names: &[Number], outcomes: &[Outcome]) -> Response {
+    let mut numbers = Numbers::default();
+    for (name, outcome) in names.iter().zip(outcomes) {
+        match (name, outcome) {
+            (Number::Value, Outcome::Integer(value)) => numbers.value = Some(*value),
+            (Number::Length, Outcome::Integer(length)) => numbers.length = Some(*length),
+            (Number::Added, Outcome::Integer(count)) => numbers.added = Some(*count),
+            (Number::Removed, Outcome::Integer(count)) => numbers.removed = Some(*count),
+            (Number::Score, Outcome::Scores(scores)) => {
+                numbers.score = scores.first().copied().flatten().map(Into::into);
+            }
+            _ => {}
+        }
+    }
+    Response::json(200, &numbers)
 }
 
-/// A JSON object with the content of a collection under `name`; empty for a missing key.
-pub(crate) fn content(name: &str, outcomes: &[Outcome]) -> Response {
-    let field = |(field, value): &(Vec<u8>, Vec<u8>)| {
-        let (field, value) = (text::show(field), text::show(value));
-        json!({ "field": field, "value": value })
-    };
-    let scored = |(member, score): &(Vec<u8>, Score)| {
-        let (member, score) = (text::show(member), text::score(*score));
-        json!({ "member": member, "score": score })
-    };
-    let items: Vec<Value> = match outcomes {
-        [Outcome::Values(values)] => values.iter().map(|value| text::show(value)).collect(),
-        [Outcome::Pairs(fields)] => fields.iter().map(field).collect(),
-        [Outcome::Scored(members)] => members.iter().map(scored).collect(),
-        _ => Vec::new(),
-    };
-    Response::json(200, &json!({ name: items }))
+/// The values in an outcome; none for a missing key.
+pub(super) fn values(outcome: Outcome) -> Vec<Bytes> {
+    let Outcome::Values(values) = outcome else { return Vec::new() };
+    values.into_iter().map(Bytes::from).collect()
+}
+
+fn members(outcome: Outcome) -> Response {
+    Response::json(200, &Members { members: values(outcome) })
+}
+
+fn fields(outcome: Outcome) -> Response {
+    let pairs = if let Outcome::Pairs(pairs) = outcome { pairs } else { Vec::new() };
+    let fields =
+        pairs.into_iter().map(|(field, value)| Field { field: field.into(), value: value.into() });
+    Response::json(200, &Fields { fields: fields.collect() })
 }

@@ -4,9 +4,9 @@ use api::{
     Batch, Call, CallError, Lifetime, Operation, Outcome, SealedContext, SetCondition, Sibling,
     Siblings, StringOperation,
 };
-use serde_json::{Value, json};
 
 use super::{batch, collections};
+use crate::documents::data::{Version, VersionedValue};
 use crate::parameter::{
     self, CONTEXT, KEY, KEYSPACE, MAX_STALENESS, READ_LEVEL, SESSION, TTL, WRITE_LEVEL, session,
 };
@@ -134,11 +134,21 @@ pub(crate) enum ResponseFormat {
     /// 204 No Content.
     Done,
     /// A JSON object with the numeric result of each operation, under these names.
-    Numbers(Vec<&'static str>),
-    /// A JSON object with the content of a collection under this name.
-    Content(&'static str),
+    Numbers(Vec<Number>),
+    /// The content of a collection, as this function shows it.
+    Content(fn(Outcome) -> Response),
     /// A batch of requests.
     Batch(Vec<Part>),
+}
+
+/// The name under which a change reports its result.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Number {
+    Value,
+    Length,
+    Score,
+    Added,
+    Removed,
 }
 
 /// One request of a batch.
@@ -255,9 +265,11 @@ impl ResponseFormat {
                 }
                 _ => Err(no_such_key()),
             },
-            Self::Document { key } => document(&key, outcomes),
+            Self::Document { key } => document(key, outcomes),
             Self::Numbers(names) => Ok(collections::numbers(&names, &outcomes)),
-            Self::Content(name) => Ok(collections::content(name, &outcomes)),
+            Self::Content(show) => {
+                Ok(show(outcomes.into_iter().next().unwrap_or(Outcome::Nothing)))
+            }
             Self::Batch(parts) => Ok(batch::responses(parts, outcomes)),
         }
     }
@@ -274,7 +286,7 @@ fn no_such_key() -> Problem {
     Problem::new(NO_SUCH_KEY, "the owners that were asked have no value for the key")
 }
 
-fn document(key: &[u8], outcomes: Vec<Outcome>) -> Result<Response, Problem> {
+fn document(key: Vec<u8>, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
     let Some(Outcome::Siblings(siblings)) = outcomes.into_iter().next() else {
         return Err(no_such_key());
     };
@@ -282,20 +294,16 @@ fn document(key: &[u8], outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         // With this context the client can write without replacing anything written since.
         return Err(no_such_key().with("context", siblings.context.to_string()));
     };
-    let document = json!({
-        "key": text::show(key),
-        "value": text::show(&value),
-        "expires_ms": expiry.map(|at| at.0),
-        "context": context.to_string(),
-        "versions": versions.iter().map(version).collect::<Vec<_>>(),
-    });
+    let document = VersionedValue {
+        key: key.into(),
+        value: value.into(),
+        expires_ms: expiry.map(|at| at.0),
+        context: context.to_string(),
+        versions: versions.into_iter().map(version).collect(),
+    };
     Ok(Response::json(200, &document).with("Vary", "Accept"))
 }
 
-fn version(sibling: &Sibling) -> Value {
-    json!({
-        "dot": text::dot(sibling.dot),
-        "time_ms": sibling.time.millis().0,
-        "value": text::show(&sibling.value),
-    })
+fn version(Sibling { dot, time, value, .. }: Sibling) -> Version {
+    Version { dot: text::dot(dot), time_ms: time.millis().0, value: value.into() }
 }

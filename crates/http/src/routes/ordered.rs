@@ -1,19 +1,22 @@
 //! The routes for sorted sets and lists.
 
 use api::{
-    Counted, ListEnd, ListOperation, Operation, Order, PushRule, ScoreRule, ZsetOperation,
+    Counted, ListEnd, ListOperation, Operation, Order, Outcome, PushRule, ScoreRule, ZsetOperation,
     ZsetRange,
 };
 
 use super::body::{body, changes, each, element};
-use super::collections::{answer, change, read};
-use super::data::{ResponseFormat, one};
+use super::collections::{answer, change, read, values};
+use super::data::{Number, ResponseFormat, one};
 use crate::Step;
+use crate::documents::data::{Elements, ScoredMembers};
 use crate::documents::requests::{End, Increment, ListChange, ListPop, ZsetChange};
+use crate::documents::values::ScoredMember;
 use crate::parameter::{
     KEY, KEYSPACE, MAX_STALENESS, Parameter, READ_LEVEL, SESSION, START, STOP, indexes,
 };
 use crate::problem::Problem;
+use crate::response::Response;
 use crate::route::{Route, RoutedRequest, document};
 
 const ZSET: &str = "/v1/keyspaces/{keyspace}/keys/{key}/zset";
@@ -68,7 +71,7 @@ fn read_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let range = ZsetRange::Rank { start, stop };
     let (order, skip, limit) = (Order::Rising, 0, u64::MAX);
     let operation = ZsetOperation::Range { range, order, skip, limit };
-    one(routed, Operation::Zset(operation), ResponseFormat::Content("members"))
+    one(routed, Operation::Zset(operation), ResponseFormat::Content(scored_members))
 }
 
 fn change_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -76,15 +79,15 @@ fn change_zset(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let rule = ScoreRule::default();
     let mut operations = Vec::new();
     if let Some(members) = each(remove, |member| element("remove", member))? {
-        operations.push(("removed", ZsetOperation::Remove { members }));
+        operations.push((Number::Removed, ZsetOperation::Remove { members }));
     }
     if let Some(members) = each(add, |one| Ok((one.score.into(), element("add", one.member)?)))? {
         let counted = Counted::New;
-        operations.push(("added", ZsetOperation::Add { members, rule, counted }));
+        operations.push((Number::Added, ZsetOperation::Add { members, rule, counted }));
     }
     if let Some(Increment { member, by }) = increment {
         let (member, by) = (element("increment", member)?, by.into());
-        operations.push(("score", ZsetOperation::Increment { member, by, rule }));
+        operations.push((Number::Score, ZsetOperation::Increment { member, by, rule }));
     }
     changes(routed, operations.into_iter().map(|(name, one)| (name, Operation::Zset(one))))
 }
@@ -94,7 +97,7 @@ fn read_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     one(
         routed,
         Operation::List(ListOperation::Range { start, stop }),
-        ResponseFormat::Content("elements"),
+        ResponseFormat::Content(elements),
     )
 }
 
@@ -103,7 +106,7 @@ fn change_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let push = |values, end| {
         let push = |values| ListOperation::Push { end, values, rule: PushRule::Always };
         let values = each(values, |value| Ok(Vec::from(value)));
-        values.map(|values| Some(("length", Operation::List(push(values?)))))
+        values.map(|values| Some((Number::Length, Operation::List(push(values?)))))
     };
     let (front, back) = (push(push_front, ListEnd::Front)?, push(push_back, ListEnd::Back)?);
     changes(routed, front.into_iter().chain(back))
@@ -118,6 +121,18 @@ fn pop_list(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     one(
         routed,
         Operation::List(ListOperation::Pop { end, limit }),
-        ResponseFormat::Content("elements"),
+        ResponseFormat::Content(elements),
     )
+}
+
+fn scored_members(outcome: Outcome) -> Response {
+    let scored = if let Outcome::Scored(scored) = outcome { scored } else { Vec::new() };
+    let members = scored
+        .into_iter()
+        .map(|(member, score)| ScoredMember { member: member.into(), score: score.into() });
+    Response::json(200, &ScoredMembers { members: members.collect() })
+}
+
+fn elements(outcome: Outcome) -> Response {
+    Response::json(200, &Elements { elements: values(outcome) })
 }

@@ -1,8 +1,8 @@
 //! Lists the keys of a keyspace in pages, shard by shard.
 
 use api::{Call, CallOrder, Level, Operation, Outcome, Position, ShardOperation};
-use http::{KeyScan, Problem, Response, cursor, text};
-use serde_json::json;
+use http::documents::data::{Key, Keys};
+use http::{KeyScan, Problem, Response, cursor};
 
 use super::Http;
 
@@ -35,9 +35,8 @@ impl Http {
         let user = self.shared.metadata.accounts.guard().active(user);
         found.retain(|(key, _)| user.as_ref().is_some_and(|user| user.may_name(key)));
         let keys =
-            found.iter().map(|(key, kind)| json!({ "key": text::show(key), "type": kind.name() }));
-        let page = json!({ "keys": keys.collect::<Vec<_>>(), "next": next.map(cursor) });
-        Response::json(200, &page)
+            found.into_iter().map(|(key, kind)| Key { key: key.into(), r#type: kind.name() });
+        Response::json(200, &Keys { keys: keys.collect(), next: next.map(cursor) })
     }
 
     async fn keys_of(&self, scan: &KeyScan, shard: u16, operation: ShardOperation) -> Outcome {

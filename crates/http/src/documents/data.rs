@@ -1,0 +1,104 @@
+//! The responses about keys and their values.
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::values::{Bytes, Field, Score, ScoredMember};
+
+/// A string with every live version.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Value"))]
+pub(crate) struct VersionedValue {
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
+    /// When it expires, in milliseconds since 1970; null for never.
+    pub(crate) expires_ms: Option<u64>,
+    /// Names exactly these versions; for Starling-Context of a write.
+    pub(crate) context: String,
+    /// Concurrent values, the shown one first; increments are in `value` only.
+    pub(crate) versions: Vec<Version>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Version {
+    /// Its name: NODE.INCARNATION:COUNTER.
+    pub(crate) dot: String,
+    pub(crate) time_ms: u64,
+    pub(crate) value: Bytes,
+}
+
+/// The result of each change: the number added or removed, or the new value.
+#[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Numbers {
+    /// Of a counter.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value: Option<i64>,
+    /// Of a list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) length: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) score: Option<Score>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) added: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) removed: Option<i64>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Members {
+    pub(crate) members: Vec<Bytes>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Fields {
+    pub(crate) fields: Vec<Field>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct ScoredMembers {
+    pub(crate) members: Vec<ScoredMember>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Elements {
+    pub(crate) elements: Vec<Bytes>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Keys {
+    pub keys: Vec<Key>,
+    /// The cursor of the next page, which may be empty; null at the end.
+    pub next: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Key {
+    pub key: Bytes,
+    pub r#type: &'static str,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct Responses {
+    pub(crate) responses: Vec<BatchedResponse>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct BatchedResponse {
+    pub(crate) status: u16,
+    /// In place of Starling-Context.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) context: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) body: Option<Value>,
+}
