@@ -5,7 +5,10 @@
 
 #![expect(missing_docs, reason = "a comment becomes a description, which not every member needs")]
 
+pub mod cluster;
 pub mod data;
+pub mod node;
+pub(crate) mod problems;
 pub(crate) mod requests;
 pub(crate) mod strict;
 pub mod values;

@@ -167,7 +167,7 @@ pub(crate) fn invalid_value(
 ) -> Problem {
     let shown: String = String::from_utf8_lossy(raw).chars().take(40).collect();
     Problem::new(BAD_PARAMETER, format!("`{}` is `{shown}`: {takes}", parameter.name))
-        .with("parameter", parameter.name)
+        .with(|it| it.parameter = Some(parameter.name.into()))
 }
 
 /// Reads the keyspace, which is the first path parameter.

@@ -1,8 +1,8 @@
 //! Problem documents (RFC 9457): what went wrong, what state remains, and what to do.
 
 use api::CallError;
-use serde_json::{Map, Value, json};
 
+use crate::documents::problems::{self, Particulars};
 use crate::parser::ParseError;
 use crate::response::Response;
 
@@ -24,7 +24,7 @@ pub struct ProblemKind {
 pub struct Problem {
     kind: &'static ProblemKind,
     detail: String,
-    more: Map<String, Value>,
+    particulars: Box<Particulars>,
     headers: Vec<(&'static str, String)>,
 }
 
@@ -117,20 +117,16 @@ problems! {
 
 impl ProblemKind {
     /// The JSON members that all problems of this kind share.
-    pub(crate) fn document(&self) -> Value {
-        json!({
-            "type": format!("/problems/{}", self.name),
-            "title": self.title,
-            "status": self.status,
-            "advice": self.advice,
-        })
+    pub(crate) fn document(&self) -> problems::ProblemKind {
+        let Self { name, status, title, advice } = *self;
+        problems::ProblemKind { r#type: format!("/problems/{name}"), title, status, advice }
     }
 }
 
 impl Problem {
     /// `detail` is one sentence.
     pub(crate) fn new(kind: &'static ProblemKind, detail: impl Into<String>) -> Self {
-        Self { kind, detail: detail.into(), more: Map::new(), headers: Vec::new() }
+        Self { kind, detail: detail.into(), particulars: Box::default(), headers: Vec::new() }
     }
 
     /// The node is overloaded.
@@ -167,19 +163,21 @@ impl Problem {
     /// A repair is under way.
     #[must_use]
     pub fn repair_under_way(id: u64) -> Self {
-        Self::new(REPAIR_UNDER_WAY, format!("repair {id} is still running")).with("repair", id)
+        Self::new(REPAIR_UNDER_WAY, format!("repair {id} is still running"))
+            .with(|it| it.repair = Some(id))
     }
 
     /// A shard is not owned by this node.
     #[must_use]
     pub fn not_owned(shard: u16) -> Self {
-        Self::new(NOT_OWNED, format!("shard {shard} has no replica here")).with("shard", shard)
+        Self::new(NOT_OWNED, format!("shard {shard} has no replica here"))
+            .with(|it| it.shard = Some(shard))
     }
 
     /// A shard is not damaged, or its remaining rows cannot be read or saved.
     #[must_use]
     pub fn not_damaged(shard: u16, detail: impl std::fmt::Display) -> Self {
-        Self::new(NOT_DAMAGED, detail.to_string()).with("shard", shard)
+        Self::new(NOT_DAMAGED, detail.to_string()).with(|it| it.shard = Some(shard))
     }
 
     /// The session token was not issued by this cluster.
@@ -194,9 +192,9 @@ impl Problem {
         Self::new(TOO_SLOW, "the request did not arrive in time")
     }
 
-    /// Adds a JSON member to the problem document.
-    pub(crate) fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
-        self.more.insert(name.into(), value.into());
+    /// Adds members to the problem document.
+    pub(crate) fn with(mut self, add: impl FnOnce(&mut Particulars)) -> Self {
+        add(&mut self.particulars);
         self
     }
 
@@ -209,12 +207,9 @@ impl Problem {
     /// Returns the response that reports the problem.
     #[must_use]
     pub fn response(self) -> Response {
-        let mut document = self.kind.document();
-        document["detail"] = self.detail.into();
-        if let Some(members) = document.as_object_mut() {
-            members.extend(self.more);
-        }
-        let body = document.to_string().into_bytes();
+        let (kind, detail, particulars) = (self.kind.document(), self.detail, *self.particulars);
+        let body = serde_json::to_vec(&problems::Problem { kind, detail, particulars })
+            .expect("the keys of documents are text");
         let mut response = Response::new(self.kind.status, "application/problem+json", body);
         response.headers.extend(self.headers);
         response
@@ -236,20 +231,22 @@ impl From<CallError> for Problem {
             | CallError::NotAScore => Self::new(NOT_A_NUMBER, detail),
             CallError::TooManySiblings { .. } => Self::new(TOO_MANY_VERSIONS, detail),
             CallError::TooStale { bound_ms } => {
-                Self::new(TOO_STALE, detail).with("max_staleness_ms", bound_ms)
+                Self::new(TOO_STALE, detail).with(|it| it.max_staleness_ms = Some(bound_ms))
             }
             CallError::SessionAhead => {
                 Self::new(SESSION_AHEAD, detail).with_header("Retry-After", "1")
             }
             CallError::NotEnoughReplicas { level, needed, owners, answered } => {
                 Self::new(NOT_ENOUGH_REPLICAS, detail)
-                    .with("level", level.name())
-                    .with("needed", needed)
-                    .with("owners", owners)
-                    .with("answered", answered)
+                    .with(|it| it.level = Some(level.name()))
+                    .with(|it| it.needed = Some(needed))
+                    .with(|it| it.owners = Some(owners))
+                    .with(|it| it.answered = Some(answered))
                     .with_header("Retry-After", "1")
             }
-            CallError::EmptyKey => Self::new(BAD_PARAMETER, detail).with("parameter", "key"),
+            CallError::EmptyKey => {
+                Self::new(BAD_PARAMETER, detail).with(|it| it.parameter = Some("key".into()))
+            }
             // A refusal by another node is not an internal error of this one.
             CallError::Busy
             | CallError::HeldUp

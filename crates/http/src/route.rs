@@ -130,7 +130,7 @@ impl Route {
                 let what = if is_known(name) { "is given twice" } else { "is unknown here" };
                 let name: String = String::from_utf8_lossy(name).chars().take(40).collect();
                 let detail = format!("the parameter `{name}` {what}");
-                Err(Problem::new(BAD_PARAMETER, detail).with("parameter", name))
+                Err(Problem::new(BAD_PARAMETER, detail).with(|it| it.parameter = Some(name)))
             }
             _ => Ok(()),
         }

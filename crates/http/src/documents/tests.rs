@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
-use super::{data, requests};
+use super::{cluster, data, node, problems, requests};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
 
@@ -21,11 +21,14 @@ macro_rules! schemas {
 }
 
 fn derive() -> Map<String, Value> {
-    // Documents without a type are described by hand.
-    let mut all: Map<String, Value> =
-        serde_json::from_str(&std::fs::read_to_string(FILE).unwrap()).unwrap();
+    let mut all = Map::new();
+    all.insert("Object".into(), json!({ "type": "object" }));
+    all.insert("Text".into(), json!({ "type": "string" }));
     all.extend(schemas!(
         settings().for_serialize(),
+        cluster::Cluster,
+        cluster::Node,
+        cluster::Trace,
         data::Elements,
         data::Fields,
         data::Keys,
@@ -34,6 +37,15 @@ fn derive() -> Map<String, Value> {
         data::Responses,
         data::ScoredMembers,
         data::VersionedValue,
+        node::AcceptedLosses,
+        node::Conflicts,
+        node::Health,
+        node::Keyspaces,
+        node::Prediction,
+        node::Repairs,
+        node::Tasks,
+        problems::Problem,
+        problems::ProblemKind,
     ));
     all.extend(schemas!(
         settings().for_deserialize(),

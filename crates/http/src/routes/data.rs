@@ -292,7 +292,7 @@ fn document(key: Vec<u8>, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
     };
     let Siblings { value: Some(value), expiry, versions, context } = siblings else {
         // With this context the client can write without replacing anything written since.
-        return Err(no_such_key().with("context", siblings.context.to_string()));
+        return Err(no_such_key().with(|it| it.context = Some(siblings.context.to_string())));
     };
     let document = VersionedValue {
         key: key.into(),

@@ -14,7 +14,7 @@ use crate::{Query, Step};
 
 const REPAIR: Media = document("Repair");
 
-const ACCEPTED: Media = Media { name: "application/json", schema: None };
+const ACCEPTED: Media = document("AcceptedLosses");
 
 const SHARDS: Parameter = Parameter {
     name: "shards",

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use causality::NodeId;
+use http::documents::cluster::{Cluster, Member, Report};
 use node::MemberStatus;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -217,38 +218,38 @@ impl Shared {
     }
 
     /// Every member with its latest report and the age of that report.
-    pub(crate) fn describe_cluster(&self) -> Value {
+    pub(crate) fn describe_cluster(&self) -> Cluster {
         let (now, last_reports) = (Instant::now(), self.peer_queries.last_reports.borrow());
         let me = self.config.me;
         let node = |member: &MemberStatus| {
             let (age_ms, report) = if member.id == me {
-                let mut report = self.report();
-                report["trips"] = self.peer_queries.trips();
-                (Some(0), report)
+                let trips = Some(self.peer_queries.trips());
+                (Some(0), json!(Report { trips, ..self.report() }))
             } else {
                 let last = last_reports.get(&member.id);
                 let age = last.map(|last| now.saturating_duration_since(last.at).as_millis());
                 (age, last.map_or(Value::Null, |last| last.report.clone()))
             };
-            json!({
-                "node": member.id.0,
-                "datacenter": member.datacenter,
-                "rack": member.rack,
-                "redis": member.redis,
-                "http": report["http"],
-                "age_ms": age_ms.map(|age| u64::try_from(age).unwrap_or(u64::MAX)),
-                "report": report,
-            })
+            Member {
+                node: member.id.0,
+                datacenter: member.datacenter.clone(),
+                rack: member.rack.clone(),
+                redis: member.redis.clone(),
+                http: report["http"].as_str().map(str::to_owned),
+                age_ms: age_ms.map(|age| u64::try_from(age).unwrap_or(u64::MAX)),
+                report,
+            }
         };
-        let nodes: Vec<Value> = self.active_members().iter().map(node).collect();
+        let nodes = self.active_members().iter().map(node).collect();
         let config = &self.config;
-        json!({
-            "now_ms": clock::wall().0,
-            "node": me.0,
-            "shard_count": config.shard_count,
-            "replication": config.replication,
-            "nodes": nodes,
-        })
+        Cluster {
+            now_ms: clock::wall().0,
+            node: me.0,
+            shard_count: config.shard_count,
+            replication: config.replication,
+            nodes,
+            history: None,
+        }
     }
 }
 

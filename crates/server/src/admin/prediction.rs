@@ -1,8 +1,8 @@
 //! Predicts the latency and staleness of each consistency level from this node's measurements.
 
+use http::documents::node::{Measured, PredictedLevels, Prediction};
 use node::pbs::{Datacenter, Peer, Quorum, Scenario, predict};
 use node::{Histogram, Introspection, MemberStatus};
-use serde_json::{Value, json};
 
 use crate::config::Config;
 
@@ -19,22 +19,26 @@ struct Site<'a> {
 
 /// Predicts each useful pair of read and write levels, for readers in each datacenter. The write
 /// goes to a key that this node owns.
-pub(crate) fn describe(config: &Config, members: &[MemberStatus], seen: &Introspection) -> Value {
+pub(crate) fn describe(
+    config: &Config,
+    members: &[MemberStatus],
+    seen: &Introspection,
+) -> Prediction {
     let sites = sites(config, members, seen);
     let reads = &seen.ledger.reads;
-    json!({
-        "node": config.me.0,
-        "rows": rows(&sites),
-        "measured": {
-            "writes": seen.ledger.everywhere.count(),
-            "answered_p50_ms": millis(seen.ledger.answered.quantile(0.5)),
-            "answered_p99_ms": millis(seen.ledger.answered.quantile(0.99)),
-            "everywhere_p50_ms": millis(seen.ledger.everywhere.quantile(0.5)),
-            "everywhere_p99_ms": millis(seen.ledger.everywhere.quantile(0.99)),
-            "reads_compared": reads.compared,
-            "reads_stale": reads.stale,
+    Prediction {
+        node: config.me.0,
+        rows: rows(&sites),
+        measured: Measured {
+            writes: seen.ledger.everywhere.count(),
+            answered_p50_ms: millis(seen.ledger.answered.quantile(0.5)),
+            answered_p99_ms: millis(seen.ledger.answered.quantile(0.99)),
+            everywhere_p50_ms: millis(seen.ledger.everywhere.quantile(0.5)),
+            everywhere_p99_ms: millis(seen.ledger.everywhere.quantile(0.99)),
+            reads_compared: reads.compared,
+            reads_stale: reads.stale,
         },
-    })
+    }
 }
 
 /// All datacenters with copies, this node's first.
@@ -61,7 +65,7 @@ fn sites<'a>(
 }
 
 /// One row per pair of levels and reader datacenter; no rows until there are measurements.
-fn rows(sites: &[Site<'_>]) -> Vec<Value> {
+fn rows(sites: &[Site<'_>]) -> Vec<PredictedLevels> {
     let owners: usize = sites.iter().map(|site| site.copies).sum();
     let one = |at| ("local_one", Quorum { within: Some(at), answers: 1 });
     let local = |at: Datacenter| {
@@ -91,9 +95,9 @@ fn rows(sites: &[Site<'_>]) -> Vec<Value> {
 fn row(
     sites: &[Site<'_>],
     reader: Datacenter,
-    (read_level, read): (&str, Quorum),
-    (write_level, write): (&str, Quorum),
-) -> Option<Value> {
+    (read_level, read): (&'static str, Quorum),
+    (write_level, write): (&'static str, Quorum),
+) -> Option<PredictedLevels> {
     let peers: Vec<Peer<'_>> = (0..)
         .zip(sites)
         .flat_map(|(at, site)| {
@@ -105,20 +109,20 @@ fn row(
     let scenario = Scenario { peers: &peers, write, reader, read };
     // The same measurements give the same prediction.
     let prediction = predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1))?;
-    Some(json!({
-        "reader": sites[reader.0].name,
-        "read": read_level,
-        "write": write_level,
-        "owners": peers.len() + 1,
-        "fresh_at_once": prediction.seen_after(0),
-        "fresh_after_10_ms": prediction.seen_after(10_000),
-        "fresh_after_100_ms": prediction.seen_after(100_000),
-        "wait_ms_for_99_9_percent": millis(prediction.wait_for(0.999)),
-        "write_p50_ms": millis(prediction.write_latency.quantile(0.5)),
-        "write_p99_ms": millis(prediction.write_latency.quantile(0.99)),
-        "read_p50_ms": millis(prediction.read_latency.quantile(0.5)),
-        "read_p99_ms": millis(prediction.read_latency.quantile(0.99)),
-    }))
+    Some(PredictedLevels {
+        reader: sites[reader.0].name.to_owned(),
+        read: read_level,
+        write: write_level,
+        owners: peers.len() + 1,
+        fresh_at_once: prediction.seen_after(0),
+        fresh_after_10_ms: prediction.seen_after(10_000),
+        fresh_after_100_ms: prediction.seen_after(100_000),
+        wait_ms_for_99_9_percent: millis(prediction.wait_for(0.999)),
+        write_p50_ms: millis(prediction.write_latency.quantile(0.5)),
+        write_p99_ms: millis(prediction.write_latency.quantile(0.99)),
+        read_p50_ms: millis(prediction.read_latency.quantile(0.5)),
+        read_p99_ms: millis(prediction.read_latency.quantile(0.99)),
+    })
 }
 
 fn millis(micros: u64) -> f64 {
@@ -127,7 +131,13 @@ fn millis(micros: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+
+    fn rows(sites: &[Site<'_>]) -> Vec<Value> {
+        super::rows(sites).iter().map(|row| json!(row)).collect()
+    }
 
     fn site(name: &str, copies: usize, trips: impl IntoIterator<Item = u64>) -> Site<'_> {
         let mut measured = Histogram::new();

@@ -1,6 +1,7 @@
 //! A node's status as JSON: the reply to `STARLING STATUS`.
 
 use causality::{Instant, NodeId};
+use http::documents::cluster::{Basics, Node, Peer, Report};
 use node::{
     ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
     VerificationStatus,
@@ -32,7 +33,7 @@ impl Shared {
     /// Answers a JSON query from a peer, or from this node.
     pub(crate) fn answer_query(&self, query: &Value) -> Value {
         match query["what"].as_str() {
-            Some("report") => self.report(),
+            Some("report") => json!(self.report()),
             Some("records") => {
                 self.metadata.request_reload();
                 Value::Bool(true)
@@ -55,9 +56,8 @@ impl Shared {
         }
     }
 
-    /// A compact report for cluster overviews. Each peer is a row: id, link, silence, differing
-    /// shards, dropped messages, liveness, writes behind, and milliseconds behind.
-    pub(crate) fn report(&self) -> Value {
+    /// A compact report for cluster overviews.
+    pub(crate) fn report(&self) -> Report {
         let row = |peer: PeerReport| {
             json!([
                 peer.id.0,
@@ -71,54 +71,57 @@ impl Shared {
             ])
         };
         let seen = self.introspect();
-        let mut report = self.describe_basics(&seen.status);
-        report["minted"] = json!(seen.ledger.minted);
-        report["converged"] = json!(seen.ledger.converged);
-        report["conflicts"] = json!(seen.conflicts);
-        report["reads_compared"] = json!(seen.ledger.reads.compared);
-        report["reads_stale"] = json!(seen.ledger.reads.stale);
-        report["peers"] = self.peer_reports().into_iter().map(row).collect();
-        report
+        Report {
+            basics: self.describe_basics(&seen.status),
+            minted: seen.ledger.minted,
+            converged: seen.ledger.converged,
+            conflicts: seen.conflicts,
+            reads_compared: seen.ledger.reads.compared,
+            reads_stale: seen.ledger.reads.stale,
+            peers: self.peer_reports().into_iter().map(row).collect(),
+            trips: None,
+        }
     }
 
     /// The full status of the node.
-    pub(crate) fn describe(&self) -> Value {
+    pub(crate) fn describe(&self) -> Node {
         let (seen, own, members) = (self.introspect(), self.config.own(), self.active_members());
         let describe_peer = |peer| self.describe_peer(peer, &members);
-        let mut status = self.describe_basics(&seen.status);
-        status["node"] = json!(seen.status.id.0);
-        status["datacenter"] = json!(seen.status.datacenter);
-        status["rack"] = json!(own.rack);
-        status["redis"] = json!(own.redis);
-        status["requests"] = describe_requests(&seen.status);
-        status["primaries"] = describe_primaries(&seen.status);
-        status["convergence"] = convergence::describe(&seen);
-        status["peers"] = self.peer_reports().into_iter().map(describe_peer).collect();
-        status
+        Node {
+            node: seen.status.id.0,
+            datacenter: seen.status.datacenter.clone(),
+            rack: own.rack.clone(),
+            redis: own.redis.to_string(),
+            basics: self.describe_basics(&seen.status),
+            requests: describe_requests(&seen.status),
+            primaries: describe_primaries(&seen.status),
+            convergence: convergence::describe(&seen),
+            peers: self.peer_reports().into_iter().map(describe_peer).collect(),
+        }
     }
 
     /// The fields that the compact report and the full status share.
-    fn describe_basics(&self, status: &Status) -> Value {
+    fn describe_basics(&self, status: &Status) -> Basics {
         let usage = self.usage();
         let node = self.node.borrow();
-        json!({
-            "http": self.config.own().http,
-            "clients": self.clients_count(),
-            "shards": status.shard_count,
-            "elements": status.element_count,
-            "waiting": status.waiting_count,
-            "delivered": delivered(status),
-            "handoff": describe_handoff(&status.handoff),
-            "verification": describe_verification(&status.verification),
-            "clock": describe_clock(node.clock_status()),
-            "coverage": describe_coverage(&node.coverage()),
-            "disk": {
+        Basics {
+            http: self.config.own().http.as_ref().map(ToString::to_string),
+            clients: self.clients_count(),
+            shards: status.shard_count,
+            elements: status.element_count,
+            waiting: status.waiting_count,
+            delivered: delivered(status),
+            handoff: describe_handoff(&status.handoff),
+            verification: describe_verification(&status.verification),
+            clock: describe_clock(node.clock_status()),
+            coverage: describe_coverage(&node.coverage()),
+            disk: json!({
                 "free_bytes": usage.disk_free_bytes,
                 "used_bytes": usage.log_bytes + usage.table_bytes,
                 "is_low": usage.is_disk_low,
                 "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
-            },
-        })
+            }),
+        }
     }
 
     /// Returns everything that the node has measured.
@@ -165,22 +168,22 @@ impl Shared {
         seen.status.peers.iter().map(report).collect()
     }
 
-    fn describe_peer(&self, report: PeerReport, members: &[MemberStatus]) -> Value {
+    fn describe_peer(&self, report: PeerReport, members: &[MemberStatus]) -> Peer {
         let member = members.iter().find(|member| member.id == report.id);
         let redis = member.map(|member| &member.redis).filter(|address| !address.is_empty());
         let http = self.config.member(report.id).and_then(|member| member.http.as_ref());
-        json!({
-            "node": report.id.0,
-            "redis": redis,
-            "http": http,
-            "link": report.link,
-            "liveness": report.liveness,
-            "last_heard_ms_ago": report.silence_ms,
-            "shards_differing": report.shards_differing,
-            "writes_behind": report.writes_behind,
-            "behind_ms": report.behind_ms,
-            "dropped": report.dropped_count,
-        })
+        Peer {
+            node: report.id.0,
+            redis: redis.cloned(),
+            http: http.map(ToString::to_string),
+            link: report.link,
+            liveness: report.liveness,
+            last_heard_ms_ago: report.silence_ms,
+            shards_differing: report.shards_differing,
+            writes_behind: report.writes_behind,
+            behind_ms: report.behind_ms,
+            dropped: report.dropped_count,
+        }
     }
 }
 

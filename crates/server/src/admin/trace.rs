@@ -9,8 +9,9 @@ use std::time::Duration;
 use api::hexadecimal;
 use causality::{Actor, Dot, Incarnation, NodeId};
 use cells::{Family, KeyAddress, Keyspace};
+use http::documents::cluster::{AtOwner, LiveVersion, Owner, Trace, TracedVersion, VersionState};
 use http::text;
-use node::TracedVersion;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::clock;
@@ -49,11 +50,11 @@ impl Shared {
 }
 
 /// Queries every owner of a key and merges the replies; `None` if no owner replies.
-pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Option<Value> {
+pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Option<Trace> {
     let query = json!({ "what": "trace", "keyspace": keyspace.0, "key": hexadecimal::encode(key) });
     let mut replies = shared.ask_peers(&query, TIMEOUT).await;
     let own = shared.answer_query(&query);
-    let (shard, owners) = (own["shard"].clone(), ids(&own["owners"]));
+    let (shard, owners) = (u16::deserialize(&own["shard"]).ok()?, ids(&own["owners"]));
     replies.insert(shared.config.me, own);
     replies.retain(|node, answer| owners.contains(node) && answer["versions"].is_array());
     if replies.is_empty() {
@@ -64,41 +65,24 @@ pub(crate) async fn trace(shared: &Shared, keyspace: Keyspace, key: &[u8]) -> Op
     let query = json!({ "what": "applied", "shard": shard, "dots": dots });
     let mut applied = shared.ask_peers(&query, TIMEOUT).await;
     applied.insert(shared.config.me, shared.answer_query(&query));
-    let traced: Vec<Value> = versions
-        .values()
-        .enumerate()
-        .map(|(index, version)| {
-            let mut version = version.clone();
-            let at = owners.iter().map(|owner| {
-                let state = state(replies.get(owner), &version, applied.get(owner), index);
-                json!({ "node": owner.0, "state": state })
-            });
-            let at: Vec<Value> = at.collect();
-            version["at"] = json!(at);
-            version
-        })
-        .collect();
+    let traced = versions.values().enumerate().filter_map(|(index, version)| {
+        let at = owners.iter().map(|owner| AtOwner {
+            node: owner.0,
+            state: state(replies.get(owner), version, applied.get(owner), index),
+        });
+        Some(TracedVersion { version: LiveVersion::deserialize(version).ok()?, at: at.collect() })
+    });
     let is_cut_off = replies.values().any(|answer| answer["is_cut_off"] == true);
     let members = shared.active_members();
     let owner = |id: &NodeId| {
         let member = members.iter().find(|member| member.id == *id);
-        let datacenter = member.map(|member| member.datacenter.as_str());
+        let datacenter = member.map(|member| member.datacenter.clone());
         let answered = replies.contains_key(id);
         let is_primary = replies.get(id).is_some_and(|answer| answer["is_primary"] == true);
-        json!({
-            "node": id.0,
-            "datacenter": datacenter,
-            "answered": answered,
-            "is_primary": is_primary,
-        })
+        Owner { node: id.0, datacenter, answered, is_primary }
     };
-    Some(json!({
-        "key": text::show(key),
-        "shard": shard,
-        "owners": owners.iter().map(owner).collect::<Vec<_>>(),
-        "versions": traced,
-        "is_cut_off": is_cut_off,
-    }))
+    let (owners, versions) = (owners.iter().map(owner).collect(), traced.collect());
+    Some(Trace { key: key.to_vec().into(), shard, owners, versions, is_cut_off })
 }
 
 /// The versions that are live at any owner, by cell and dot. Malformed ones are left out.
@@ -119,28 +103,28 @@ fn state(
     version: &Value,
     applied: Option<&Value>,
     index: usize,
-) -> &'static str {
-    let Some(answer) = answer else { return "silent" };
+) -> VersionState {
+    let Some(answer) = answer else { return VersionState::Silent };
     let is_same = |one: &Value| one["dot"] == version["dot"] && one["place"] == version["place"];
     if answer["versions"].as_array().is_some_and(|all| all.iter().any(is_same)) {
-        return "live";
+        return VersionState::Live;
     }
     match applied.and_then(|applied| applied[index].as_bool()) {
-        Some(true) => "gone",
-        Some(false) => "missing",
-        None => "silent",
+        Some(true) => VersionState::Gone,
+        Some(false) => VersionState::Missing,
+        None => VersionState::Silent,
     }
 }
 
-fn version(version: &TracedVersion) -> Value {
-    json!({
-        "place": place(&version.column),
-        "dot": text::dot(version.dot),
-        "node": version.dot.actor.node().0,
-        "time_ms": version.time.millis().0,
-        "expires_ms": version.expiry.map(|expiry| expiry.0),
-        "value": text::show(&version.value),
-    })
+fn version(version: &node::TracedVersion) -> LiveVersion {
+    LiveVersion {
+        place: place(&version.column),
+        dot: text::dot(version.dot),
+        node: version.dot.actor.node().0,
+        time_ms: version.time.millis().0,
+        expires_ms: version.expiry.map(|expiry| expiry.0),
+        value: version.value.clone().into(),
+    }
 }
 
 /// A readable name for one of a key's cells.
@@ -215,11 +199,11 @@ mod tests {
         let version = json!({ "place": "string", "dot": "1.1:1" });
         let (has, lacks) = (json!({ "versions": [version.clone()] }), json!({ "versions": [] }));
         let applied = |is: bool| json!([is]);
-        assert_eq!(state(None, &version, Some(&applied(true)), 0), "silent");
-        assert_eq!(state(Some(&has), &version, None, 0), "live");
-        assert_eq!(state(Some(&lacks), &version, Some(&applied(true)), 0), "gone");
-        assert_eq!(state(Some(&lacks), &version, Some(&applied(false)), 0), "missing");
-        assert_eq!(state(Some(&lacks), &version, Some(&Value::Null), 0), "silent");
+        assert_eq!(state(None, &version, Some(&applied(true)), 0), VersionState::Silent);
+        assert_eq!(state(Some(&has), &version, None, 0), VersionState::Live);
+        assert_eq!(state(Some(&lacks), &version, Some(&applied(true)), 0), VersionState::Gone);
+        assert_eq!(state(Some(&lacks), &version, Some(&applied(false)), 0), VersionState::Missing);
+        assert_eq!(state(Some(&lacks), &version, Some(&Value::Null), 0), VersionState::Silent);
     }
 
     #[test]

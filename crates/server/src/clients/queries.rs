@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use redis::{Now, Query, Session, UsersChange};
 use resp::Writer;
+use serde_json::json;
 
 use crate::admin::trace;
 use crate::metadata::logins::LastLogin;
@@ -31,7 +32,7 @@ pub(super) fn answer_now(
     let id = session.session_id();
     writer.set_protocol(session.protocol());
     match query {
-        Query::Status => writer.bulk(shared.describe().to_string().as_bytes()),
+        Query::Status => writer.bulk(json!(shared.describe()).to_string().as_bytes()),
         Query::Last => session.write_last(writer),
         Query::Token => writer.bulk(shared.node.borrow().session_token(id).to_string().as_bytes()),
         Query::AdoptToken(token) => match shared.node.borrow_mut().adopt_token(id, token) {
@@ -53,7 +54,7 @@ pub(super) async fn answer_later(
     match query {
         Query::Trace { keyspace, key } => {
             let document = trace::trace(shared, keyspace, &key).await;
-            Ok(Answer::Text(document.ok_or("NOREPLICAS no owner answered")?.to_string()))
+            Ok(Answer::Text(json!(document.ok_or("NOREPLICAS no owner answered")?).to_string()))
         }
         Query::AwaitConverged(ms) => {
             Ok(Answer::Count(shared.await_converged(Duration::from_millis(ms)).await.into()))

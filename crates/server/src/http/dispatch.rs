@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, keyspaces};
 use cells::Keyspace;
+use http::documents::node::{KeyspaceDefaults, Keyspaces};
 use http::{
     Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
     TextFormat, finish,
 };
 use node::Reply;
-
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::access::ClientIdentity;
@@ -127,7 +126,7 @@ impl Http {
                 self.shared.gather_reports().await;
                 let mut cluster = self.shared.describe_cluster();
                 if query != Query::Cluster {
-                    cluster["history"] = self.history.to_json();
+                    cluster.history = Some(self.history.describe());
                 }
                 Response::json(200, &cluster)
             }
@@ -137,21 +136,21 @@ impl Http {
     }
 
     /// The default consistency of each keyspace.
-    fn keyspaces(&self) -> Value {
+    fn keyspaces(&self) -> Keyspaces {
         let describe = |(keyspace, name): (Keyspace, String)| {
             let Consistency { read, write, staleness, order, streams } =
                 self.shared.metadata.default_consistency().of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
-            json!({
-                "name": name,
-                "read": read.name(),
-                "write": write.name(),
-                "max_staleness_ms": staleness,
-                "order": order.name(),
-                "streams": streams.name(),
-            })
+            KeyspaceDefaults {
+                name,
+                read: read.name(),
+                write: write.name(),
+                max_staleness_ms: staleness,
+                order: order.name(),
+                streams: streams.name(),
+            }
         };
-        json!({ "keyspaces": keyspaces().map(describe).collect::<Vec<_>>() })
+        Keyspaces { keyspaces: keyspaces().map(describe).collect() }
     }
 
     fn metrics(&self, format: TextFormat) -> Response {

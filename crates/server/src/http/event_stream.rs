@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use http::{Persistence, Response, Shape};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::Http;
@@ -36,7 +36,7 @@ pub(super) async fn stream(http: &Http, socket: &Socket, shape: Shape) -> io::Re
         write_all(socket, bytes.as_bytes(), Instant::now() + EVENT_TIMEOUT).await
     };
     let watcher = http.shared.peer_queries.watch();
-    send("history", &http.history.to_json()).await?;
+    send("history", &json!(http.history.describe())).await?;
     send("cluster", &http.now()).await?;
     loop {
         let closing = http.closing.notified();
@@ -69,7 +69,7 @@ async fn is_gone(socket: &Socket) -> io::Result<()> {
 impl Http {
     /// The current cluster report, with the latest sample of this node's history.
     fn now(&self) -> Value {
-        let mut now = self.shared.describe_cluster();
+        let mut now = json!(self.shared.describe_cluster());
         now["last"] = self.history.last();
         now
     }

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use http::documents::node::Verdict::{self, Pass, Warn};
+use http::documents::node::{Check, Health};
 use http::{Problem, Response};
 use node::{ClockAgreement, ClockStatus};
-use serde_json::{Value, json};
 
 use crate::clock;
 use crate::shared::Shared;
 
 /// Passes whenever the node can respond.
 pub(super) fn live() -> Response {
-    Response::json(200, &json!({ "status": "pass" }))
+    Response::json(200, &Health { status: Pass, checks: Vec::new() })
 }
 
 /// Passes when the node has caught up, so that another one may be taken down. Unreachable peers and
@@ -32,29 +33,24 @@ pub(super) fn ready(shared: &Shared, is_closing: bool) -> Response {
     }
     let peers = shared.peer_reports();
     let (up, all) = (peers.iter().filter(|peer| peer.link == "up").count(), peers.len());
-    let links = if up == all { "pass" } else { "warn" };
+    let links = if up == all { Pass } else { Warn };
     let (disk, space) = disk(shared);
     let (time, clocks) = time(shared.node.borrow().clock_status());
-    let status = if [links, disk, time] == ["pass"; 3] { "pass" } else { "warn" };
-    let check = |name: &str, status: &str, detail: String| -> Value {
-        json!({ "name": name, "status": status, "detail": detail })
-    };
+    let status = if [links, disk, time] == [Pass; 3] { Pass } else { Warn };
+    let check = |name, status, detail| Check { name, status, detail };
     let shards = format!("{} shards are open", shared.node.borrow().status().shard_count);
-    let document = json!({
-        "status": status,
-        "checks": [
-            check("store", "pass", shards),
-            check("disk", disk, space),
-            check("clock", time, clocks),
-            check("links", links, format!("{up} of {all} peers are linked")),
-            check("lag", "pass", format!("at most {} ms behind reachable peers", behind.0)),
-        ],
-    });
-    Response::json(200, &document)
+    let checks = vec![
+        check("store", Pass, shards),
+        check("disk", disk, space),
+        check("clock", time, clocks),
+        check("links", links, format!("{up} of {all} peers are linked")),
+        check("lag", Pass, format!("at most {} ms behind reachable peers", behind.0)),
+    ];
+    Response::json(200, &Health { status, checks })
 }
 
 /// Checks that the wall clock agrees with the majority, and that cluster time is certain.
-fn time(status: ClockStatus) -> (&'static str, String) {
+fn time(status: ClockStatus) -> (Verdict, String) {
     let ClockStatus { agreement, ahead_ms, is_certain } = status;
     let seconds = Duration::from_millis(ahead_ms.unsigned_abs());
     let detail = match agreement {
@@ -69,14 +65,14 @@ fn time(status: ClockStatus) -> (&'static str, String) {
         }
         ClockAgreement::Right => "agrees with most members".to_owned(),
     };
-    (if agreement == ClockAgreement::Right && is_certain { "pass" } else { "warn" }, detail)
+    (if agreement == ClockAgreement::Right && is_certain { Pass } else { Warn }, detail)
 }
 
 /// Whether there is space for ordinary writes.
-fn disk(shared: &Shared) -> (&'static str, String) {
+fn disk(shared: &Shared) -> (Verdict, String) {
     let (free, least) = (shared.usage().disk_free_bytes, shared.config.disk_free_min);
     if free < least {
-        return ("warn", format!("{free} bytes are free, fewer than {least}: writes are refused"));
+        return (Warn, format!("{free} bytes are free, fewer than {least}: writes are refused"));
     }
-    ("pass", format!("{free} bytes are free"))
+    (Pass, format!("{free} bytes are free"))
 }

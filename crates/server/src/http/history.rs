@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use http::documents::cluster;
 use http::float;
 use node::Histogram;
 use serde_json::{Value, json};
@@ -115,27 +116,27 @@ impl History {
     }
 
     /// Returns all samples.
-    pub(crate) fn to_json(&self) -> Value {
+    pub(crate) fn describe(&self) -> cluster::History {
         let rings = self.rings.borrow();
-        let rows = |samples: &VecDeque<Sample>| -> Vec<Value> { samples.iter().map(row).collect() };
-        json!({
-            "series": SERIES,
-            "seconds": rows(&rings.seconds),
-            "minutes": rows(&rings.minutes),
-        })
+        let rows = |samples: &VecDeque<Sample>| samples.iter().map(row).collect();
+        cluster::History {
+            series: &SERIES,
+            seconds: rows(&rings.seconds),
+            minutes: rows(&rings.minutes),
+        }
     }
 
     /// Returns the latest sample.
     pub(crate) fn last(&self) -> Value {
-        self.rings.borrow().seconds.back().map_or(Value::Null, row)
+        self.rings.borrow().seconds.back().map(row).into()
     }
 }
 
 /// A sample as a row: its time, then its values rounded to three decimals.
-fn row(sample: &Sample) -> Value {
+fn row(sample: &Sample) -> Vec<Value> {
     let number = |number: &Option<f64>| json!(number.map(|it| (it * 1000.0).round() / 1000.0));
     let numbers = sample.numbers.iter().map(number);
-    Value::Array([json!(sample.at_ms)].into_iter().chain(numbers).collect())
+    [json!(sample.at_ms)].into_iter().chain(numbers).collect()
 }
 
 impl Rings {

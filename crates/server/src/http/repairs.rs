@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use causality::Instant;
+use http::documents::node::{AcceptedLosses, Progress, Repair, Repairs, State};
 use http::{Problem, Response};
-use node::{AcceptError, Repair, RepairError};
-use serde_json::{Value, json};
+use node::{AcceptError, RepairError};
 
 use crate::clock;
 use crate::shared::Shared;
@@ -30,13 +30,13 @@ pub(crate) fn begin(shared: &Shared, shards: Option<&BTreeSet<u16>>) -> Response
 pub(crate) fn accept(shared: &Shared, shard: u16) -> Response {
     let mut node = shared.node.borrow_mut();
     match node.accept_rows(clock::now(), shard) {
-        Ok(left) => {
+        Ok(versions_left) => {
             // The change is not in the log, so only a checkpoint makes it durable.
             if let Err(error) = turns::checkpoint(&mut node) {
                 return Problem::not_damaged(shard, error).response();
             }
             shared.inbox.push(node::Event::Woken);
-            Response::json(200, &json!({ "shard": shard, "versions_left": left }))
+            Response::json(200, &AcceptedLosses { shard, versions_left })
         }
         Err(AcceptError::NotOwned(shard)) => Problem::not_owned(shard).response(),
         Err(error) => Problem::not_damaged(shard, error).response(),
@@ -55,33 +55,44 @@ pub(crate) fn get(shared: &Shared, id: u64) -> Response {
 /// Describes the last repairs.
 pub(crate) fn list(shared: &Shared) -> Response {
     let (node, now) = (shared.node.borrow(), clock::now());
-    let repairs: Vec<Value> = node.repairs().map(|repair| describe(shared, &repair, now)).collect();
-    Response::json(200, &json!({ "repairs": repairs }))
+    let repairs = node.repairs().map(|repair| describe(shared, &repair, now)).collect();
+    Response::json(200, &Repairs { repairs })
 }
 
-fn describe(shared: &Shared, repair: &Repair, now: Instant) -> Value {
+fn describe(shared: &Shared, repair: &node::Repair, now: Instant) -> Repair {
     let until = repair.ended.unwrap_or(now);
     let took_ms = until.since(repair.began).max(1);
-    json!({
-        "id": repair.id,
-        "node": shared.config.me.0,
-        "state": if repair.ended.is_some() { "done" } else { "running" },
-        "is_clean": repair.is_clean(),
-        "began_ms": clock::date(repair.began).0,
-        "ended_ms": repair.ended.map(|ended| clock::date(ended).0),
-        "ends_in_ms": repair.ends_at(now).map(|ends| ends.since(now)),
-        "shards_total": repair.shards_total,
-        "shards_done": repair.shards_done,
-        "shards_per_second": rate(repair.shards_done, took_ms),
-        "shards_damaged": repair.damaged,
-        "equal": repair.equal,
-        "different": repair.different,
-        "restored": repair.restored,
-        "offered": repair.offered,
-        "unrepaired": repair.unrepaired,
-        "skipped": repair.skipped,
-        "bytes": repair.bytes,
-    })
+    let ends_in_ms = repair.ends_at(now).map(|ends| ends.since(now));
+    Repair {
+        id: repair.id,
+        node: shared.config.me.0,
+        progress: progress(repair.began, repair.ended, ends_in_ms),
+        is_clean: repair.is_clean(),
+        shards_total: repair.shards_total,
+        shards_done: repair.shards_done,
+        shards_per_second: rate(repair.shards_done, took_ms),
+        shards_damaged: repair.damaged,
+        equal: repair.equal,
+        different: repair.different,
+        restored: repair.restored,
+        offered: repair.offered,
+        unrepaired: repair.unrepaired,
+        skipped: repair.skipped,
+        bytes: repair.bytes,
+    }
+}
+
+pub(crate) fn progress(
+    began: Instant,
+    ended: Option<Instant>,
+    ends_in_ms: Option<u64>,
+) -> Progress {
+    Progress {
+        state: if ended.is_some() { State::Done } else { State::Running },
+        began_ms: clock::date(began).0,
+        ended_ms: ended.map(|ended| clock::date(ended).0),
+        ends_in_ms,
+    }
 }
 
 /// The rate per second, rounded to one decimal.

@@ -1,0 +1,176 @@
+//! The responses about a node among its peers: status, reports, and the trace of a key.
+//!
+//! Groups of counters are plain JSON: their members change with the code, and no schema names them.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::values::Bytes;
+
+/// A node, as it sees itself and its peers.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Node {
+    pub node: u32,
+    pub datacenter: String,
+    pub rack: String,
+    pub redis: String,
+    #[serde(flatten)]
+    pub basics: Basics,
+    pub requests: Value,
+    pub primaries: Value,
+    pub convergence: Value,
+    pub peers: Vec<Peer>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Basics {
+    pub http: Option<String>,
+    pub clients: usize,
+    pub shards: usize,
+    pub elements: u64,
+    pub waiting: usize,
+    pub delivered: Value,
+    pub handoff: Value,
+    pub verification: Value,
+    pub clock: Value,
+    pub coverage: Value,
+    pub disk: Value,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Peer {
+    pub node: u32,
+    pub redis: Option<String>,
+    pub http: Option<String>,
+    #[cfg_attr(test, schemars(extend("enum" = ["up", "down", "cut"])))]
+    pub link: &'static str,
+    pub liveness: &'static str,
+    pub last_heard_ms_ago: Option<u64>,
+    pub shards_differing: usize,
+    /// Writes of this node that the peer is not known to have.
+    pub writes_behind: u64,
+    /// How long the peer has lacked the oldest of those writes.
+    pub behind_ms: Option<u64>,
+    pub dropped: u64,
+}
+
+/// Every member, with its last report.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Cluster {
+    /// The time at the node that answers.
+    pub now_ms: u64,
+    /// The node that answers.
+    pub node: u32,
+    pub shard_count: u16,
+    pub replication: u8,
+    pub nodes: Vec<Member>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<History>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Member {
+    pub node: u32,
+    pub datacenter: String,
+    pub rack: String,
+    pub redis: String,
+    pub http: Option<String>,
+    /// How old the report is; null when there has been none.
+    pub age_ms: Option<u64>,
+    // Passed on as the member sent it.
+    #[cfg_attr(test, schemars(with = "Option<Report>"))]
+    pub report: Value,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Report {
+    #[serde(flatten)]
+    pub basics: Basics,
+    pub minted: u64,
+    pub converged: u64,
+    pub conflicts: u64,
+    pub reads_compared: u64,
+    pub reads_stale: u64,
+    /// Rows of id, link, silence in ms, differing shards, dropped messages, liveness, writes
+    /// behind, and ms behind.
+    #[cfg_attr(test, schemars(with = "Vec<Vec<Value>>"))]
+    pub peers: Vec<Value>,
+    /// Of the node that answers: rows of a peer's id, and the median and 99th percentile in ms.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trips: Option<Value>,
+}
+
+/// Rows of the time in ms and the numbers that `series` names.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct History {
+    pub series: &'static [&'static str],
+    pub seconds: Vec<Vec<Value>>,
+    pub minutes: Vec<Vec<Value>>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Trace {
+    pub key: Bytes,
+    pub shard: u16,
+    pub owners: Vec<Owner>,
+    pub versions: Vec<TracedVersion>,
+    /// Whether there are more versions.
+    pub is_cut_off: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Owner {
+    pub node: u32,
+    pub datacenter: Option<String>,
+    pub answered: bool,
+    pub is_primary: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TracedVersion {
+    #[serde(flatten)]
+    pub version: LiveVersion,
+    pub at: Vec<AtOwner>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct LiveVersion {
+    /// Which part of the key.
+    pub place: String,
+    /// Its name: NODE.INCARNATION:COUNTER.
+    pub dot: String,
+    /// Where it was written.
+    pub node: u32,
+    pub time_ms: u64,
+    pub expires_ms: Option<u64>,
+    pub value: Bytes,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct AtOwner {
+    pub node: u32,
+    pub state: VersionState,
+}
+
+/// gone: superseded or removed there; missing: not there yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum VersionState {
+    Live,
+    Gone,
+    Missing,
+    Silent,
+}
