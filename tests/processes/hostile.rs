@@ -228,7 +228,7 @@ fn a_pop_from_many_keys_keeps_their_order() {
 #[test]
 fn a_backlog_of_one_user_does_not_hold_up_another() {
     const COUNT: usize = 300;
-    let cluster = start::cluster();
+    let cluster = start::lone("");
     let mut bystander = cluster.client(1);
     bystander.call(&["ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "~*"]).unwrap();
     assert!(bystander.set("large", &"v".repeat(8 * MB)));

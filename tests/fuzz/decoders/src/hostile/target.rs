@@ -37,6 +37,7 @@ const UNCHARGED_SIZE_MAX: usize = 1 << 20;
 const SLICE_WORK: u64 = 50 * Work::PHASE;
 const TURN_WORK_MAX: u64 = 4 * SLICE_WORK;
 /// Each round of calls is a round trip to the primary. A scan takes one for each page.
+/// `EXEC` may take so many for each command that it runs.
 const ROUNDS_COUNT_MAX: usize = 2_000;
 /// After so many turns a transaction has reached its time limit.
 const TURNS_COUNT_MAX: usize = 4;
@@ -51,6 +52,8 @@ pub struct Target {
     session: Session,
     account: Account,
     blocked: Option<Blocked>,
+    /// How many commands the open transaction has.
+    queued_count: usize,
     slice: Share,
     /// The work that was done when the current turn began.
     turn_start: u64,
@@ -71,8 +74,18 @@ impl Target {
         session.charge_to(account.clone());
         let (node, view) = lone_node();
         let (blocked, slice) = (None, Share::default());
-        let mut target =
-            Self { node, hub, guard, view, session, account, blocked, slice, turn_start: 0 };
+        let mut target = Self {
+            node,
+            hub,
+            guard,
+            view,
+            session,
+            account,
+            blocked,
+            queued_count: 0,
+            slice,
+            turn_start: 0,
+        };
         target.send(&["SET", "secret", SECRET].map(Vec::from).into());
         target.send_line("AUTH few x");
         // Only in this protocol may a subscriber go on with other commands.
@@ -95,6 +108,11 @@ impl Target {
         PeakAlloc.reset_peak_usage();
         let before = PeakAlloc.current_usage();
         let reply = self.run(&args);
+        match &reply[..] {
+            b"+QUEUED\r\n" => self.queued_count += 1,
+            _ if args[0] == b"EXEC" => self.queued_count = 0,
+            _ => {}
+        }
         let taken = PeakAlloc.peak_usage().saturating_sub(before);
         assert!(taken <= COMMAND_SIZE_MAX, "{:?} took {taken} bytes", Vec::from_iter(name()));
         assert!(
@@ -128,7 +146,11 @@ impl Target {
         let mut rounds_count = 0;
         while let Step::Calls { calls, pending } = step {
             rounds_count += usize::from(!calls.is_empty());
-            assert!(rounds_count <= ROUNDS_COUNT_MAX, "{} goes on", args[0].escape_ascii());
+            assert!(
+                rounds_count <= ROUNDS_COUNT_MAX * self.queued_count.max(1),
+                "{} goes on",
+                args[0].escape_ascii()
+            );
             self.end_turn();
             let mut size = 0;
             let outcomes = calls.into_iter().map(|call| {
