@@ -106,7 +106,8 @@ def observer(cluster):
     flags = ["--duration", "6s", "--pause", "20ms", "--save", str(history)]
     polling = cluster.run("check", *flags)["spread"]["polling_ms"]
     least, most = observed_ms(history)
-    print(f"  the ledger beside an outside observer, {len(most)} writes, polled every {polling:.1f} ms")
+    print(f"  the ledger beside an outside observer, {len(most)} writes,", end=" ")
+    print(f"polled every {polling:.1f} ms")
     agree = True
     for quantile, part in (("p50", 0.5), ("p95", 0.95), ("p99", 0.99)):
         low, high = (spans[int(part * (len(spans) - 1))] for spans in (least, most))

@@ -189,7 +189,7 @@ def read_baseline():
 
 def write_baseline(measured):
     lines = [
-        "# Instructions and allocations of one operation; written by perf/run instructions --update",
+        "# Instructions and allocations of one operation, from perf/run instructions --update",
         f"# with {compiler()}.",
     ]
     for name, (instructions, allocations, _) in measured.items():

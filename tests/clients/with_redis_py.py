@@ -1,6 +1,6 @@
 """redis-py against a cluster: plain and cluster mode, both protocols, a node restart.
 
-Usage: with_redis_py.py PORT STARLING DATA, where the nodes listen on PORT and the two ports after it.
+Usage: with_redis_py.py PORT STARLING DATA; the nodes listen on PORT and the two next ports.
 """
 
 import subprocess
