@@ -227,11 +227,16 @@ fn a_pop_from_many_keys_keeps_their_order() {
 
 #[test]
 fn a_backlog_of_one_user_does_not_hold_up_another() {
+    // A lone node runs a command as it is parsed; one with peers queues its call.
+    check_backlog(&start::lone(""));
+    check_backlog(&start::cluster());
+}
+
+fn check_backlog(cluster: &Cluster) {
     const COUNT: usize = 300;
-    let cluster = start::lone("");
     let mut bystander = cluster.client(1);
     bystander.call(&["ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "~*"]).unwrap();
-    assert!(bystander.set("large", &"v".repeat(8 * MB)));
+    assert!(bystander.set("large", &"v".repeat(2 * MB)));
     let mut greedy: Vec<Client> = (0..COUNT).map(|_| cluster.client(1)).collect();
     greedy.iter_mut().for_each(|one| _ = one.call(&["AUTH", "greedy", "x"]).unwrap());
     for client in &mut greedy {

@@ -40,12 +40,10 @@ use crate::turns::inbox::{Arrivals, Source, source_of};
 use held::Held;
 use profile::Phase;
 pub(crate) use profile::Profile;
-use slice::Slice;
+use slice::{FEW_COUNT, Slice};
 
 /// The most events per turn: enough to batch log writes, few enough to keep latency low.
 const EVENTS_COUNT_MAX: usize = 4096;
-/// Where fewer events than this fill a slice, their source lets the others go first.
-const FEW_EVENTS_COUNT: usize = 16;
 /// How many events are prefetched at once.
 const PREFETCH_COUNT: usize = 16;
 /// No more input is taken once this many messages and replies wait for a flush, or answers of this
@@ -229,7 +227,7 @@ impl<'a> Turns<'a> {
         let slice = Slice::begin(self.clients.work(), Work::PHASE, clock::steady());
         while !events.as_slice().is_empty() {
             if slice.is_over() || node.store_mut().is_write_stalled() {
-                let were_slow = count - events.len() < FEW_EVENTS_COUNT;
+                let were_slow = count - events.len() < FEW_COUNT;
                 self.shared.inbox.put_back(events.by_ref());
                 let user_of = |request| self.clients.user_of(request);
                 were_slow.then(|| self.shared.inbox.demote(self.last_source, user_of));

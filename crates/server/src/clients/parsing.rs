@@ -15,7 +15,7 @@ use super::Clients;
 use super::connection::Client;
 use super::state::{Incoming, PREFETCH_COUNT, Started, State, Unparsed};
 use crate::clock;
-use crate::turns::slice::Slice;
+use crate::turns::slice::{FEW_COUNT, Slice};
 
 /// The bounds of the input buffer pool: the number of buffers, and the size of each.
 const INPUTS_COUNT_MAX: usize = 64;
@@ -126,7 +126,7 @@ impl Clients {
     }
 
     /// Runs the commands of queued clients for one slice. The remaining clients come first in the
-    /// next turn.
+    /// next turn, but those of a user whose commands are slow go behind the others.
     pub(crate) fn take_commands(&self) {
         self.hub.begin_turn();
         let slice = Slice::begin(self.work(), Work::PHASE, clock::steady());
@@ -143,11 +143,16 @@ impl Clients {
         }
         self.between_turns.set(self.work().share(BETWEEN_TURNS_WORK));
         let mut later = queue.split_off(taken_count);
+        let were_slow = taken_count < FEW_COUNT && !later.is_empty();
+        let slow_user = queue.last().filter(|_| were_slow).map(|client| client.account.user());
         self.deliver();
         queue.iter().for_each(|client| client.flush());
         if !later.is_empty() {
             let mut queue = self.queue.borrow_mut();
             later.append(&mut queue);
+            if let Some(user) = slow_user {
+                later.sort_by_cached_key(|client| client.account.user() == user);
+            }
             *queue = later;
             self.input_arrived.notify_one();
         }

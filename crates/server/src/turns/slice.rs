@@ -8,6 +8,9 @@ use crate::clock;
 /// How many units of work take about a microsecond.
 const UNITS_PER_MICRO: u64 = 100;
 
+/// Where fewer events or clients than this fill a slice, their source lets the others go first.
+pub(crate) const FEW_COUNT: usize = 16;
+
 /// A share of work. The clock only guards against what cannot be counted: a slow disk, or a machine
 /// that is busy with something else.
 #[derive(Clone, Copy, Debug)]
