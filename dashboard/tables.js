@@ -71,7 +71,8 @@ export function put(box, ...nodes) {
 export function nodesTable(facts) {
   const rows = facts.nodes.map((node) => {
     const state = node.state === "up" ? mark("equal", "answers")
-      : mark("down", node.state === "never" ? "does not answer" : `silent for ${span(node.age_ms)}`);
+      : node.state === "never" ? mark("down", "does not answer")
+      : mark("down", `silent for ${span(node.age_ms)}`);
     const held = node.report || {};
     return [node.datacenter, node.rack, node.node, state, held.shards ?? null,
       held.elements ?? null, held.clients ?? null, node.redis];

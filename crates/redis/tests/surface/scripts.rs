@@ -17,8 +17,8 @@ const MODES: [bool; 2] = [true, false];
 /// The rules of the documentation's example of a restricted user.
 fn shop_rules() -> String {
     let page = include_str!("../../../../docs/operating/users.md");
-    let rules =
-        page.lines().find_map(|line| line.strip_prefix("> acl setuser shop ")).expect("an example");
+    let example = page.lines().find_map(|line| line.split_once("> acl setuser shop "));
+    let (_, rules) = example.expect("an example");
     rules.split(' ').filter(|rule| !rule.starts_with('>')).collect::<Vec<_>>().join(" ")
 }
 
