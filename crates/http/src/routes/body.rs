@@ -4,7 +4,7 @@ use api::{Batch, Operation, Part};
 use serde::de::DeserializeOwned;
 
 use super::data::{Number, ResponseFormat, call};
-use crate::documents::strict;
+use crate::documents::strict::{self, PARTS_COUNT_MAX, Refusal};
 use crate::documents::values::Bytes;
 use crate::parameter::{self, session};
 use crate::problem::{BAD_BODY, Problem, TOO_LARGE};
@@ -46,7 +46,13 @@ pub(super) fn invalid_value(detail: &str) -> Problem {
 /// Parses the body as a JSON object; a missing body counts as an empty object.
 pub(super) fn body<T: DeserializeOwned>(routed: &RoutedRequest<'_>) -> Result<T, Problem> {
     let text: &[u8] = if routed.request.body.is_empty() { b"{}" } else { &routed.request.body };
-    strict::parse(text).map_err(|error| invalid_value(&error.to_string()))
+    strict::parse(text).map_err(|refusal| match refusal {
+        Refusal::Invalid(error) => invalid_value(&error.to_string()),
+        Refusal::TooManyParts => {
+            let detail = format!("a body has at most {PARTS_COUNT_MAX} values and member names");
+            Problem::new(TOO_LARGE, detail)
+        }
+    })
 }
 
 /// Converts each item of a list; `None` if it is empty, and so asks for no change.

@@ -76,6 +76,29 @@ fn invalid_bodies_write_nothing() {
 }
 
 #[test]
+fn parsing_a_body_takes_and_tells_no_more_than_its_bounds() {
+    let long = "\u{7f}\\\",".repeat(100_000);
+    let nested = r#"{"":0},"#.repeat(200_000);
+    let batch = format!(r#"{{"requests":[{{"method":"POST","path":"/","body":[{nested}0]}}]}}"#);
+    let (set, counter) = (format!("POST {KEY}/set"), format!("POST {KEY}/counter"));
+    for (line, body, status) in [
+        ("POST /v1/batch", batch, 413),
+        (&set, format!(r#"{{"add":[{}""]}}"#, r#""","#.repeat(600_000)), 413),
+        (&set, format!(r#"{{"add":"{long}"}}"#), 400),
+        (&set, format!(r#"{{"add":[{{"base64":"{long}"}}]}}"#), 400),
+        (&counter, format!(r#"{{"by":"{long}"}}"#), 400),
+        (&counter, format!(r#"{{"{long}":1}}"#), 400),
+    ] {
+        let Step::Reply(response) = begin(line, &[], body.as_bytes()) else { panic!("{line}") };
+        assert_eq!((response.status, response.body.len() < 2_000), (status, true), "{body:.40}");
+    }
+    // The commas in a string are no parts, and the default limit of a command is within reach.
+    let fields = vec![r#"{"field":"f","value":"v"}"#; 99_999].join(",");
+    let body = format!(r#"{{"set":[{fields},{{"field":"g","value":"{long}"}}]}}"#);
+    assert!(matches!(begin(&format!("POST {KEY}/map"), &[], body.as_bytes()), Step::Calls { .. }));
+}
+
+#[test]
 fn a_request_carries_a_session_and_a_staleness_bound() {
     let session = |header: &str| match begin(&format!("GET {KEY}"), &[header], b"") {
         Step::Calls { session, .. } => Ok(session),
