@@ -25,6 +25,8 @@ pub enum Mutation {
     DetectorRemoves,
     /// A node that was away while a member came and went skips the bootstrap of its shards.
     RejoinSkipsBootstrap,
+    /// That a peer has adopted a view is forgotten if its link breaks before the next round.
+    AdoptionForgotten,
     /// A bootstrapping replica accepts a snapshot from any node.
     BootstrapFromAnyNode,
     /// A write is answered before any other owner has it.

@@ -104,6 +104,11 @@ impl Topology {
         Ok(())
     }
 
+    /// Notes that a node has adopted the current view; it counts from the next [`Self::settle`].
+    pub(crate) fn note_adopted(&mut self, node: NodeId) {
+        self.earlier.iter_mut().for_each(|earlier| _ = earlier.announced.insert(node));
+    }
+
     /// Notes that every reachable member has adopted the current view, so that only its owners
     /// remain; returns whether that changed anything. Earlier views count for write levels as long
     /// as they may still serve reads.

@@ -53,7 +53,16 @@ pub(crate) fn on_views(cx: &mut Context, from: NodeId, view: ViewHash, roster: R
         send_roster(cx, from, view);
     }
     if view == cx.membership.view_hash {
+        note_adopted(cx, from);
         cx.emit(Effect::ViewConfirmed);
+    }
+}
+
+/// Records at once that a node has this node's view. It may be stopped a moment later, as after it
+/// has left, and would then count for ever as one that may serve reads under an earlier view.
+fn note_adopted(cx: &mut Context, node: NodeId) {
+    if has_view(cx, node) && !cx.is_mutated(Mutation::AdoptionForgotten) {
+        cx.topology.note_adopted(node);
     }
 }
 
@@ -173,6 +182,7 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
 fn apply_view(cx: &mut Context) {
     let view = cx.membership.roster.view.clone();
     cx.topology.adopt_view(&view).expect("a view is only taken over when it can be computed");
+    cx.linked_peers().into_iter().for_each(|peer| note_adopted(cx, peer));
     let me = cx.config.me;
     for member in view.members().filter(|member| member.id != me) {
         cx.peers.entry(member.id).or_default();

@@ -1,8 +1,10 @@
-//! Nodes that return after missing a member's join and removal, or after losing their disk.
+//! Nodes that return after missing a member's join and removal, or after losing their disk; and
+//! nodes that do not return.
 
 use api::{Call, CallOrder, Level, Outcome};
 use causality::NodeId;
 use node::{Loss, Node};
+use placement::MemberState;
 use storage::Crash;
 
 use crate::actions::{self, Action, Place};
@@ -66,6 +68,42 @@ fn serves_immediately(mutation: Option<node::Mutation>) -> bool {
 fn a_node_that_missed_a_member_catches_up_before_serving() {
     assert!(!serves_immediately(None));
     assert!(serves_immediately(Some(node::Mutation::RejoinSkipsBootstrap)), "it was not caught");
+}
+
+/// Whether a write succeeds after one founder was replaced, and the next was lost and removed right
+/// after that. The two were a majority of the first owners.
+fn writes_after_two_losses(seed: u64, mutation: Option<node::Mutation>) -> bool {
+    let setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+    let world = &mut World::start(seed, &setup, Trace::new(None));
+    run(world, 5_000);
+    world.lose(2);
+    run(world, 20_000);
+    world.admit(0, 0, Some(NodeId(3)), 0);
+    let is_replaced = |world: &World<'_>, at: usize| {
+        let mut members = world.machines[at].process.iter().flat_map(|node| node.members());
+        members.any(|one| one.id == NodeId(3) && one.state == MemberState::Removed)
+    };
+    let is_over = (0..20_000).any(|_| {
+        run(world, 10);
+        [0, 1, 3].iter().all(|at| is_replaced(world, *at))
+    });
+    assert!(is_over, "n3 was not replaced");
+    // Long enough for their messages, and shorter than a round.
+    run(world, 60);
+    world.lose(0);
+    run(world, 20_000);
+    world.remove(1, NodeId(1), Loss::Refused);
+    assert!(world.orders.dismissed.contains(&NodeId(1)), "the removal was refused");
+    run(world, 120_000);
+    let write = Action::Write { place: Place::Register(0), number: 1 };
+    [1, 3].iter().all(|at| ask(world, *at, &write) == Some(Outcome::Done))
+}
+
+#[test]
+fn a_node_that_stops_right_after_a_change_is_known_to_have_adopted_it() {
+    assert!((0..4).all(|seed| writes_after_two_losses(seed, None)));
+    let wrong = Some(node::Mutation::AdoptionForgotten);
+    assert!(!(0..4).all(|seed| writes_after_two_losses(seed, wrong)), "it was not caught");
 }
 
 /// The cluster has grown from one founder, whose configuration lists no peers.

@@ -21,6 +21,8 @@ pub(super) struct Earlier {
     pub(super) transition: Transition,
     /// The nodes that have adopted a later view.
     pub(super) adopted: BTreeSet<NodeId>,
+    /// More such nodes, which have said so since `adopted` was last updated.
+    pub(super) announced: BTreeSet<NodeId>,
     /// Whether every reachable member has adopted a later view.
     pub(super) is_settled: bool,
 }
@@ -36,13 +38,14 @@ pub(crate) struct ViewAcks {
 
 impl Earlier {
     pub(super) const fn new(transition: Transition) -> Self {
-        Self { transition, adopted: BTreeSet::new(), is_settled: false }
+        Self { transition, adopted: BTreeSet::new(), announced: BTreeSet::new(), is_settled: false }
     }
 
     /// Records the nodes that have moved on and settles the view; true if anything changed.
     pub(super) fn note(&mut self, adopted: &BTreeSet<NodeId>) -> bool {
         let before = (self.adopted.len(), self.is_settled);
         self.adopted.extend(adopted);
+        self.adopted.append(&mut self.announced);
         self.is_settled = true;
         before != (self.adopted.len(), true)
     }
