@@ -175,7 +175,7 @@ impl Layout {
             for name in group.as_ref().split(',') {
                 for node in self.nodes_named(name)? {
                     let earlier = *group_of.entry(node).or_insert(index);
-                    ensure!(earlier == index, "node {node} cannot be cut off from itself");
+                    ensure!(earlier == index, "node {node} is in two groups");
                 }
             }
         }
@@ -329,7 +329,7 @@ mod tests {
             ("1,n2 3", "13 23", "13 14 15 23 24 25 34 35"),
             ("dc1,1,4", "", "15 25 35 45"),
             ("dc1,dc2", "", "all nodes are in one group"),
-            ("dc1 2", "node 2 cannot be cut off", "node 2 cannot be cut off"),
+            ("dc1 2", "node 2 is in two groups", "node 2 is in two groups"),
             ("1 dc3", "there is no datacenter `dc3`", "there is no datacenter `dc3`"),
             ("1, 6", "there is no node ``", "there is no node ``"),
         ] {

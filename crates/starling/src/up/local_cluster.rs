@@ -1,6 +1,6 @@
 //! A running local cluster as other processes see it: the client of its control socket.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::Duration;
@@ -106,8 +106,12 @@ impl LocalCluster {
 
 /// Sends one request to the running cluster in `root` and returns its answer.
 fn request(root: &Path, text: &str) -> anyhow::Result<Value> {
-    let no_cluster = || format!("no cluster is running in {}", root.display());
-    let mut stream = UnixStream::connect(root.join("control")).with_context(no_cluster)?;
+    let no_cluster = format!("no cluster is running in {}", root.display());
+    let mut stream = match UnixStream::connect(root.join("control")) {
+        // "No such file" would sound as if the data were gone.
+        Err(error) if error.kind() == ErrorKind::NotFound => bail!(no_cluster),
+        connected => connected.context(no_cluster)?,
+    };
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(format!("{text}\n").as_bytes())?;
     let mut line = String::new();
