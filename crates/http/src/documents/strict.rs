@@ -44,7 +44,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(text).map_err(Refusal::Invalid)
 }
 
-/// Counts the parts of a text, valid or not, and returns where the contents of its long strings are.
+/// Counts the parts of a text, valid or not, and finds the contents of its long strings.
 fn scan(text: &[u8]) -> Result<Vec<Range<usize>>, Refusal> {
     let (mut long_strings, mut parts_count, mut string_start) = (Vec::new(), 0, None);
     let mut bytes = text.iter().enumerate();

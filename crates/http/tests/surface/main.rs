@@ -24,7 +24,7 @@ fn request(line: &str, headers: &[&str], body: &[u8]) -> Request {
     }
     bytes.extend_from_slice(format!("Content-Length: {}\r\n\r\n", body.len()).as_bytes());
     bytes.extend_from_slice(body);
-    let limits = Limits { head_size_max: 65_536, body_size_max: 1 << 20 };
+    let limits = Limits { head_size_max: 65_536, body_size_max: 32 << 20 };
     match Parser::new(limits).parse(&bytes) {
         Ok(Parsed::Complete { request, .. }) => *request,
         other => panic!("{line}: {other:?}"),
