@@ -175,6 +175,11 @@ fn key_shards(command: &Command, args: &[&[u8]], shard_count: u16) -> Option<Vec
 
 /// Whether the session's settings allow a command to be forwarded as a unit.
 fn may_forward(request: &Request<'_, '_>) -> bool {
+    !request.session.is_atomic && needs_only_primary(request)
+}
+
+/// Whether both the reads and the writes of a session go by what the primary has.
+pub(crate) fn needs_only_primary(request: &Request<'_, '_>) -> bool {
     let Consistency { read, write, staleness, order, .. } = request.session.consistency();
     let is_met_by_primary = |level| match level {
         Level::One | Level::LocalOne | Level::LocalQuorum => true,
@@ -182,7 +187,6 @@ fn may_forward(request: &Request<'_, '_>) -> bool {
         _ => false,
     };
     order == CallOrder::Primary
-        && !request.session.is_atomic
         && staleness.is_none()
         && !request.session.reads_near
         && is_met_by_primary(read)

@@ -14,6 +14,7 @@ use resp::Writer;
 
 use crate::Step;
 use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
+use crate::atomic::needs_only_primary;
 use crate::command::{Command, Flag, row};
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
@@ -194,6 +195,8 @@ struct Pop {
     keys: Vec<BlockedKey>,
     kind: PopKind,
     blocking: Option<Blocking>,
+    /// Whether a read sees all that a pop would: a stale length would skip an element.
+    may_probe: bool,
 }
 
 /// Whether this is the first attempt or a retry after blocking.
@@ -212,7 +215,7 @@ impl Pop {
     ) -> Result<Step, Refusal> {
         let keyspace = request.session.keyspace();
         let keys = keys.iter().map(|key| (keyspace, key.to_vec())).collect();
-        let pop = Rc::new(Self { keys, kind, blocking });
+        let pop = Rc::new(Self { keys, kind, blocking, may_probe: needs_only_primary(request) });
         request.start(pop.attempt(0, Attempt::First))
     }
 
@@ -242,8 +245,8 @@ impl Pop {
     /// Continues after all keys before `at` were empty.
     fn go_on(self: Rc<Self>, at: usize, attempt: Attempt, writer: &mut Writer<'_>) -> Next {
         match (self.keys.len() - at, &self.blocking) {
-            (1..=TRIED_COUNT_MAX, _) => self.attempt(at, attempt),
-            (1.., _) => self.probe(at, attempt),
+            (left, _) if left > TRIED_COUNT_MAX && self.may_probe => self.probe(at, attempt),
+            (1.., _) => self.attempt(at, attempt),
             (0, Some(blocking)) => {
                 let pop = Rc::clone(&self);
                 blocking.wait(self.keys.clone(), move || pop.attempt(0, Attempt::Retry))

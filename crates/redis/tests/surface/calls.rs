@@ -2,7 +2,7 @@
 
 use api::streams::StreamOperation;
 use api::{
-    Call, CallOrder, Level, Lifetime, Operation, SealedContext, SessionId, SetCondition,
+    Call, CallOrder, Level, Lifetime, Operation, Outcome, SealedContext, SessionId, SetCondition,
     StringOperation,
 };
 use causality::Millis;
@@ -305,4 +305,29 @@ fn the_time_of_a_claim_is_converted_to_cluster_time() {
     let Operation::Stream(operation) = &calls[0].operation else { panic!("{calls:?}") };
     let StreamOperation::Claim { claim, .. } = &**operation else { panic!("{calls:?}") };
     assert_eq!(claim.delivered, Some(NOW.minus(100)));
+}
+
+#[test]
+fn a_pop_from_many_keys_trusts_no_length_that_could_be_stale() {
+    let keys: Vec<String> = (0..20).map(|number| format!("q{number}")).collect();
+    for (setting, is_probed) in [
+        ("READWRITE", true),
+        ("READONLY", false),
+        ("STARLING ORDER near", false),
+        ("STARLING STALENESS 1000", false),
+        ("STARLING LEVEL WRITE all", false),
+    ] {
+        let mut client = Client::new();
+        // As it runs where it is not sent to one primary whole.
+        client.view.has_one_primary = false;
+        client.local(setting);
+        let begun = client.begin(&format!("LMPOP 20 {} LEFT", keys.join(" ")));
+        let Begun::Called(_, pending) = begun else { panic!("{setting}: {begun:?}") };
+        let mut out = Vec::new();
+        let writer = &mut Writer::new(&mut out, Protocol::Resp2);
+        let Step::Calls { calls, .. } = redis::finish(pending, &[Outcome::Nothing], writer) else {
+            panic!("{setting}: it has ended");
+        };
+        assert_eq!(calls.iter().any(|call| !call.operation.is_write()), is_probed, "{setting}");
+    }
 }
