@@ -3,7 +3,7 @@
 //! A command on a data type reads through [`ReadCells`] and returns [`Change`]s; the coordinator
 //! gives each a dot and a timestamp and applies it. So the types do not depend on the replica.
 
-use causality::{Clock, Dots, Millis};
+use causality::{Clock, Dot, Dots, Millis};
 
 use crate::types::counter::Part;
 use crate::{Cell, Families, Family, TypeError};
@@ -75,6 +75,9 @@ pub trait ReadCells {
 
     /// The time against which expiries are checked.
     fn now(&self) -> Millis;
+
+    /// Returns whether every owner is known to have an operation.
+    fn is_stable(&self, dot: Dot) -> bool;
 
     /// Returns the applied clock if any operation's time is at or after `moment`, else an empty
     /// one.

@@ -2,6 +2,7 @@
 
 mod expiry;
 mod leftovers;
+pub(crate) mod orphans;
 mod pruning;
 mod retiring;
 pub(crate) mod sealing;

@@ -147,6 +147,8 @@ pub enum Mutation {
     ReapedByClock,
     /// A counter's floors are removed with its entries, even if a copy may still arrive.
     FloorsForgotten,
+    /// A value whose expiry was changed survives its concurrent removal.
+    OrphansKept,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

@@ -5,7 +5,7 @@
 //! key. Every function here returns `None` for a key that is not plain.
 
 use causality::{Dot, Dots, Millis};
-use cells::types::{History, Item, counter};
+use cells::types::{History, Item, counter, register};
 use cells::{Body, Cell, CellAddress, Family, Insert, KeyAddress, Op};
 use storage::{Row, Store};
 
@@ -106,6 +106,8 @@ impl Replica {
         removed.extend(before.live.iter().map(|version| version.dot));
         let body = Body::Insert(Insert { payload, expiry: None });
         let cell = CellAddress { key, column };
+        // The payload of a member is empty, so it is never taken for a touch.
+        register::name_origins(&before, &body, &mut removed);
         let (dot, time) = self.mint_over(store, now, cell, (&removed, body.clone()), &before)?;
         on_minted(&Op { dot, time, cell, removed: &removed, body });
         Ok(Some(Overwritten { dot: Some(dot), is_new: removed.is_empty() }))

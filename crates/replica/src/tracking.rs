@@ -1,5 +1,6 @@
-//! In-memory records of writes, for client-side caching, `WATCH` and conflict reports.
+//! In-memory records of writes, for client-side caching, `WATCH`, conflict reports and orphans.
 
 pub(crate) mod changed_keys;
 pub(crate) mod conflicts;
+pub(crate) mod orphans;
 pub(crate) mod watches;

@@ -17,6 +17,8 @@ pub struct Draft {
     changes: Vec<Change>,
     /// The changes must get timestamps later than this.
     after: Millis,
+    /// The changes begin by deleting the key.
+    is_deleted: bool,
 }
 
 /// Whether another node may have changed or removed the visible data.
@@ -33,7 +35,8 @@ pub enum History {
 enum Scope {
     Cells,
     Range(Box<RangeClear>),
-    WholeKey,
+    /// Everything but these versions.
+    WholeKey(Vec<Dot>),
 }
 
 /// A clear of specific versions in a contiguous range of cells.
@@ -55,6 +58,7 @@ impl Draft {
             history: History::Shared,
             changes: Vec::new(),
             after: Millis(0),
+            is_deleted: false,
         }
     }
 
@@ -71,9 +75,30 @@ impl Draft {
 
     /// Asks for a clear of the whole key, minted before every change.
     pub fn clear_key(&mut self) {
-        if self.scope != Scope::WholeKey {
-            self.clear(Scope::WholeKey);
+        self.clear_key_except(&[]);
+    }
+
+    /// As [`Self::clear_key`], but leaves some versions.
+    pub(crate) fn clear_key_except(&mut self, spared: &[Dot]) {
+        if !self.clears_key() {
+            self.clear(Scope::WholeKey(spared.to_vec()));
         }
+    }
+
+    /// Records that the key is deleted, so that what the draft writes next makes a new key.
+    pub(crate) const fn note_deleted(&mut self) {
+        self.is_deleted = true;
+    }
+
+    pub(crate) const fn is_deleted(&self) -> bool {
+        self.is_deleted
+    }
+
+    /// Whether a change or the clear already deals with the key's expiry record.
+    pub(crate) fn decides_expiry(&self) -> bool {
+        let is_record = |change: &Change| change.column[..] == [Family::KeyExpiry as u8];
+        matches!(&self.scope, Scope::WholeKey(spared) if spared.is_empty())
+            || self.changes.iter().any(is_record)
     }
 
     /// Asks for one operation that removes versions between two columns of the same size.
@@ -164,14 +189,23 @@ impl Draft {
 
     /// Returns whether the key must be cleared before the changes are made.
     #[must_use]
-    pub fn clears_key(&self) -> bool {
-        self.scope == Scope::WholeKey
+    pub const fn clears_key(&self) -> bool {
+        matches!(self.scope, Scope::WholeKey(_))
     }
 
-    /// Returns the range that must be cleared before the changes are made.
-    #[must_use]
-    pub fn cleared_range(&self) -> Option<&RangeClear> {
-        if let Scope::Range(range) = &self.scope { Some(range) } else { None }
+    /// Returns the clear that must be minted before the changes, given the replica's clock.
+    pub fn first_clear(&self, applied: impl FnOnce() -> Clock) -> Option<RangeClear> {
+        match &self.scope {
+            Scope::Cells => None,
+            Scope::Range(range) => Some(RangeClear::clone(range)),
+            Scope::WholeKey(spared) => {
+                let mut covered = applied();
+                if !spared.is_empty() {
+                    covered = covered.difference(&spared.iter().copied().collect());
+                }
+                Some(RangeClear { column: Family::Clear.column(&[]), covered })
+            }
+        }
     }
 
     /// Returns the changes so far.

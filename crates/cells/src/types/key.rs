@@ -8,7 +8,7 @@ use causality::{Dots, HybridTime, Millis};
 use smallvec::SmallVec;
 
 use super::counter::{Part, has_any, reset_entry, tallies};
-use super::{Draft, KeyExpiry, TypeError, key_expiry, register, string};
+use super::{Draft, History, KeyExpiry, TypeError, key_expiry, register, string};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
@@ -170,22 +170,21 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
     let was_there = exists(cells)?;
     let now = cells.now();
     let record = KeyExpiry::read(cells)?;
+    // Expired increments must stay hidden, and those that another datacenter is making under the
+    // expiry must end with it. The record is not written again: that could end a key that has been
+    // made anew elsewhere. The next write replaces it, see `begin`.
+    let is_kept = record.has_expired(now)
+        || record.expiry(now).is_some() && draft.history() == History::Shared && counts(cells)?;
     match few_cells(cells)? {
         Some(removals) => {
             removals.into_iter().for_each(|removal| draft.push(removal));
-            if record.expiry(now).is_some() {
-                record.change(cells, None, draft);
+            if !is_kept {
+                record.forget(draft);
             }
         }
-        None => {
-            draft.clear_key();
-            // The clear removes the expiry record but not increments. Write the record again, so
-            // that expired increments stay hidden.
-            if record.has_expired(now) {
-                record.change(cells, None, draft);
-            }
-        }
+        None => draft.clear_key_except(if is_kept { record.dots() } else { &[] }),
     }
+    draft.note_deleted();
     for part in Part::ALL {
         for (subkey, tally) in tallies(cells, part)? {
             tally.reset(part, &subkey, draft);
@@ -246,15 +245,14 @@ pub fn begin(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeEr
     let is_written = |change: &Change| {
         change.insert.is_some() && family(change).is_some_and(key_expiry::expires_with_key)
     };
-    let sets_expiry = |change: &Change| family(change) == Some(Family::KeyExpiry);
     if !draft.changes().iter().any(is_written) {
         return Ok(());
     }
     let now = cells.now();
     let record = KeyExpiry::read(cells)?;
     draft.write_after(record.expired_before(now));
-    let keeps_expiry = draft.clears_key() || draft.changes().iter().any(sets_expiry);
-    if !keeps_expiry && record.expiry(now).is_some() && !exists(cells)? {
+    let is_inherited = record.expiry(now).is_some() && !draft.decides_expiry();
+    if is_inherited && (draft.is_deleted() || !exists(cells)?) {
         record.change(cells, None, draft);
     }
     Ok(())
@@ -290,6 +288,9 @@ pub fn reap(
     let now = limits.complete_until;
     let record = KeyExpiry::read(stored)?;
     if !record.has_expired(now) {
+        if record.is_idle_before(limits.forget_before) {
+            record.forget(draft);
+        }
         return Ok(None);
     }
     let (mut removals, mut counts) = (Vec::new(), Vec::new());
@@ -367,6 +368,19 @@ fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<b
         }
         _ => Ok(has_elements),
     }
+}
+
+/// Returns whether the key has an increment that was not reset.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn counts(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+    for part in Part::ALL {
+        if cells.families().may_have(part.count()) && has_any(cells, part)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {

@@ -9,16 +9,21 @@
 //!
 //! An expired record is never simply removed: the versions it hides would reappear.
 //!
+//! A record also keeps the latest expiry that it has replaced with an earlier one or with none.
+//! Another datacenter may still be writing under that *former* expiry, so it takes effect once the
+//! record's own has passed: what is written under an expiry ends.
+//!
 //! ```text
 //! payload: expiry 8 B (all ones: never) | expired before 8 B, milliseconds, big-endian
 //!        | 1, or 2 | clock of later versions that expire too | clock of those already expired
+//!        | [former expiry 8 B]
 //! ```
 
 use causality::format::{put_clock, read_clock};
 use causality::{Clock, Dot, Dots, HybridTime, Millis, SKEW_BOUND_MS};
 use codec::{DecodeError, Reader};
 
-use super::{Draft, TypeError};
+use super::{Draft, History, TypeError};
 use crate::{Cell, Family, ReadCells, Version};
 
 const NEVER: Millis = Millis(u64::MAX);
@@ -38,7 +43,19 @@ pub struct KeyExpiry {
     expiring: ExpiredVersions,
     /// The versions hidden by earlier expiries.
     expired: ExpiredVersions,
+    /// The latest expiry that was shortened or removed; 0 if there is none.
+    former: Millis,
+    /// When the newest sibling was written.
+    written: Millis,
     dots: Dots,
+}
+
+/// One sibling of a record.
+struct Decoded {
+    expiry: Millis,
+    expiring: ExpiredVersions,
+    expired: ExpiredVersions,
+    former: Millis,
 }
 
 /// The versions of a key that an expiry covers.
@@ -77,14 +94,17 @@ impl KeyExpiry {
             expiry: if cell.live.is_empty() { NEVER } else { Millis(0) },
             expiring: ExpiredVersions::default(),
             expired: ExpiredVersions::default(),
+            former: Millis(0),
+            written: cell.newest().millis(),
             dots: cell.dots(),
         };
         for version in &cell.live {
-            let (expiry, expiring, expired) =
+            let Decoded { expiry, expiring, expired, former } =
                 decode(version.payload).map_err(|_| TypeError::Malformed(Family::KeyExpiry))?;
             record.expiry = record.expiry.max(expiry);
             record.expiring.add(&expiring);
             record.expired.add(&expired);
+            record.former = record.former.max(former);
         }
         Ok(record)
     }
@@ -104,6 +124,7 @@ impl KeyExpiry {
         let is_covered = || {
             self.expired.contains(version.dot, version.time)
                 || self.expiry <= now && self.expiring.contains(version.dot, version.time)
+                || version.time.millis() < self.formerly_before(now)
         };
         expires_with_key(family) && is_covered()
     }
@@ -111,7 +132,8 @@ impl KeyExpiry {
     /// Returns the expiry, if there is one and it is in the future.
     #[must_use]
     pub fn expiry(&self, now: Millis) -> Option<Millis> {
-        (self.expiry != NEVER && self.expiry > now).then_some(self.expiry)
+        let expiry = if self.expiry <= now { self.former } else { self.expiry };
+        (expiry != NEVER && expiry > now).then_some(expiry)
     }
 
     /// Returns whether an expiry has passed, so that the record may hide stored versions.
@@ -122,7 +144,8 @@ impl KeyExpiry {
 
     /// Returns the times at which the record starts to hide versions.
     pub fn moments(&self) -> impl Iterator<Item = Millis> + use<> {
-        let moments = [self.expired.before, self.expiry].into_iter();
+        let former = if self.former > self.expiry { self.former } else { NEVER };
+        let moments = [self.expired.before, self.expiry, former].into_iter();
         moments.filter(|moment| *moment > Millis(0) && *moment != NEVER)
     }
 
@@ -132,6 +155,7 @@ impl KeyExpiry {
         let mut expired = self.expired.clone();
         if self.expiry <= now {
             expired.add(&self.expiring);
+            expired.before = expired.before.max(self.formerly_before(now));
         }
         expired
     }
@@ -140,19 +164,51 @@ impl KeyExpiry {
     pub fn change(&self, cells: &impl ReadCells, expiry: Option<Millis>, draft: &mut Draft) {
         let (expiry, expired) = (expiry.unwrap_or(NEVER), self.expired_at(cells.now()));
         let column = Family::KeyExpiry.column(&[]);
-        if expiry == NEVER && expired.is_empty() {
+        let former = match draft.history() {
+            History::Shared => self.former_of(expiry, cells.now()),
+            History::Own => None,
+        };
+        if expiry == NEVER && expired.is_empty() && former.is_none() {
             draft.remove(column, self.dots.clone());
         } else {
             let expiring = match expiry {
                 NEVER => Clock::new(),
                 expiry => cells.written_since(expiry.plus(AHEAD_MS)),
             };
-            draft.insert(column, self.dots.clone(), encode(expiry, &expiring, &expired), None);
+            let mut payload = encode(expiry, &expiring, &expired);
+            payload.extend(former.iter().flat_map(|former| former.0.to_be_bytes()));
+            draft.insert(column, self.dots.clone(), payload, None);
         }
     }
 
+    /// The former expiry of a record that replaces this one with `expiry`. A record without an
+    /// expiry is written for it, and not just removed, so it also wins over a concurrent expiry.
+    fn former_of(&self, expiry: Millis, now: Millis) -> Option<Millis> {
+        let latest = if self.expiry == NEVER { self.former } else { self.former.max(self.expiry) };
+        (latest > now && (expiry == NEVER || latest > expiry)).then_some(latest)
+    }
+
+    /// Versions with a timestamp below the result have ended with the former expiry.
+    fn formerly_before(&self, now: Millis) -> Millis {
+        let has_ended = self.expiry < self.former && self.former <= now;
+        if has_ended { self.former.plus(AHEAD_MS) } else { Millis(0) }
+    }
+
+    /// Whether the record only says that the key does not expire, and has said so since before
+    /// `moment`.
+    pub(crate) fn is_idle_before(&self, moment: Millis) -> bool {
+        self.expiry == NEVER && self.expired.is_empty() && self.written < moment
+    }
+
+    pub(crate) const fn dots(&self) -> &Dots {
+        &self.dots
+    }
+
     /// Sets or removes the key's expiry; writes nothing if it is unchanged.
-    pub(crate) fn set(
+    ///
+    /// # Errors
+    /// Reading failed, or a `Malformed` cell.
+    pub fn set(
         cells: &mut impl ReadCells,
         expiry: Option<Millis>,
         draft: &mut Draft,
@@ -172,7 +228,7 @@ impl KeyExpiry {
     /// Versions with a timestamp below the result are expired at `now`.
     pub(crate) fn expired_before(&self, now: Millis) -> Millis {
         if self.expiry <= now {
-            self.expiring.before.max(self.expired.before)
+            self.expiring.before.max(self.expired.before).max(self.formerly_before(now))
         } else {
             self.expired.before
         }
@@ -214,8 +270,7 @@ fn encode(expiry: Millis, expiring: &Clock, expired: &ExpiredVersions) -> Vec<u8
     payload
 }
 
-/// Reads when a key expires, what expires then, and what has expired before.
-fn decode(payload: &[u8]) -> Result<(Millis, ExpiredVersions, ExpiredVersions), DecodeError> {
+fn decode(payload: &[u8]) -> Result<Decoded, DecodeError> {
     let mut reader = Reader::new(payload);
     let mut moment = || reader.array().map(u64::from_be_bytes).map(Millis);
     let (expiry, expired_before) = (moment()?, moment()?);
@@ -228,5 +283,6 @@ fn decode(payload: &[u8]) -> Result<(Millis, ExpiredVersions, ExpiredVersions), 
         }
         _ => return Err(DecodeError::Unknown("end of a key")),
     }
-    reader.finish().map(|()| (expiry, expiring, expired))
+    let former = Millis(if reader.is_empty() { 0 } else { u64::from_be_bytes(reader.array()?) });
+    reader.finish().map(|()| Decoded { expiry, expiring, expired, former })
 }

@@ -5,9 +5,14 @@
 //! touch). A touch keeps the rank of the original write, so it cannot displace a newer, concurrent
 //! write of another value.
 //!
+//! A touch copies the value, so it would survive a concurrent removal. It must not: renewing a
+//! session does not undo a logout. Such a touch is an *orphan*. Dropping it in `apply` would make
+//! replicas diverge, so a replica that finds one ([`orphans`]) removes it by an ordinary operation.
+//!
 //! ```text
-//! payload: 0 | value                                                   a write
-//!          1 | time 8 B | actor 8 B | counter 8 B (big-endian) | value  a touch of that write
+//! payload: 0 | value                                                           a write
+//!          1 + n | time 8 B | actor 8 B | counter 8 B | n x ancestor | value   a touch of that write
+//! ancestor: actor 8 B | counter 8 B | until 8 B (all ones: never)              big-endian; n <= 2
 //! ```
 
 use causality::{Actor, Dot, Dots, HybridTime, Millis};
@@ -15,13 +20,26 @@ use codec::{DecodeError, Reader};
 use smallvec::SmallVec;
 
 use super::{Draft, TypeError};
-use crate::{Cell, Family, ReadCells, Version};
+use crate::{Body, Cell, Family, Op, ReadCells, Version};
 
 /// A write that would leave more concurrent values than this is refused.
 pub const SIBLING_COUNT_MAX: usize = 100;
 
 const WRITE: u8 = 0;
 const TOUCH: u8 = 1;
+const TOUCH_MAX: u8 = TOUCH + 2;
+
+const ANCESTOR_SIZE: usize = 24;
+const NEVER: Millis = Millis(u64::MAX);
+
+/// A version that a touch descends from.
+#[derive(Clone, Copy, Debug)]
+struct Ancestor {
+    dot: Dot,
+    /// The earliest expiry of this version and of the touches in between. A replica that has
+    /// applied the ancestor holds one of them until then, unless the value was removed.
+    until: Millis,
+}
 
 /// One live value of a register.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,37 +54,78 @@ pub struct Sibling<'a> {
     pub value: &'a [u8],
     /// The timestamp and dot of the original write: its own, unless this is a touch.
     origin: (HybridTime, Dot),
+    /// The encoded ancestors of a touch, oldest first.
+    ancestors: &'a [u8],
 }
 
 impl<'a> Sibling<'a> {
     fn read(version: &Version<'a>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(version.payload);
-        let origin = match reader.byte()? {
-            WRITE => version.rank(),
-            TOUCH => {
+        let (origin, ancestors) = match reader.byte()? {
+            WRITE => (version.rank(), &[][..]),
+            tag @ TOUCH..=TOUCH_MAX => {
                 let mut number = || reader.array().map(u64::from_be_bytes);
                 let time = HybridTime::from_bits(number()?);
-                (time, Dot::new(Actor::from_bits(number()?), number()?))
+                let origin = (time, Dot::new(Actor::from_bits(number()?), number()?));
+                (origin, reader.take(usize::from(tag - TOUCH) * ANCESTOR_SIZE)?)
             }
             _ => return Err(DecodeError::Unknown("register payload")),
         };
         let (dot, time, expiry) = (version.dot, version.time, version.expiry);
-        Ok(Self { dot, time, expiry, value: reader.rest(), origin })
+        Ok(Self { dot, time, expiry, value: reader.rest(), origin, ancestors })
     }
 
     /// The last-writer-wins order. Between two touches of one write, the later expiry wins.
     fn rank(&self) -> ((HybridTime, Dot), Millis, (HybridTime, Dot)) {
-        (self.origin, self.expiry.unwrap_or(Millis(u64::MAX)), (self.time, self.dot))
+        (self.origin, self.expiry.unwrap_or(NEVER), (self.time, self.dot))
     }
 
-    fn touch_payload(&self) -> Vec<u8> {
+    /// Reads a version if it is a well-formed touch.
+    fn of_touch(version: &Version<'a>) -> Option<Self> {
+        if is_touch(version.payload) { Self::read(version).ok() } else { None }
+    }
+
+    fn ancestors(&self) -> impl Iterator<Item = Ancestor> {
+        self.ancestors.chunks_exact(ANCESTOR_SIZE).map(|bytes| {
+            let number = |at: usize| u64::from_be_bytes(bytes.as_chunks().0[at]);
+            let dot = Dot::new(Actor::from_bits(number(0)), number(1));
+            Ancestor { dot, until: Millis(number(2)) }
+        })
+    }
+
+    fn to_touch(self, replaced: Dots) -> Touch {
+        let until = self.expiry.unwrap_or(NEVER);
+        let older = self.ancestors().map(|one| Ancestor { until: one.until.min(until), ..one });
+        let line = older.chain([Ancestor { dot: self.dot, until }]).collect();
+        Touch { replaced, origin: self.origin, line, value: self.value.to_vec() }
+    }
+}
+
+/// A touch that is about to be written.
+struct Touch {
+    replaced: Dots,
+    origin: (HybridTime, Dot),
+    /// The known ancestors, oldest first.
+    line: SmallVec<[Ancestor; 3]>,
+    value: Vec<u8>,
+}
+
+impl Touch {
+    /// Keeps the newest ancestor that every owner has, and the one that will take its place. The
+    /// replaced version alone would not do: renewals may arrive in any order.
+    fn payload(&self, is_stable: impl Fn(Dot) -> bool) -> Vec<u8> {
+        let line = &self.line[self.line.iter().rposition(|one| is_stable(one.dot)).unwrap_or(0)..];
         let (time, dot) = self.origin;
-        let mut payload = Vec::with_capacity(25 + self.value.len());
+        let mut payload = Vec::with_capacity(25 + 2 * ANCESTOR_SIZE + self.value.len());
         payload.push(TOUCH);
-        payload.extend_from_slice(&time.bits().to_be_bytes());
-        payload.extend_from_slice(&dot.actor.bits().to_be_bytes());
-        payload.extend_from_slice(&dot.counter.to_be_bytes());
-        payload.extend_from_slice(self.value);
+        let numbers = [time.bits(), dot.actor.bits(), dot.counter];
+        payload.extend_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
+        for Ancestor { dot, until } in line.iter().take(usize::from(TOUCH_MAX - TOUCH)) {
+            payload[0] += 1;
+            let numbers = [dot.actor.bits(), dot.counter, until.0];
+            payload.extend_from_slice(numbers.map(u64::to_be_bytes).as_flattened());
+        }
+        payload.extend_from_slice(&self.value);
         payload
     }
 }
@@ -123,14 +182,99 @@ pub fn touch(
     expiry: Option<Millis>,
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
-    let touched = cells.read(column, |cell| {
+    let touches = cells.read(column, |cell| {
+        // One touch replaces all touches of a write. One for each would double their number
+        // whenever two datacenters renew at once.
         let siblings = siblings(cell)?;
-        let others = siblings.iter().filter(|sibling| sibling.expiry != expiry);
-        let copies = others.map(|sibling| (sibling.dot, sibling.touch_payload()));
-        Ok::<Vec<_>, TypeError>(copies.collect())
+        let writes = siblings.chunk_by(|left, right| left.origin == right.origin);
+        let changed = writes.filter(|same| same.iter().any(|one| one.expiry != expiry));
+        let touch = |same: &[Sibling<'_>]| {
+            let mut replaced: Dots = same.iter().map(|one| one.dot).collect();
+            replaced.sort_unstable();
+            same[0].to_touch(replaced)
+        };
+        Ok::<SmallVec<[_; 1]>, TypeError>(changed.map(touch).collect())
     })??;
-    for (dot, payload) in touched {
-        draft.insert(column.to_vec(), Dots::from_slice(&[dot]), payload, expiry);
+    for touch in touches {
+        let payload = touch.payload(|dot| cells.is_stable(dot));
+        draft.insert(column.to_vec(), touch.replaced, payload, expiry);
     }
     Ok(())
+}
+
+/// Whether the cells of a family are registers.
+#[must_use]
+pub const fn is_register(family: Option<Family>) -> bool {
+    matches!(family, Some(Family::Register | Family::MapField))
+}
+
+fn is_touch(payload: &[u8]) -> bool {
+    payload.first().is_some_and(|tag| *tag != WRITE)
+}
+
+/// Whether an operation ends the values that it supersedes, and does not just change an expiry.
+fn ends_values(body: &Body<'_>) -> bool {
+    match body {
+        Body::Remove => true,
+        Body::Insert(insert) => !is_touch(insert.payload),
+        // A dead version may have been a touch.
+        Body::Dead { .. } | Body::Clear(_) => false,
+    }
+}
+
+/// Makes a write or removal name the origin of each touch that it supersedes, so that other
+/// replicas recognize the touches of that value which it has not seen.
+#[inline]
+pub fn name_origins(before: &Cell<'_>, body: &Body<'_>, removed: &mut Dots) {
+    if !before.live.iter().any(|version| is_touch(version.payload)) || !ends_values(body) {
+        return;
+    }
+    let touches = || before.live.iter().filter_map(Sibling::of_touch);
+    let superseded = touches().filter(|touch| removed.contains(&touch.dot));
+    let origins: Dots = superseded.map(|touch| touch.origin.1).collect();
+    removed.extend(origins);
+    let others = touches().filter(|touch| removed.contains(&touch.origin.1));
+    let others: Dots = others.map(|touch| touch.dot).collect();
+    removed.extend(others);
+    removed.sort_unstable();
+    removed.dedup();
+}
+
+/// What a replica holds of a register, and what it has seen.
+#[derive(Clone, Copy, Debug)]
+pub struct Held<'c, 'a, F> {
+    /// The stored versions, expired or not.
+    pub cell: &'c Cell<'a>,
+    /// Whether the replica has applied an operation.
+    pub is_applied: F,
+    /// Versions that expire up to this time have been dropped.
+    pub horizon: Millis,
+}
+
+impl<F: Fn(Dot) -> bool> Held<'_, '_, F> {
+    /// Whether a version is a touch of a value that this replica had, and that was removed there
+    /// before it could expire.
+    pub fn has_removed(&self, version: &Version<'_>) -> bool {
+        let Some(touch) = Sibling::of_touch(version) else { return false };
+        let is_due = |one: Ancestor| one.until > self.horizon && (self.is_applied)(one.dot);
+        let may_be_same =
+            |held| Sibling::read(held).map_or(true, |held| held.origin == touch.origin);
+        touch.ancestors().any(is_due) && !self.cell.live.iter().any(may_be_same)
+    }
+}
+
+/// Returns the touches that an operation shows to be orphans, before it is applied: those whose
+/// origin it removes or overwrites, or itself if it touches a value that is gone.
+pub fn orphans(held: &Held<'_, '_, impl Fn(Dot) -> bool>, op: &Op<'_>) -> Dots {
+    if ends_values(&op.body) {
+        let touches = held.cell.live.iter().filter_map(Sibling::of_touch);
+        let is_left = |touch: &Sibling<'_>| {
+            op.removed.contains(&touch.origin.1) && !op.removed.contains(&touch.dot)
+        };
+        return touches.filter(is_left).map(|touch| touch.dot).collect();
+    }
+    let Body::Insert(insert) = op.body else { return Dots::new() };
+    let (expiry, payload) = (insert.expiry, insert.payload);
+    let arriving = Version { dot: op.dot, time: op.time, expiry, payload };
+    held.has_removed(&arriving).then_some(op.dot).into_iter().collect()
 }

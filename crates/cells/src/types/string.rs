@@ -86,7 +86,7 @@ pub fn set(
 ) -> Result<(), TypeError> {
     check_size(value.len())?;
     draft.overwrite(cells, ADDRESS.column(), register::write_payload(value), expiry)?;
-    reset(cells, draft)
+    reset(cells, expiry, draft)
 }
 
 /// The client's context for a string.
@@ -135,10 +135,15 @@ pub fn resolve(
         return Err(TypeError::Siblings { count, limit: SIBLING_COUNT_MAX });
     }
     draft.insert(ADDRESS.column(), seen.sorted_dots(), register::write_payload(value), expiry);
-    reset_seen(cells, &seen.added, draft)
+    seen.added.reset(cells, draft)?;
+    if counter::tally(cells, Part::String, &[])?.total().is_some() {
+        KeyExpiry::set(cells, expiry, draft)?;
+    }
+    Ok(())
 }
 
-/// Removes exactly the versions that the client has read. Later increments are kept.
+/// Removes exactly the versions that the client has read. Later increments are kept, and so is
+/// their expiry.
 ///
 /// # Errors
 /// Reading failed, or `Malformed` cells.
@@ -148,20 +153,7 @@ pub fn remove_observed(
     draft: &mut Draft,
 ) -> Result<(), TypeError> {
     draft.remove(ADDRESS.column(), seen.sorted_dots());
-    reset_seen(cells, &seen.added, draft)
-}
-
-/// Resets exactly the increments that the client has read.
-fn reset_seen(
-    cells: &mut impl ReadCells,
-    seen: &Observed,
-    draft: &mut Draft,
-) -> Result<(), TypeError> {
-    seen.reset(cells, draft)?;
-    if counter::tally(cells, Part::String, &[])?.total().is_some() {
-        KeyExpiry::set(cells, None, draft)?;
-    }
-    Ok(())
+    seen.added.reset(cells, draft)
 }
 
 /// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
@@ -258,14 +250,19 @@ fn expiry_of(cells: &mut impl ReadCells, number: &Number) -> Result<Option<Milli
     Ok(KeyExpiry::read(cells)?.expiry(now))
 }
 
-/// Resets the observed increments and removes the key's expiry, which applied only to them.
-fn reset(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+/// Resets the observed increments. Concurrent ones are added to the new value, so they must end
+/// when it does.
+fn reset(
+    cells: &mut impl ReadCells,
+    expiry: Option<Millis>,
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
     let tally = counter::tally(cells, Part::String, &[])?;
     if tally.total().is_none() {
         return Ok(());
     }
     tally.reset(Part::String, &[], draft);
-    KeyExpiry::set(cells, None, draft)
+    KeyExpiry::set(cells, expiry, draft)
 }
 
 /// Makes the increments of a written string expire together with it.

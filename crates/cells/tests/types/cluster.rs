@@ -148,9 +148,8 @@ impl Replica {
     fn mint(&mut self, draft: &Draft) -> Vec<OwnedOp> {
         let mut minted = Vec::new();
         self.time.resume(HybridTime::at(draft.after()));
-        if draft.clears_key() {
-            let body = OwnedBody::Clear(self.applied.clone());
-            minted.push(self.mint_op(&Family::Clear.column(&[]), &[], body));
+        if let Some(clear) = draft.first_clear(|| self.applied.clone()) {
+            minted.push(self.mint_op(&clear.column, &[], OwnedBody::Clear(clear.covered)));
         }
         for change in draft.changes() {
             let body = match &change.insert {
@@ -262,6 +261,10 @@ impl ReadCells for View<'_> {
             };
         }
         known
+    }
+
+    fn is_stable(&self, _: Dot) -> bool {
+        false
     }
 
     fn written_since(&self, moment: Millis) -> Clock {

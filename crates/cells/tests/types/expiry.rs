@@ -223,3 +223,79 @@ fn a_write_just_before_expiry_expires_with_the_key() {
         assert_eq!(cluster.query(1, |view| set::members(view)), [b"new"], "{ahead_ms} ms ahead");
     }
 }
+
+/// One replica shortens the expiry; the other goes on counting under the longer one.
+#[test]
+fn what_is_written_under_a_shortened_expiry_ends_with_the_longer_one() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(60_000), d)).unwrap();
+    settle(&mut cluster);
+    cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap();
+    cluster.set_time(30_000);
+    assert_eq!(cluster.run(1, |v, d| string::increment(v, 1, d)), Ok(2));
+    // Reaping must not forget the longer expiry.
+    reap(&mut cluster, 0, 100);
+    settle(&mut cluster);
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), Some(Millis(60_000)));
+    cluster.set_time(60_000);
+    assert_eq!(text(&cluster, 0), None);
+}
+
+#[test]
+fn a_new_key_does_not_inherit_the_expiry_of_a_deleted_or_shortened_one() {
+    for is_deleted in [false, true] {
+        let mut cluster = Cluster::new(1);
+        cluster.run(0, |v, d| string::increment(v, 1, d)).unwrap();
+        cluster.run(0, |v, d| key::expire(v, Millis(60_000), d)).unwrap();
+        match is_deleted {
+            true => cluster.run(0, |v, d| key::delete(v, d)).unwrap(),
+            false => cluster.run(0, |v, d| key::expire(v, Millis(2_000), d)).unwrap(),
+        };
+        cluster.set_time(3_000);
+        assert_eq!(cluster.query(0, |view| key::expiry(view)), None);
+        assert_eq!(cluster.run(0, |v, d| string::increment(v, 1, d)), Ok(1));
+        cluster.set_time(70_000);
+        assert_eq!(text(&cluster, 0).as_deref(), Some("1"));
+    }
+}
+
+#[test]
+fn a_collection_that_replaces_a_counter_has_no_expiry() {
+    for field_count in [0, 9] {
+        let mut cluster = Cluster::new(1);
+        cluster.run(0, |v, d| map::increment(v, b"n", 1, d)).unwrap();
+        for field in 0..field_count {
+            cluster.run(0, |v, d| map::set(v, &[field], b"v", d)).unwrap();
+        }
+        cluster.run(0, |v, d| key::expire(v, Millis(60_000), d)).unwrap();
+        cluster.run(0, |v, d| key::delete(v, d).and_then(|_| set::add(v, b"m", d))).unwrap();
+        cluster.set_time(70_000);
+        assert_eq!(cluster.query(0, |view| set::members(view)), [b"m"]);
+    }
+}
+
+#[test]
+fn the_record_that_persist_writes_is_reaped() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| set::add(v, b"m", d)).unwrap();
+    cluster.run(0, |v, d| key::expire(v, Millis(60_000), d)).unwrap();
+    cluster.run(0, |v, d| key::persist(v, d)).unwrap();
+    assert_eq!(cluster.replicas[0].cells.len(), 2);
+    cluster.set_time(2_000);
+    reap(&mut cluster, 0, 100);
+    assert_eq!(cluster.replicas[0].cells.len(), 1);
+}
+
+#[test]
+fn concurrent_renewals_do_not_multiply() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(0, |v, d| string::set(v, b"session", None, d)).unwrap();
+    for round in 0..8 {
+        settle(&mut cluster);
+        cluster.run(0, |v, d| key::expire(v, Millis(60_000 + 2 * round), d)).unwrap();
+        cluster.run(1, |v, d| key::expire(v, Millis(60_001 + 2 * round), d)).unwrap();
+    }
+    settle(&mut cluster);
+    assert_eq!(cluster.query(0, |view| string::siblings(view)).len(), 2);
+}

@@ -27,7 +27,8 @@ fn registers() {
     cluster.run(0, |v, d| key::expire(v, Millis(9_000), d)).unwrap();
     // Written at 1000 ms (0x03e8), by dot 1.
     let time = [0, 0, 0, 0, 3, 0xe8, 0, 0];
-    check(&cluster, &[3], &[&[1][..], &time, &BIRTH, b"v"].concat());
+    // Its one ancestor is that write, which had no expiry.
+    check(&cluster, &[3], &[&[2][..], &time, &BIRTH, &BIRTH, &[0xff; 8], b"v"].concat());
 }
 
 #[test]
@@ -74,7 +75,8 @@ fn key_expiry_records() {
     cluster.run(0, |v, d| key::expire(v, Millis(258), d)).unwrap();
     let ends = [0, 0, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0];
     let seen = [1, 1, 0, 0, 0, 1, 0, 0, 0, 2, 0];
-    assert_eq!(record(&cluster), [&ends[..], &[2], &seen, &[0]].concat());
+    let former = [0, 0, 0, 0, 0, 1, 2, 3];
+    assert_eq!(record(&cluster), [&ends[..], &[2], &seen, &[0], &former].concat());
 }
 
 #[test]

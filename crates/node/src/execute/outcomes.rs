@@ -29,10 +29,8 @@ pub(crate) fn mint(
     let count = draft.changes().len() + usize::from(draft.clears_key());
     let mut ops = Vec::with_capacity(count);
     replica.write_after(draft.after());
-    if draft.clears_key() {
-        ops.push(replica.mint_clear(store, time, key)?);
-    } else if let Some(range) = draft.cleared_range() {
-        ops.push(replica.mint_range_clear(store, time, key, range.clone())?);
+    if let Some(clear) = draft.first_clear(|| replica.whole_clock()) {
+        ops.push(replica.mint_range_clear(store, time, key, clear)?);
     }
     for change in draft.into_changes() {
         ops.push(replica.mint(store, time, key, change)?);

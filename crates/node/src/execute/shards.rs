@@ -2,9 +2,11 @@
 //!
 //! Bound: one call looks at [`KEYS_MAX`] keys at most, whatever it asks for.
 
+use std::collections::BTreeMap;
+
 use api::{CallError, KeyType, Outcome, Position, ShardOperation};
 use causality::Millis;
-use cells::types::{Draft, key};
+use cells::types::{Draft, History, KeyExpiry, key};
 use cells::{KeyAddress, Keyspace, OwnedOp};
 use replica::Replica;
 use storage::Store;
@@ -41,15 +43,9 @@ pub(super) fn execute_on_shard(
             Outcome::Integer(i64::try_from(count).unwrap_or(i64::MAX))
         }
         ShardOperation::Clear { keyspaces } => {
-            let mut ops = Vec::new();
+            let (mut ops, history) = (Vec::new(), cx.topology.history());
             for keyspace in keyspaces {
-                let whole = KeyAddress { keyspace: *keyspace, key: &[] };
-                let has_any = replica.has_keyspace(&mut cx.store, *keyspace);
-                if has_any.map_err(|error| replica_error(&error))? {
-                    let op = replica.mint_clear(&mut cx.store, now, whole);
-                    ops.push(op.map_err(|error| replica_error(&error))?);
-                    ops.extend(remove_counted(replica, &mut cx.store, now, *keyspace)?);
-                }
+                ops.extend(clear(replica, &mut cx.store, now, *keyspace, history)?);
             }
             return Ok((Outcome::Done, ops));
         }
@@ -57,23 +53,37 @@ pub(super) fn execute_on_shard(
     Ok((outcome, Vec::new()))
 }
 
-/// Deletes the keys that survive a clear. Increments are reset one by one, because those of other
-/// nodes that are still in flight would otherwise count again.
-fn remove_counted(
+/// Clears a keyspace, and deletes the keys that survive that. Increments are reset one by one,
+/// because those of other nodes that are still in flight would otherwise count again. Their keys
+/// get their expiries back, so that increments which are made elsewhere meanwhile end.
+fn clear(
     replica: &mut Replica,
     store: &mut dyn Store,
     now: Millis,
     keyspace: Keyspace,
+    history: History,
 ) -> Result<Vec<OwnedOp>, CallError> {
-    let (mut ops, mut from) = (Vec::new(), Some(Position::START));
+    let failed = |error| replica_error(&error);
+    if !replica.has_keyspace(store, keyspace).map_err(failed)? {
+        return Ok(Vec::new());
+    }
+    let expiries = match history {
+        History::Shared => replica.expiring_counters(store, keyspace, now).map_err(failed)?,
+        History::Own => BTreeMap::new(),
+    };
+    let whole = KeyAddress { keyspace, key: &[] };
+    let mut ops = vec![replica.mint_clear(store, now, whole).map_err(failed)?];
+    let mut from = Some(Position::START);
     while let Some(position) = from {
         let (keys, next) = walk(replica, store, now, keyspace, position, KEYS_MAX)?;
         for (key, _) in keys {
+            let expiry = expiries.get(&key).copied();
             let key = KeyAddress { keyspace, key: &key };
             let mut draft = Draft::new(replica.next_dot());
-            key::delete(&mut replica.reader(store, key, now)?, &mut draft)?;
-            let minted = mint(replica, store, now, key, draft);
-            ops.extend(minted.map_err(|error| replica_error(&error))?);
+            let mut cells = replica.reader(store, key, now)?;
+            key::delete(&mut cells, &mut draft)?;
+            KeyExpiry::set(&mut cells, expiry, &mut draft)?;
+            ops.extend(mint(replica, store, now, key, draft).map_err(failed)?);
         }
         from = next;
     }

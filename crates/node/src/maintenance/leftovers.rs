@@ -25,6 +25,7 @@ use cells::{Draft, KeyAddress};
 use replica::Leftover;
 use wire::ShardId;
 
+use super::orphans::remove_orphans;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -160,6 +161,8 @@ impl Walk {
         if !cx.serves(shard) || !snapshot_syncs.is_comparable(cx, shard) {
             return (0, None);
         }
+        // Those that the replay of the log has found.
+        remove_orphans(cx, shard);
         let Some(replica) = cx.replicas.get(shard) else { return (0, None) };
         if at.key.is_none() {
             self.orphans.entry(shard).or_default().next.clear();

@@ -4,6 +4,7 @@ use storage::Store;
 
 use super::Node;
 use crate::effect::Effect;
+use crate::maintenance::orphans::remove_orphans;
 use crate::replication::apply::acknowledge;
 
 impl Node<dyn Store> {
@@ -29,6 +30,7 @@ impl Node<dyn Store> {
                 if !anti_entropy.snapshot_syncs.is_under_way(shard) {
                     replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
                 }
+                remove_orphans(cx, shard);
                 coordinator.on_applied(cx, shard);
             }
             Effect::Acknowledge { origin, batch, outcome } => {

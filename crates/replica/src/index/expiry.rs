@@ -4,10 +4,10 @@
 //! many cells has an expiry record; `Index::KeyExpiry` lists the times at which the record starts
 //! to hide data, as long as the key has any. Both find expired keys without a full scan.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::Millis;
-use cells::types::KeyExpiry;
+use cells::types::{KeyExpiry, key};
 use cells::{Family, KeyAddress, Keyspace};
 use storage::{Row, ScanControl, Store};
 
@@ -49,6 +49,32 @@ impl Replica {
             }
         }
         Ok(ended)
+    }
+
+    /// Returns the keys of a keyspace that have increments and will expire, with their expiries.
+    ///
+    /// # Errors
+    /// The store failed, or an index is malformed.
+    pub fn expiring_counters(
+        &self,
+        store: &mut dyn Store,
+        keyspace: Keyspace,
+        now: Millis,
+    ) -> Result<BTreeMap<Vec<u8>, Millis>, ReplicaError> {
+        let mut keys = BTreeMap::new();
+        self.scan_index(store, Index::KeyExpiry, &now.0.to_be_bytes(), |column| {
+            let (at, key) = read_key_expiry_column(column)?;
+            if key.keyspace == keyspace {
+                keys.insert(key.key.to_vec(), at);
+            }
+            Ok(ScanControl::Continue)
+        })?;
+        keys.retain(|key, at| {
+            let cells = self.reader(store, KeyAddress { keyspace, key }, now);
+            // Malformed cells are left to verification.
+            *at > now && cells.and_then(|mut cells| key::counts(&mut cells)) == Ok(true)
+        });
+        Ok(keys)
     }
 
     /// Returns the expirations in a time span (start excluded), in order.

@@ -3,7 +3,7 @@
 //! Reading changes nothing. A version is hidden when its own expiry has passed, or when its key has
 //! expired and the version is older than that: a write after the expiry starts the key afresh.
 
-use causality::{Clock, Millis};
+use causality::{Clock, Dot, Millis};
 use cells::types::counter::Part;
 use cells::types::zset::{self, Toward};
 use cells::types::{KeyExpiry, key};
@@ -385,6 +385,11 @@ impl ReadCells for Reader<'_> {
 
     fn families(&self) -> Families {
         self.families
+    }
+
+    fn is_stable(&self, dot: Dot) -> bool {
+        dot.counter <= self.replica.confirmed_through(dot.actor)
+            || self.replica.state.sealed.is_retired(dot.actor) && self.replica.is_applied(dot)
     }
 
     fn written_since(&self, moment: Millis) -> Clock {

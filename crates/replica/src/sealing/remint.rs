@@ -57,7 +57,7 @@ impl Replica {
     ) -> Result<Reminted, ReplicaError> {
         self.check_serving()?;
         let mut live = self.unlogged_versions(store, uncounted)?;
-        let mut reminted = Reminted::default();
+        let (mut reminted, orphan_count) = (Reminted::default(), self.orphans.len());
         for (actor, counters) in uncounted.iter() {
             for dot in counters.iter().map(|counter| Dot::new(actor, counter)) {
                 let old = match live.remove(&dot) {
@@ -93,6 +93,8 @@ impl Replica {
             store.forget(self.shard, actor.bits(), counters.highest())?;
             self.state.raise_floor(actor, counters.highest());
         }
+        // A superseded touch is repeated as a removal, which is no deletion of its value.
+        self.orphans.truncate(orphan_count);
         // This is the only place where a clock shrinks, so caches derived from it are invalid.
         self.cached_hash = None;
         self.drop_index();
@@ -137,11 +139,17 @@ impl Replica {
             return Ok(None);
         };
         let row = self.read_row(store, op.cell.borrow())?;
-        match (&op.body, self.decode_row(&row)?.version(dot)) {
+        let cell = self.decode_row(&row)?;
+        match (&op.body, cell.version(dot)) {
             (OwnedBody::Clear(_), _) => {}
             (_, Some(live)) => {
                 op.removed.push(dot);
                 op.body = OwnedBody::Insert { payload: live.payload.into(), expiry: live.expiry };
+            }
+            // Naming its first dot tells peers that this is no deletion of what is live here.
+            (OwnedBody::Insert { .. } | OwnedBody::Dead { .. }, None) if !cell.live.is_empty() => {
+                op.removed.push(dot);
+                op.body = OwnedBody::Remove;
             }
             // The version that it inserted, if any, has been superseded, cleared or has expired.
             (_, None) => op.body = OwnedBody::Remove,

@@ -222,17 +222,20 @@ impl Replica {
             cell: op.cell,
             is_clearable: op.cell.family().is_none_or(cells::Family::is_clearable),
         };
+        let orphans = self.orphans_by(&cell, op);
         let mut effect = apply(&mut cell, op, &facts);
         self.mutate_effect(&mut cell, &mut effect);
         let is_same = effect.dropped.is_empty()
             && effect.inserted.is_none()
             && cell.gone.len() == gone_count
             && !op.removed.iter().any(|dot| cell.gone.contains(dot));
-        if is_same {
+        if is_same && orphans.is_empty() {
             return None;
         }
         encode_cell(&cell, row);
-        Some(Edit::of_effect(op.cell, before, &cell, &effect))
+        let mut edit = Edit::of_effect(op.cell, before, &cell, &effect);
+        edit.orphans = orphans;
+        Some(edit)
     }
 
     /// Rejects malformed operations: input from peers is untrusted.

@@ -34,6 +34,7 @@ pub(crate) struct Edit {
     pub(crate) before: CellSummary,
     pub(crate) after: CellSummary,
     conflicts: NewConflicts,
+    pub(crate) orphans: Dots,
 }
 
 /// The address and content of the row being written.
@@ -93,6 +94,7 @@ impl Edit {
             before,
             after: CellSummary::of(address, cell),
             conflicts: NewConflicts::of(address, cell, effect),
+            orphans: Dots::new(),
         }
     }
 
@@ -107,6 +109,7 @@ impl Edit {
             before: CellSummary::of(address, old),
             after: CellSummary::of(address, new),
             conflicts: NewConflicts::default(),
+            orphans: Dots::new(),
         }
     }
 
@@ -196,6 +199,7 @@ impl Replica {
         self.sum_edit(address, key_hash, edit);
         self.totals.note_bytes(address.key, edit.before.bytes, edit.after.bytes);
         self.conflict_log.note(&edit.conflicts);
+        self.note_orphans(address, &edit.orphans);
         if edit.before.live != edit.after.live {
             self.count_cell(store, address, group, edit.after)?;
         }

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, HybridTime, Millis};
-use cells::types::RangeClear;
+use cells::types::{RangeClear, register};
 use cells::{
     Body, Cell, CellAddress, Change, Family, Insert, KeyAddress, Op, OwnedBody, OwnedCellAddress,
     OwnedOp,
@@ -125,6 +125,9 @@ impl Replica {
         let mut row = std::mem::take(&mut self.scratch.before);
         let done = self.cell_before(store, cell, &mut row).and_then(|before| {
             supersede_expired(&before, now, removed);
+            if register::is_register(cell.family()) {
+                register::name_origins(&before, &body, removed);
+            }
             self.mint_over(store, now, cell, (removed, body), &before)
         });
         self.scratch.before = row;

@@ -37,8 +37,8 @@ impl Side {
             7 | 8 => _ = zset::remove(&mut reader, &member, &mut draft).unwrap(),
             _ => _ = key::delete(&mut reader, &mut draft).unwrap(),
         }
-        if draft.clears_key() {
-            self.replica.mint_clear(&mut self.store, now, KEY).unwrap();
+        if let Some(clear) = draft.first_clear(|| self.replica.whole_clock()) {
+            self.replica.mint_range_clear(&mut self.store, now, KEY, clear).unwrap();
         }
         for change in draft.changes() {
             self.replica.mint(&mut self.store, now, KEY, change.clone()).unwrap();

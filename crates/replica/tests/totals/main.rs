@@ -50,8 +50,8 @@ impl Side {
     ) {
         let mut draft = Draft::new(self.replica.next_dot());
         command(&mut self.replica.reader(&mut self.store, key, now).unwrap(), &mut draft).unwrap();
-        if draft.clears_key() {
-            self.replica.mint_clear(&mut self.store, now, key).unwrap();
+        if let Some(clear) = draft.first_clear(|| self.replica.whole_clock()) {
+            self.replica.mint_range_clear(&mut self.store, now, key, clear).unwrap();
         }
         for change in draft.changes() {
             self.replica.mint(&mut self.store, now, key, change.clone()).unwrap();
