@@ -1,6 +1,7 @@
 //! Two partitioned datacenters in virtual time, with real nodes and in-memory stores. The binary's
 //! tests run the same table against real processes.
 
+mod document;
 mod table;
 mod world;
 
@@ -40,5 +41,25 @@ fn concurrent_writes_converge_as_documented() {
             assert!(left.iter().all(|left| left == "0"), "{}: removed: {left:?}", race.name);
         }
         assert!(wrong.is_empty(), "seed {seed}:\n{wrong}");
+    }
+}
+
+/// It has no row, since it would flush the other rows' keys.
+#[test]
+fn a_flush_leaves_neither_a_renewed_session_nor_an_endless_limiter() {
+    let mut world = World::start(0);
+    for line in ["SET session ann EX 1000", "INCR hits", "EXPIREAT hits 4000000000"] {
+        world.ask(1, line);
+    }
+    world.run(3_000);
+    world.cut();
+    assert_eq!(world.ask(1, "FLUSHDB"), "OK");
+    assert_eq!(world.ask(3, "EXPIRE session 2000"), "1");
+    assert_eq!(world.ask(3, "INCR hits"), "2");
+    world.heal();
+    world.run(5_000);
+    for node in world.all() {
+        assert_eq!(world.ask(node, "MGET session hits"), "nothing 1");
+        assert_eq!(world.ask(node, "EXPIRETIME hits"), "4000000000");
     }
 }
