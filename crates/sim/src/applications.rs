@@ -1,9 +1,12 @@
 //! Applications written for a single Redis server, run through the production Redis layer. They use
 //! ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a stream, each job at
-//! a random node. The invariants that they rely on are in [`promises`].
+//! a random node. The invariants that they rely on are in [`promises`]. Other workloads
+//! use several datacenters: [`sessions`] and [`stock`].
 
 mod jobs;
 mod promises;
+mod sessions;
+mod stock;
 
 use std::collections::BTreeMap;
 
@@ -122,7 +125,7 @@ impl World<'_> {
     fn begin_job(&mut self, client: u32, at: usize, job: Job) {
         let Applications { connections, promises, last } = &mut self.applications;
         *last += 1;
-        promises.begun_count += 1;
+        promises.begin(job);
         let (id, clock) =
             (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.monotonic(self.now));
         let connection = Connection {
@@ -201,7 +204,8 @@ impl World<'_> {
 fn is_error(reply: &Reply) -> bool {
     match reply {
         Reply::Array(replies) => replies.iter().any(is_error),
-        other => matches!(other, Reply::Error(_)),
+        // A take without rights has certainly taken nothing.
+        other => matches!(other, Reply::Error(text) if !text.starts_with(b"NORIGHTS")),
     }
 }
 

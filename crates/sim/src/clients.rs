@@ -8,6 +8,7 @@ use crate::actions;
 use crate::applications::APPLICATION_BIT;
 use crate::check::{self, Observed};
 use crate::history::RecordId;
+use crate::setup::Workload;
 use crate::world::World;
 
 /// Set in the request ids of checkers, and never in those of clients.
@@ -29,7 +30,7 @@ impl World<'_> {
         let first = rng.usize(0..count);
         let up = (0..count).map(|step| (first + step) % count);
         let Some(at) = up.into_iter().find(|at| self.machines[*at].serves()) else { return };
-        if self.setup.applications {
+        if self.setup.workload != Workload::Calls {
             return self.run_application(client, at, rng);
         }
         if self.open.values().any(|open| open.client == client) {

@@ -48,5 +48,5 @@ pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
 pub use profile::Profile;
 pub use run::{Report, Violation, measure, replay, run_plan};
-pub use setup::{Delay, Noise, Setup};
+pub use setup::{Delay, Noise, Setup, Workload};
 pub use shrink::shrink;

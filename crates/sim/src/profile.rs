@@ -8,7 +8,7 @@ use storage::FlushPolicy;
 
 use crate::actions::Mix;
 use crate::faults::DEFAULT_FAULTS;
-use crate::setup::{Delay, Noise, Setup};
+use crate::setup::{Delay, Noise, Setup, Workload};
 
 /// A generator of setups.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +20,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -34,6 +34,8 @@ impl Profile {
         Self { name: "clocks", draw: clocks },
         Self { name: "ordered", draw: ordered },
         Self { name: "applications", draw: applications },
+        Self { name: "sessions", draw: sessions },
+        Self { name: "stock", draw: stock },
         Self { name: "truncated", draw: truncated },
     ];
 
@@ -309,7 +311,7 @@ fn applications(rng: &mut Rng) -> Setup {
         ..setup.coordination
     };
     Setup {
-        applications: true,
+        workload: Workload::Applications,
         clients: 8,
         ask_every_ms: *pick(rng, &[5, 10, 20]),
         fault_every_ms: setup.fault_every_ms.map(|every_ms| 2 * every_ms),
@@ -317,6 +319,45 @@ fn applications(rng: &mut Rng) -> Setup {
         flush: FlushPolicy::Always,
         request_timeout_ms: 2_000,
         coordination,
+        ..setup
+    }
+}
+
+/// Sessions and rate limiters in several datacenters, which meet by log or by snapshot.
+fn sessions(rng: &mut Rng) -> Setup {
+    let setup = applications(rng);
+    let usual = setup.coordination.ops_given_max;
+    let ops_given_max = *pick(rng, &[0, usual, usual]);
+    let datacenters = [vec![1, 1], vec![1, 1, 1], vec![2, 2], vec![3, 3], vec![4, 2]];
+    let mut faults = setup.faults.clone();
+    faults.push("cut");
+    Setup {
+        workload: Workload::Sessions,
+        datacenters: pick(rng, &datacenters).clone(),
+        coordination: CoordinationConfig { ops_given_max, ..setup.coordination },
+        faults,
+        ..setup
+    }
+}
+
+/// Datacenters sell a fixed stock through cuts, failovers, full disks and changes of members.
+fn stock(rng: &mut Rng) -> Setup {
+    let setup = applications(rng);
+    let datacenters = [vec![3, 3], vec![3, 3], vec![4, 3], vec![3, 3, 3], vec![1, 2, 1], vec![3]];
+    let datacenters = pick(rng, &datacenters).clone();
+    let mut faults = setup.faults.clone();
+    faults.extend(swarm(rng, &["cut", "kill", "pause", "full"]));
+    if datacenters[0] > 1 && rng.u8(0..4) == 0 {
+        faults.push("members");
+    }
+    Setup {
+        workload: Workload::Stock,
+        datacenters,
+        replication: 3,
+        duration_ms: 2 * setup.duration_ms,
+        ask_every_ms: 2 * setup.ask_every_ms,
+        timeout_ms: 300_000,
+        faults,
         ..setup
     }
 }

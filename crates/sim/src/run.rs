@@ -6,6 +6,7 @@ use crate::check;
 use crate::measures::Measures;
 use crate::operator::Change;
 use crate::plan::Plan;
+use crate::setup::Workload;
 use crate::trace::Trace;
 use crate::world::{START, World};
 
@@ -104,7 +105,7 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
         heal(world)?;
     }
     let (done_count, begun_count) = world.applications.counts();
-    if setup.applications {
+    if setup.workload != Workload::Calls {
         world.end_applications();
     }
     world.verdict()?;

@@ -86,8 +86,8 @@ pub struct Setup {
     pub mix: Mix,
     /// Whether some commands are sent as scripts.
     pub scripts: bool,
-    /// Whether the clients are applications that were written for one Redis.
-    pub applications: bool,
+    /// What kind of clients there are.
+    pub workload: Workload,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
     /// How stale reads may be; each read takes one of these, or none if there are none.
@@ -101,6 +101,19 @@ pub struct Setup {
     /// The deliberate bug that is enabled, if any.
     #[cfg(feature = "mutation")]
     pub mutation: Option<crate::mutation::Mutation>,
+}
+
+/// What the clients of a run are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Single calls from the mix, whose history is checked.
+    Calls,
+    /// Applications that were written for one Redis.
+    Applications,
+    /// Sessions and rate limiters.
+    Sessions,
+    /// Shops that sell from bounded counters.
+    Stock,
 }
 
 impl Delay {
@@ -232,7 +245,7 @@ impl Default for Setup {
             has_churn: false,
             mix: Mix::default(),
             scripts: false,
-            applications: false,
+            workload: Workload::Calls,
             levels: vec![(Level::Quorum, Level::Quorum)],
             staleness: Vec::new(),
             coordination: CoordinationConfig::default(),

@@ -3,7 +3,9 @@
 use fastrand::Rng;
 
 use super::promises::Promises;
-use crate::setup::Setup;
+use super::sessions::SessionJob;
+use super::stock::StockJob;
+use crate::setup::{Setup, Workload};
 
 const TRANSFER: &str = "redis.call('DECR',KEYS[1]);return{redis.call('INCR',KEYS[2])}";
 
@@ -36,10 +38,17 @@ pub(super) enum Job {
     Consume(u32),
     /// Reads the group's undelivered entries, then claims all pending ones.
     Recover,
+    Session(SessionJob),
+    Stock(StockJob),
 }
 
 impl Job {
     pub(super) fn draw(rng: &mut Rng, number: usize, setup: &Setup) -> Self {
+        match setup.workload {
+            Workload::Sessions => return Self::Session(SessionJob::draw(rng, number, setup)),
+            Workload::Stock => return Self::Stock(StockJob::draw(rng, number)),
+            Workload::Calls | Workload::Applications => {}
+        }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
         match rng.u8(..if setup.has_one_primary() { 20 } else { 15 }) {
             0 => Self::Id,
@@ -87,6 +96,8 @@ impl Job {
                 )
             }
             Self::Recover => format!("{create}\n{}\nXAUTOCLAIM log g c 0 0 COUNT 9999", consume(0)),
+            Self::Session(job) => job.command(),
+            Self::Stock(job) => job.command(),
         };
         lines.lines().map(str::to_owned).collect()
     }

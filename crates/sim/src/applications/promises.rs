@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use resp::Reply;
 
 use super::jobs::Job;
-use crate::setup::Setup;
+use super::sessions::Sessions;
+use super::stock::Stock;
+use crate::setup::{Setup, Workload};
 
 /// The replies that clients have received.
 #[derive(Debug, Default)]
@@ -29,6 +31,8 @@ pub(super) struct Promises {
     read: BTreeMap<u32, (String, BTreeSet<String>)>,
     /// By client: the ids that it has to acknowledge.
     unacknowledged: BTreeMap<u32, String>,
+    sessions: Sessions,
+    stock: Stock,
 }
 
 /// A reply as a flat list of strings; nulls are left out.
@@ -53,6 +57,13 @@ fn sum(words: &[String]) -> i64 {
 }
 
 impl Promises {
+    pub(super) fn begin(&mut self, job: Job) {
+        self.begun_count += 1;
+        if let Job::Stock(job) = job {
+            self.stock.begin(job);
+        }
+    }
+
     /// Checks the replies to a job that had no error.
     pub(super) fn check(
         &mut self,
@@ -66,6 +77,11 @@ impl Promises {
         let is_calm = is_ordered && setup.fault_every_ms.is_none();
         let reply = replies.last().expect("a job has commands");
         self.is_audited |= self.is_over && job == Job::Audit;
+        match job {
+            Job::Session(job) => return self.sessions.check(job, reply),
+            Job::Stock(job) => return self.stock.check(job, reply),
+            _ => {}
+        }
         let Some(last) = reply.last() else { return Ok(()) };
         match job {
             Job::Id if is_ordered => self.give(format!("id {last}")),
@@ -107,9 +123,14 @@ impl Promises {
         });
         let group = missed(&self.consumed)
             .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
-        let audit = (!self.is_audited && setup.has_one_primary())
+        let has_accounts = setup.workload == Workload::Applications && setup.has_one_primary();
+        let audit = (!self.is_audited && has_accounts)
             .then(|| (u32::MAX - 1, Job::Audit, "no audit succeeded".to_owned()));
-        readers.chain(group).chain(audit).collect()
+        let last =
+            self.sessions.left().map(Job::Session).chain(self.stock.left(setup).map(Job::Stock));
+        let last = (0..u32::MAX - 1).rev().zip(last);
+        let last = last.map(|(client, job)| (client, job, format!("{job:?} never succeeded")));
+        readers.chain(group).chain(audit).chain(last).collect()
     }
 
     pub(super) fn last_read(&self, client: u32) -> &str {

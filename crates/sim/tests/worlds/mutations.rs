@@ -109,6 +109,11 @@ fn application_level_mutations_are_caught() {
 }
 
 #[test]
+fn a_logout_that_is_undone_is_caught() {
+    check_caught_in("sessions", Mutation::Node(node::Mutation::OrphansKept), 0, 100);
+}
+
+#[test]
 fn time_mutations_are_caught() {
     for mutation in node::Mutation::OF_TIME {
         check_caught_in("clocks", Mutation::Node(mutation), 0, 400);

@@ -83,6 +83,11 @@ fn mixed() {
 }
 
 #[test]
+fn sessions() {
+    check("sessions", 20, 40);
+}
+
+#[test]
 fn applications() {
     check("applications", 40, 40);
 }
