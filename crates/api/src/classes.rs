@@ -5,7 +5,7 @@
 use crate::streams::StreamOperation;
 use crate::{
     Batch, FieldAction, FieldStep, Lifetime, ListOperation, Operation, PushRule, ScoreRule,
-    SetCondition, ShardOperation, StringOperation, ZsetOperation,
+    SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
 };
 use Change::{BlindWrite, Read, Removal, Write};
 use Reveals::{Content, Metadata};
@@ -134,6 +134,7 @@ fn class(operation: &Operation) -> Class {
         O::Zset(operation) => of_zset(operation),
         O::Fields(operation) => of_fields(&operation.action),
         O::Stream(operation) => of_stream(operation),
+        O::Text(operation) => of_text(operation),
         O::Batch(batch) => of_batch(batch),
     }
 }
@@ -206,6 +207,18 @@ fn of_zset(operation: &ZsetOperation) -> Class {
         O::Add { rule, .. } => (write(rule), Metadata),
         O::Increment { rule, .. } => (write(rule), Content),
         O::Replace { .. } => (Write, Metadata),
+    }
+}
+
+fn of_text(operation: &TextOperation) -> Class {
+    use TextOperation as O;
+    match operation {
+        O::Get | O::GetWithContext => (Read, Content),
+        O::Length => (Read, Metadata),
+        O::Edit { splices, .. } if splices.iter().all(|splice| splice.insert.is_empty()) => {
+            (Removal, Metadata)
+        }
+        O::Edit { .. } | O::Replace { .. } => (Write, Metadata),
     }
 }
 

@@ -4,8 +4,8 @@ use cells::TypeError;
 use codec::coded_enum;
 use thiserror::Error;
 
-use crate::Level;
 use crate::streams::StreamError;
+use crate::{Level, TextError};
 
 /// Why a call failed. Each variant says what state remains.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -35,6 +35,9 @@ pub enum CallError {
     /// A stream command failed. Nothing was written.
     #[error(transparent)]
     Stream(StreamError),
+    /// A command on a text failed. Nothing was written.
+    #[error(transparent)]
+    Text(TextError),
     /// The string would grow beyond its limit. Nothing was written.
     #[error("string exceeds maximum allowed size (proto-max-bulk-len)")]
     StringTooLong,
@@ -176,6 +179,7 @@ coded_enum!(CallError {
     42 => TooManyReads,
     43 => TooManyWrites,
     44 => TooManyReceipts,
+    53 => Text(error),
 });
 
 impl From<TypeError> for CallError {
@@ -189,6 +193,7 @@ impl From<TypeError> for CallError {
             TypeError::PositionTooLong => Self::PositionTooLong,
             TypeError::Siblings { count, limit } => Self::TooManySiblings { count, limit },
             TypeError::Stream(error) => Self::Stream(error),
+            TypeError::Text(error) => Self::Text(error),
             TypeError::AnswerTooLarge => Self::TooLarge { what: "the answer".into() },
             TypeError::TooLong => Self::StringTooLong,
             other => Self::Storage(other.to_string()),

@@ -22,6 +22,7 @@ mod shard;
 mod siblings;
 pub mod streams;
 mod strings;
+mod text;
 mod zset;
 
 pub use batch::{Batch, Check, IdempotencyKey, Part};
@@ -42,6 +43,7 @@ pub use session::{SessionId, Staleness, Token, TokenError};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
 pub use strings::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, StringOperation};
+pub use text::{Splice, TextError, TextOperation};
 pub use zset::{
     Amount, Bound, Comparison, Counted, LexBound, Order, Pick, Presence, Score, ScoreRule,
     ZsetOperation, ZsetRange,

@@ -6,7 +6,7 @@ use codec::coded_enum;
 use crate::streams::StreamOperation;
 use crate::{
     Batch, Comparison, FieldsOperation, Lifetime, ListOperation, Pick, Presence, SetCondition,
-    ShardOperation, StringOperation, ZsetOperation,
+    ShardOperation, StringOperation, TextOperation, ZsetOperation,
 };
 
 /// An operation on a key.
@@ -169,6 +169,8 @@ pub enum Operation {
     Fields(Box<FieldsOperation>),
     /// A stream operation.
     Stream(Box<StreamOperation>),
+    /// A text operation.
+    Text(TextOperation),
     /// Adds elements to a `HyperLogLog`. Returns `Integer` 1 if the estimate may change, else 0.
     SketchAdd {
         /// The elements.
@@ -238,6 +240,7 @@ coded_enum!(Operation {
     35 => Stream(operation),
     36 => Fields(operation),
     37 => MapReplace { fields },
+    48 => Text(operation),
     200 => OnShard { shard, operation },
     201 => Batch(batch),
     202 => Version,

@@ -6,7 +6,7 @@ use codec::{DecodeError, Reader, coded_enum};
 
 use crate::batch::read_part;
 use crate::streams::StreamOutcome;
-use crate::{CallError, Position, Score, Siblings};
+use crate::{CallError, Position, Score, SealedContext, Siblings};
 
 /// The memory overhead of one element of an outcome, in bytes.
 const ELEMENT_SIZE: usize = 32;
@@ -58,6 +58,20 @@ pub enum Outcome {
     Siblings(Siblings),
     /// The result of a stream operation.
     Stream(Box<StreamOutcome>),
+    /// A text with its context.
+    Text {
+        /// The text.
+        text: String,
+        /// Names its characters.
+        context: SealedContext,
+    },
+    /// The result of editing a text.
+    Edited {
+        /// The number of characters, with the edits of others.
+        length: u64,
+        /// If the edit had a context: the text of that context, with the edit applied.
+        context: Option<SealedContext>,
+    },
     /// The call failed.
     Failed(CallError),
 }
@@ -79,6 +93,8 @@ coded_enum!(Outcome {
     14 => Rank(rank, score),
     15 => Fields(numbers),
     16 => Stream(outcome),
+    20 => Text { text, context },
+    21 => Edited { length, context },
     40 => Keys { next, keys },
     201 => Batch(outcomes = read_parts),
 });
@@ -96,9 +112,11 @@ pub enum KeyType {
     Zset,
     List,
     Stream,
+    /// Not a type of Redis.
+    Text,
 }
 coded_enum!(KeyType {
-    0 => None, 1 => String, 2 => Set, 3 => Hash, 4 => Zset, 5 => List, 8 => Stream,
+    0 => None, 1 => String, 2 => Set, 3 => Hash, 4 => Zset, 5 => List, 8 => Stream, 21 => Text,
 });
 
 impl KeyType {
@@ -113,6 +131,7 @@ impl KeyType {
             Self::Zset => "zset",
             Self::List => "list",
             Self::Stream => "stream",
+            Self::Text => "text",
         }
     }
 }
@@ -132,6 +151,8 @@ impl Outcome {
             Self::Scored(members) => all(members, |(member, _)| member.len()),
             Self::Keys { keys, .. } => all(keys, |(key, _)| key.len()),
             Self::Stream(outcome) => outcome.size(),
+            Self::Text { text, context } => text.len() + context.0.len(),
+            Self::Edited { context, .. } => context.as_ref().map_or(0, |context| context.0.len()),
             Self::Batch(outcomes) => all(outcomes, Self::size),
             Self::Siblings(siblings) => {
                 let shown = siblings.value.as_ref().map_or(0, Vec::len);

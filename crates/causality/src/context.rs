@@ -113,9 +113,7 @@ impl Context {
         if !self.additions.is_empty() {
             put_slice(&mut out, &self.additions);
         }
-        let mac = scope.mac(key, &out);
-        out.extend_from_slice(&mac.to_le_bytes());
-        out
+        scope.sign(key, out)
     }
 
     /// Verifies and decodes a context.
@@ -123,14 +121,7 @@ impl Context {
     /// # Errors
     /// [`ContextError`]: malformed, or issued for something else, or changed.
     pub fn open(bytes: &[u8], key: &ContextKey, scope: ContextScope) -> Result<Self, ContextError> {
-        let (body, mac) = bytes.split_last_chunk::<MAC_SIZE>().ok_or(DecodeError::Truncated)?;
-        let context = Self::decode(body)?;
-        // SipHash of a 128-bit secret: a guess succeeds once in 2^64, and a wrong one reveals no
-        // more than "wrong", so an ordinary comparison is enough.
-        if scope.mac(key, body) != u64::from_le_bytes(*mac) {
-            return Err(ContextError::Foreign);
-        }
-        Ok(context)
+        Ok(Self::decode(scope.verify(key, bytes)?)?)
     }
 
     fn decode(body: &[u8]) -> Result<Self, DecodeError> {
@@ -157,6 +148,28 @@ impl Context {
 }
 
 impl ContextScope {
+    /// Appends the MAC that binds `body` to this scope. Its first byte must name its format.
+    #[must_use]
+    pub fn sign(self, key: &ContextKey, mut body: Vec<u8>) -> Vec<u8> {
+        let mac = self.mac(key, &body);
+        body.extend_from_slice(&mac.to_le_bytes());
+        body
+    }
+
+    /// Returns the body of what [`Self::sign`] returned.
+    ///
+    /// # Errors
+    /// [`ContextError`]: too short, or issued for something else, or changed.
+    pub fn verify<'a>(self, key: &ContextKey, bytes: &'a [u8]) -> Result<&'a [u8], ContextError> {
+        let (body, mac) = bytes.split_last_chunk::<MAC_SIZE>().ok_or(DecodeError::Truncated)?;
+        // SipHash of a 128-bit secret: a guess succeeds once in 2^64, and a wrong one reveals no
+        // more than "wrong", so an ordinary comparison is enough.
+        if self.mac(key, body) != u64::from_le_bytes(*mac) {
+            return Err(ContextError::Foreign);
+        }
+        Ok(body)
+    }
+
     fn mac(self, key: &ContextKey, body: &[u8]) -> u64 {
         let mut bound = Vec::with_capacity(body.len() + 18);
         bound.extend_from_slice(&self.cluster.to_le_bytes());

@@ -57,6 +57,8 @@ pub enum Family {
     StreamState = 17,
     /// Stream bookkeeping; these cells alone do not make a key exist.
     StreamMark = 18,
+    /// The characters of a text by position.
+    Text = 21,
 }
 
 /// A key in its keyspace.
@@ -99,6 +101,7 @@ impl Family {
             16 => Self::StreamEntry,
             17 => Self::StreamState,
             18 => Self::StreamMark,
+            21 => Self::Text,
             _ => return None,
         })
     }
@@ -175,7 +178,7 @@ mod tests {
     #[test]
     fn families_keep_their_numbers() {
         for number in 0..=u8::MAX {
-            let is_used = (1..=18).contains(&number) && number != 14;
+            let is_used = (1..=18).contains(&number) && number != 14 || number == 21;
             let read = Family::from_byte(number).map(|family| family as u8);
             assert_eq!(read, is_used.then_some(number));
         }

@@ -26,6 +26,7 @@ pub mod set;
 pub mod sketch;
 pub mod stream;
 pub mod string;
+pub mod text;
 pub mod zset;
 
 pub use answer::{ANSWER_SIZE_MAX, AnswerSize};

@@ -1,6 +1,6 @@
 //! Problem documents (RFC 9457): what went wrong, what state remains, and what to do.
 
-use api::CallError;
+use api::{CallError, TextError};
 
 use crate::documents::problems::{self, Particulars};
 use crate::parser::ParseError;
@@ -71,6 +71,8 @@ problems! {
         "Nothing was written. Use the operations of its type, or DELETE it first.";
     NOT_A_NUMBER = "not-a-number", 409, "The value is not a number, or the result is out of range",
         "Nothing was written.";
+    OUT_OF_RANGE = "out-of-range", 409, "An edit reaches beyond the end of the text",
+        "Nothing was written. Indexes count Unicode scalar values, in the text of the context.";
     REPAIR_UNDER_WAY = "repair-under-way", 409, "A repair is under way",
         "No repair was started. Try again when the running one has finished.";
     NOT_OWNED = "not-owned", 409, "A shard is not owned by this node",
@@ -102,6 +104,8 @@ problems! {
          it has an Idempotency-Key. Ask for a lower level, or try again when more owners answer.";
     SESSION_AHEAD = "session-ahead", 503, "The session is ahead of all reachable owners",
         "Nothing was written. Try again, or ask without the session.";
+    CONTEXT_AHEAD = "context-ahead", 503, "The context names characters that have not arrived",
+        "Nothing was written. Try again, or ask in the datacenter where the text was read.";
     TOO_STALE = "too-stale", 503, "The staleness bound cannot be met",
         "Allow more staleness, read at a quorum, or try again when all owners are up.";
     NO_OWNER = "no-owner", 503, "No owner of the key can be reached",
@@ -244,6 +248,10 @@ impl From<CallError> for Problem {
                     .with(|it| it.answered = Some(answered))
                     .with_header("Retry-After", "1")
             }
+            CallError::Text(TextError::OutOfRange { .. }) => Self::new(OUT_OF_RANGE, detail),
+            CallError::Text(TextError::ContextAhead) => {
+                Self::new(CONTEXT_AHEAD, detail).with_header("Retry-After", "1")
+            }
             CallError::EmptyKey => {
                 Self::new(BAD_PARAMETER, detail).with(|it| it.parameter = Some("key".into()))
             }
@@ -256,6 +264,7 @@ impl From<CallError> for Problem {
             CallError::TooLarge { .. }
             | CallError::TooManyReads
             | CallError::TooManyWrites
+            | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
             CallError::NoOwner | CallError::NoPrimary => {
                 Self::new(NO_OWNER, detail).with_header("Retry-After", "1")

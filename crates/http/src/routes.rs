@@ -9,6 +9,7 @@ pub(crate) mod keys;
 mod operations;
 mod ordered;
 mod repairs;
+mod texts;
 
 use crate::route::Route;
 
@@ -17,6 +18,7 @@ pub(crate) const TABLES: &[&[Route]] = &[
     data::ROUTES,
     collections::ROUTES,
     ordered::ROUTES,
+    texts::ROUTES,
     keys::ROUTES,
     batch::ROUTES,
     operations::ROUTES,

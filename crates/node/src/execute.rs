@@ -15,6 +15,7 @@ mod shards;
 mod sketches;
 mod streams;
 mod strings;
+mod texts;
 mod zsets;
 
 use api::{Call, CallError, Operation, Outcome, StringOperation};
@@ -197,6 +198,7 @@ fn run(
         Operation::SketchAdd { .. } | Operation::SketchGet | Operation::SketchMerge { .. } => {
             sketches::run(cells, operation, draft)
         }
+        Operation::Text(operation) => texts::run(cells, operation, draft, contexts),
         Operation::Zset(operation) => zsets::run(cells, operation, draft),
     }
 }

@@ -51,6 +51,7 @@ pub(crate) enum Group {
     Transactions,
     Geo,
     Stream,
+    Text,
     Connection,
     Server,
     Cluster,
@@ -101,6 +102,7 @@ pub(crate) enum Category {
     Connection,
     Transaction,
     Scripting,
+    Text,
 }
 
 /// Starts a row. Its group and container are filled in by [`crate::table`].
@@ -255,6 +257,7 @@ impl Group {
             Self::Transactions => ("transactions", Some(Category::Transaction)),
             Self::Geo => ("geo", Some(Category::Geo)),
             Self::Stream => ("stream", Some(Category::Stream)),
+            Self::Text => ("text", Some(Category::Text)),
             Self::Connection => ("connection", Some(Category::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
@@ -292,7 +295,7 @@ impl Category {
     }
 
     /// Every category with its name, in the order of the enum.
-    pub(crate) const ALL: [(&str, Self); 21] = [
+    pub(crate) const ALL: [(&str, Self); 22] = [
         ("keyspace", Self::Keyspace),
         ("read", Self::Read),
         ("write", Self::Write),
@@ -314,6 +317,7 @@ impl Category {
         ("connection", Self::Connection),
         ("transaction", Self::Transaction),
         ("scripting", Self::Scripting),
+        ("text", Self::Text),
     ];
 
     pub(crate) const fn name(self) -> &'static str {

@@ -24,6 +24,7 @@ const SKETCH: u8 = 200;
 const STREAM: u8 = 201;
 /// A map, followed by the expiries of its fields.
 const EXPIRING_MAP: u8 = 202;
+const TEXT: u8 = 203;
 /// A function library, in `FUNCTION DUMP` only.
 const LIBRARY: u8 = 245;
 
@@ -50,6 +51,10 @@ pub(crate) fn encode(content: &WholeValue) -> Vec<u8> {
         WholeValue::Stream(copy) => {
             out.push(STREAM);
             copy.put(&mut out);
+        }
+        WholeValue::Text(text) => {
+            out.push(TEXT);
+            put_bytes(&mut out, text.as_bytes());
         }
         WholeValue::List(values) => put_all(&mut out, LIST, values),
         WholeValue::Set(members) => put_all(&mut out, SET, members),
@@ -121,6 +126,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<WholeValue, DumpError> {
         WholeValue::List(values) | WholeValue::Set(values) => values.is_empty(),
         WholeValue::Map(pairs, _) => pairs.is_empty(),
         WholeValue::Zset(scored) => scored.is_empty(),
+        WholeValue::Text(text) => text.is_empty(),
         WholeValue::String(_) | WholeValue::Sketch(_) | WholeValue::Stream(_) => false,
     };
     if is_empty || !reader.is_empty() { Err(DumpError::Body) } else { Ok(content) }
@@ -133,6 +139,7 @@ fn take_content(reader: &mut Reader<'_>) -> Option<WholeValue> {
             WholeValue::Sketch(take_bytes(reader).filter(|bytes| Sketch::decode(bytes).is_ok())?)
         }
         STREAM => WholeValue::Stream(Coded::read(reader).ok().filter(StreamCopy::is_valid)?),
+        TEXT => WholeValue::Text(String::from_utf8(take_bytes(reader)?).ok()?),
         LIST => WholeValue::List(take_all(reader, take_bytes)?),
         SET => {
             let members = take_named(reader, |_| Some(()))?;
@@ -258,6 +265,7 @@ mod tests {
             WholeValue::String(long(63)),
             WholeValue::String(long(64)),
             WholeValue::String(long(16_384)),
+            WholeValue::Text("na\u{ef}ve \u{1f426}".to_owned()),
             WholeValue::List(vec![long(1), long(1), Vec::new()]),
             WholeValue::Set((0_u8..100).map(|byte| vec![byte]).collect()),
             WholeValue::Map(

@@ -38,6 +38,7 @@ mod starling;
 mod streams;
 mod string_edits;
 mod strings;
+mod texts;
 pub(crate) mod tracking;
 pub(crate) mod transactions;
 mod wait;
@@ -78,6 +79,7 @@ pub(crate) const FAMILIES: &[(Group, &[Command])] = &[
     (Group::Stream, streams::reading::COMMANDS),
     (Group::Stream, streams::groups::COMMANDS),
     (Group::Stream, streams::info::COMMANDS),
+    (Group::Text, texts::COMMANDS),
     (Group::Connection, connection::COMMANDS),
     (Group::Connection, client::COMMANDS),
     (Group::Server, acl::COMMANDS),

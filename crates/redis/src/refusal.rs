@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use api::CallError;
+use api::{CallError, TextError};
 use resp::Writer;
 
 use crate::Step;
@@ -101,7 +101,9 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
             writer.error_fmt(format_args!("BUSYGROUP {error}"));
         }
         CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
-        CallError::SessionAhead => writer.error_fmt(format_args!("TRYAGAIN {error}")),
+        CallError::SessionAhead | CallError::Text(TextError::ContextAhead) => {
+            writer.error_fmt(format_args!("TRYAGAIN {error}"));
+        }
         CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),
         error => writer.error_fmt(format_args!("ERR {error}")),
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
     Batch, CallError, Check, Comparison, FieldAction, KeyType, Lifetime, ListOperation, Operation,
-    Outcome, Part, Presence, Score, SetCondition, ZsetOperation,
+    Outcome, Part, Presence, Score, SetCondition, TextOperation, ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -27,6 +27,7 @@ pub(crate) enum WholeValue {
     Zset(Vec<(Vec<u8>, Score)>),
     Sketch(Vec<u8>),
     Stream(StreamCopy),
+    Text(String),
 }
 
 /// A key's value, expiry and version, read atomically.
@@ -81,6 +82,7 @@ impl KeyRef {
             Operation::Zset(ZsetOperation::All),
             StreamOperation::Copy.into(),
             FieldAction::AllExpiries.on(Vec::new()),
+            Operation::Text(TextOperation::Get),
         ])
     }
 
@@ -106,6 +108,7 @@ impl KeyRef {
                 vec![Operation::Zset(ZsetOperation::Replace { members })]
             }
             WholeValue::Stream(copy) => vec![StreamOperation::Replace(copy).into()],
+            WholeValue::Text(text) => vec![Operation::Text(TextOperation::Replace { text })],
             WholeValue::Sketch(registers) => {
                 vec![Operation::Delete, Operation::SketchMerge { sketches: vec![registers] }]
             }
@@ -135,7 +138,7 @@ impl StoredValue {
             return Ok(None);
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
-        let [string, sketch, list, set, map, zset, stream, expiries] = contents else {
+        let [string, sketch, list, set, map, zset, stream, expiries, text] = contents else {
             return Err(incomplete());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
@@ -160,6 +163,9 @@ impl StoredValue {
                     && let StreamOutcome::Copy(copy) = &**found =>
             {
                 WholeValue::Stream(copy.clone())
+            }
+            (KeyType::Text, ..) if let Outcome::Value(text) = text => {
+                WholeValue::Text(String::from_utf8(text.clone()).map_err(|_| incomplete())?)
             }
             _ => {
                 let failed = contents.iter().find_map(|one| match one {

@@ -3,6 +3,7 @@
 use thiserror::Error;
 
 use super::stream::StreamError;
+use super::text::TextError;
 use crate::Family;
 
 /// Why a command was refused. Nothing was changed; a draft that was handed in is to be dropped.
@@ -15,6 +16,9 @@ pub enum TypeError {
     /// A stream command failed.
     #[error(transparent)]
     Stream(#[from] StreamError),
+    /// A command on a text failed.
+    #[error(transparent)]
+    Text(#[from] TextError),
     /// A payload or column is not of the format of its family.
     #[error("a cell of family {0:?} holds bytes of no known format")]
     Malformed(Family),

@@ -37,6 +37,8 @@ pub enum Kind {
     Sketch,
     /// A stream.
     Stream,
+    /// A text.
+    Text,
 }
 
 /// A key's visible type, and other types written concurrently.
@@ -50,8 +52,16 @@ pub struct Kinds {
 
 impl Kind {
     /// Every type, in the order of their families.
-    const ALL: [Self; 7] =
-        [Self::String, Self::Set, Self::Map, Self::Zset, Self::List, Self::Sketch, Self::Stream];
+    const ALL: [Self; 8] = [
+        Self::String,
+        Self::Set,
+        Self::Map,
+        Self::Zset,
+        Self::List,
+        Self::Sketch,
+        Self::Stream,
+        Self::Text,
+    ];
 
     /// Returns the type that a family belongs to, if any.
     #[must_use]
@@ -65,6 +75,7 @@ impl Kind {
             Family::ZsetMember | Family::ZsetCount | Family::ZsetFloor => Some(Self::Zset),
             Family::ListItem => Some(Self::List),
             Family::Sketch => Some(Self::Sketch),
+            Family::Text => Some(Self::Text),
         }
     }
 
@@ -78,6 +89,7 @@ impl Kind {
             Self::List => Family::ListItem,
             Self::Sketch => Family::Sketch,
             Self::Stream => Family::StreamEntry,
+            Self::Text => Family::Text,
         }
     }
 
@@ -87,7 +99,7 @@ impl Kind {
             Self::String => Some(Part::String),
             Self::Map => Some(Part::Map),
             Self::Zset => Some(Part::Zset),
-            Self::Set | Self::List | Self::Sketch | Self::Stream => None,
+            Self::Set | Self::List | Self::Sketch | Self::Stream | Self::Text => None,
         }
     }
 }

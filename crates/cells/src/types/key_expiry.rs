@@ -251,6 +251,7 @@ pub(crate) const fn expires_with_key(family: Family) -> bool {
         | Family::ZsetMember
         | Family::ZsetCount
         | Family::ListItem
+        | Family::Text
         | Family::Sketch
         | Family::StreamEntry
         | Family::StreamState

@@ -105,6 +105,32 @@ pub fn between(left: Option<&[u8]>, right: Option<&[u8]>, dot: Dot) -> Result<Ve
     Ok(position)
 }
 
+/// Reads the dots that positions hold. It decodes only the levels in which a position differs from
+/// the one before, which in a scan is mostly the last.
+#[derive(Debug, Default)]
+pub(super) struct DotReader {
+    previous: Vec<u8>,
+    levels: Vec<Level>,
+}
+
+impl DotReader {
+    /// Returns the dot with which the position was made.
+    pub(super) fn read(&mut self, position: &[u8]) -> Result<Dot, DecodeError> {
+        let differs = |level: &mut Level| !position.starts_with(&self.previous[..level.end]);
+        while self.levels.pop_if(differs).is_some() {}
+        let shared = self.levels.last().map_or(0, |level| level.end);
+        self.previous.truncate(shared);
+        self.previous.extend_from_slice(&position[shared..]);
+        let mut reader = Reader::new(&position[shared..]);
+        while reader.rest() != [END] {
+            let above = self.levels.last().map(|level| level.run.actor);
+            self.levels.push(Level::read(&mut reader, position.len(), above)?);
+        }
+        let last = self.levels.last().ok_or(DecodeError::Truncated)?;
+        Ok(Dot::new(last.run.actor, last.counter()))
+    }
+}
+
 /// The neighbours between which a new element goes, and the element's dot.
 struct Gap<'a> {
     left: Option<&'a Parsed<'a>>,

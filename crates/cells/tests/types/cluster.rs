@@ -276,6 +276,10 @@ impl ReadCells for View<'_> {
         self.replica.applied.covers(clock)
     }
 
+    fn may_arrive(&self, dot: Dot) -> bool {
+        !self.replica.applied.contains(dot)
+    }
+
     fn now(&self) -> Millis {
         self.replica.now
     }

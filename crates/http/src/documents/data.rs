@@ -73,6 +73,26 @@ pub(crate) struct Elements {
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct TextContent {
+    pub(crate) text: String,
+    /// In Unicode scalar values.
+    pub(crate) length: u64,
+    /// Names exactly this text; for `context` of an edit.
+    pub(crate) context: String,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct EditedText {
+    /// Of the stored text, with the edits of others.
+    pub(crate) length: u64,
+    /// If the request had a context: names the text of that context with these edits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) context: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Keys {
     pub keys: Vec<Key>,
     /// The cursor of the next page, which may be empty; null at the end.

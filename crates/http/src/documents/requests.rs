@@ -89,6 +89,31 @@ pub(crate) enum End {
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
+pub(crate) struct TextChange {
+    /// The text that the indexes refer to, from a read or the last edit; else the present one.
+    #[serde(default, deserialize_with = "strict::some")]
+    pub(crate) context: Option<String>,
+    /// Each applies to the result of the one before.
+    #[serde(deserialize_with = "strict::objects")]
+    pub(crate) edits: Vec<TextEdit>,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TextEdit {
+    /// The number of characters (Unicode scalar values) before the edit.
+    pub(crate) index: u64,
+    /// The number of characters to delete there.
+    #[serde(default)]
+    pub(crate) delete: u64,
+    #[serde(default)]
+    pub(crate) insert: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Requests {
     #[serde(deserialize_with = "strict::objects")]
     #[cfg_attr(test, schemars(length(max = REQUESTS_COUNT_MAX)))]

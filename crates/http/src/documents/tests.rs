@@ -29,6 +29,7 @@ fn derive() -> Map<String, Value> {
         cluster::Cluster,
         cluster::Node,
         cluster::Trace,
+        data::EditedText,
         data::Elements,
         data::Fields,
         data::Keys,
@@ -36,6 +37,7 @@ fn derive() -> Map<String, Value> {
         data::Numbers,
         data::Responses,
         data::ScoredMembers,
+        data::TextContent,
         data::VersionedValue,
         node::AcceptedLosses,
         node::Conflicts,
@@ -55,6 +57,7 @@ fn derive() -> Map<String, Value> {
         requests::MapChange,
         requests::Requests,
         requests::SetChange,
+        requests::TextChange,
         requests::ZsetChange,
     ));
     all

@@ -4,7 +4,7 @@
 //! and does not undo the others. No write runs after one that the node has refused, at a limit for
 //! example, so a rename never removes a source that it could not copy.
 
-use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome};
+use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
 use cells::types::key;
 use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
 use xxhash_rust::xxh3::xxh3_64;
@@ -106,6 +106,12 @@ const fn is_refusal(error: &CallError) -> bool {
             | CallError::TooManyWrites
             | CallError::TooManySiblings { .. }
             | CallError::PositionTooLong
+            | CallError::Text(
+                TextError::TooLong
+                    | TextError::TooManySplices
+                    | TextError::PositionTooLong
+                    | TextError::ContextAhead
+            )
             | CallError::Busy
             | CallError::Storage(_)
     )

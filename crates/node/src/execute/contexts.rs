@@ -8,6 +8,7 @@ use causality::{Context, ContextKey, ContextScope, Dot};
 use cells::KeyAddress;
 use cells::types::counter::Observed;
 use cells::types::string::Seen;
+use cells::types::text::Snapshot;
 
 /// Seals and opens the contexts of one key. Most calls have none, so the key is hashed only then.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +38,20 @@ impl Contexts<'_> {
         let context = Context::open(&sealed.0, self.secret, self.scope());
         let Context { dots, additions } = context.map_err(|_| CallError::BadContext)?;
         Ok(Seen { dots, added: Observed::decode(&additions).map_err(|_| CallError::BadContext)? })
+    }
+
+    /// Builds the context for the text that a client reads.
+    pub(crate) fn seal_snapshot(self, snapshot: &Snapshot) -> SealedContext {
+        SealedContext(self.scope().sign(self.secret, snapshot.encode()))
+    }
+
+    /// Returns the text that a client has read.
+    ///
+    /// # Errors
+    /// `BadContext` if the context is not that of a text, or was issued for another key or cluster.
+    pub(crate) fn open_snapshot(self, sealed: &SealedContext) -> Result<Snapshot, CallError> {
+        let body = self.scope().verify(self.secret, &sealed.0).ok();
+        body.and_then(|body| Snapshot::decode(body).ok()).ok_or(CallError::BadContext)
     }
 
     fn scope(self) -> ContextScope {

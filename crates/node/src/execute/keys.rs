@@ -42,6 +42,7 @@ pub(super) const fn type_of(kind: Kind) -> KeyType {
         Kind::Zset => KeyType::Zset,
         Kind::List => KeyType::List,
         Kind::Stream => KeyType::Stream,
+        Kind::Text => KeyType::Text,
     }
 }
 

@@ -1,7 +1,9 @@
 //! What the operations of all data types share: their outcomes and errors, and minting a draft.
 
 use api::streams::StreamOperation;
-use api::{Amount, CallError, ListOperation, Operation, Outcome, Pick, ZsetOperation};
+use api::{
+    Amount, CallError, ListOperation, Operation, Outcome, Pick, TextOperation, ZsetOperation,
+};
 use causality::Millis;
 use cells::TypeError;
 use cells::types::key::Kind;
@@ -106,6 +108,7 @@ pub(super) fn stored_count(operation: &Operation) -> usize {
         Operation::MapSet { fields } | Operation::MapReplace { fields } => fields.len(),
         Operation::SetReplace { members } => members.len(),
         Operation::List(ListOperation::Replace { values }) => values.len(),
+        Operation::Text(TextOperation::Replace { text }) => text.chars().count(),
         Operation::Zset(ZsetOperation::Replace { members }) => members.len(),
         _ => match operation.on_stream() {
             Some(StreamOperation::Replace(copy)) => copy.elements_count(),

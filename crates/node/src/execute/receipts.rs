@@ -7,7 +7,9 @@
 //! Each user's receipts have a stem of their own, by which replicas count their bytes. At the limit
 //! new idempotency keys are refused; no receipt is dropped before its time.
 
-use api::{Batch, Call, CallError, IdempotencyKey, Lifetime, Operation, Outcome, SetCondition};
+use api::{
+    Batch, Call, CallError, IdempotencyKey, Lifetime, Operation, Outcome, SetCondition, TextError,
+};
 use cells::Keyspace;
 use codec::{Coded, put_slice};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -48,6 +50,10 @@ pub(super) fn execute_once(
         _ if is_full(cx, at.0, &stem) => return Err(CallError::TooManyReceipts),
         _ => execute_batch(cx, primaries, at, call, batch)?,
     };
+    // The client is told to retry, which a receipt would answer with the same refusal.
+    if ops.is_empty() && is_too_early(&outcome) {
+        return Ok((outcome, ops));
+    }
     let lost = Outcome::Failed(CallError::AnswerNotKept);
     let kept = if outcome.size() <= OUTCOME_SIZE_MAX { &outcome } else { &lost };
     // A retry rewrites the receipt to wait for its level, which the first try may have missed.
@@ -58,6 +64,12 @@ pub(super) fn execute_once(
     };
     ops.extend(execute(cx, primaries, at, &on_receipt(write))?.1);
     Ok((outcome, ops))
+}
+
+/// Whether an edit of the batch waits for characters that have not arrived.
+fn is_too_early(outcome: &Outcome) -> bool {
+    let refusal = Outcome::Failed(CallError::Text(TextError::ContextAhead));
+    matches!(outcome, Outcome::Batch(parts) if parts.contains(&refusal))
 }
 
 /// Whether a user's receipts at this node have reached their limit.

@@ -7,7 +7,9 @@
 use std::rc::Rc;
 
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
-use api::{CallError, KeyType, ListOperation, Operation, Outcome, Paged, ZsetOperation};
+use api::{
+    CallError, KeyType, ListOperation, Operation, Outcome, Paged, TextOperation, ZsetOperation,
+};
 use resp::Writer;
 
 use crate::Step;
@@ -114,6 +116,7 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             KeyType::String => encoding_of_string(found.string),
             KeyType::List => "quicklist",
             KeyType::Stream => "stream",
+            KeyType::Text => "text",
             KeyType::Set if exceeds("set-max-intset-entries") => "hashtable",
             KeyType::Hash if exceeds("hash-max-listpack-entries") => "hashtable",
             KeyType::Zset if exceeds("zset-max-listpack-entries") => "skiplist",
@@ -152,6 +155,7 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
         WholeValue::Sketch(_) => "raw",
         WholeValue::List(_) => "quicklist",
         WholeValue::Stream(_) => "stream",
+        WholeValue::Text(_) => "text",
         WholeValue::Set(members) => {
             let is_small = members.len() <= number("set-max-intset-entries");
             let all = members.iter().all(|member| resp::parse_integer(member).is_some());
@@ -269,6 +273,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
         [Operation::MapCount, page(Paged::Map)],
         [Operation::Zset(ZsetOperation::Count), page(Paged::Zset)],
         [StreamOperation::Length.into(), entries.into()],
+        [Operation::Exists, Operation::Text(TextOperation::Get)],
     ];
     key_ref.batch(pairs.into_iter().flatten())
 }

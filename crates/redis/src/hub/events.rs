@@ -7,7 +7,7 @@
 use api::streams::{StreamOperation, StreamOutcome};
 use api::{
     Call, FieldAction, KEYSPACE_COUNT, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome,
-    Part, Score, SetCondition, StringOperation, ZsetOperation,
+    Part, Score, SetCondition, StringOperation, TextOperation, ZsetOperation,
 };
 use cells::Keyspace;
 
@@ -262,6 +262,14 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
         }
         Operation::List(operation) => {
             names_on_list(operation).into_iter().map(|name| ('l', name)).collect()
+        }
+        Operation::Text(TextOperation::Edit { splices, .. })
+            if splices.iter().all(|splice| splice.delete == 0 && splice.insert.is_empty()) =>
+        {
+            Vec::new()
+        }
+        Operation::Text(TextOperation::Edit { .. } | TextOperation::Replace { .. }) => {
+            one('d', "text.edit")
         }
         Operation::Zset(operation) => match operation {
             ZsetOperation::Add { .. } | ZsetOperation::Replace { .. } => one('z', "zadd"),

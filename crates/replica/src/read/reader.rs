@@ -401,6 +401,10 @@ impl ReadCells for Reader<'_> {
         self.replica.covers(clock) || self.replica.covers_except_retired(clock)
     }
 
+    fn may_arrive(&self, dot: Dot) -> bool {
+        self.replica.may_arrive(dot)
+    }
+
     fn now(&self) -> Millis {
         self.expiries.now
     }

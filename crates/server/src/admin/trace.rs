@@ -141,6 +141,7 @@ pub(crate) fn place(column: &[u8]) -> String {
         Some(Family::MapCount) => "increments of field",
         Some(Family::ZsetCount) => "increments of member",
         Some(Family::ListItem) => "item",
+        Some(Family::Text) => "character",
         Some(Family::Sketch) => "sketch",
         Some(Family::StreamEntry | Family::StreamState | Family::StreamMark) => {
             return cells::types::stream::name_cell(column)

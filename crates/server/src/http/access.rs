@@ -7,7 +7,9 @@
 use std::cell::Cell;
 use std::net::IpAddr;
 
-use api::{Batch, ListEnd, ListOperation, Operation, StringOperation, ZsetOperation};
+use api::{
+    Batch, ListEnd, ListOperation, Operation, StringOperation, TextOperation, ZsetOperation,
+};
 use cells::Keyspace;
 use http::{Problem, Query, Request, Step};
 use redis::{AccessRequest, Account};
@@ -150,6 +152,8 @@ fn command(operation: &Operation) -> &'static str {
         Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
         Operation::String(StringOperation::Resolve { .. }) => "starling|resolve",
         Operation::String(StringOperation::Range { .. }) => "getrange",
+        Operation::Text(TextOperation::GetWithContext) => "text.get",
+        Operation::Text(TextOperation::Edit { .. }) => "text.edit",
         // Operations without a route need the broadest permissions.
         other if other.is_write() => "flushdb",
         _ => "keys",

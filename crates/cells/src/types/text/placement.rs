@@ -1,0 +1,141 @@
+//! Where the insertions of an edit go in a text that others may have changed since its base.
+//!
+//! Positions keep the runs of different actors apart, but all clients of one primary share an
+//! actor. So if others have written between an insertion's neighbours, it goes directly beside the
+//! newer neighbour: that is the one that this client typed last, whether forwards or backwards.
+//!
+//! A replacement goes inside the range that it deletes, so that what others insert before or after
+//! that range stays on its side, even at another replica.
+
+use causality::Dots;
+
+use super::TextError;
+use super::characters::Characters;
+use super::splices::Hunk;
+use crate::types::between;
+use crate::{Draft, Family, TypeError};
+
+/// A position inside a deleted range is longer than the deleted ones, so repeated replacements
+/// would reach the limit. It may cost this many bytes more than one that ignores the range...
+const ANCHOR_COST_MAX: usize = 40;
+/// ...and be this long.
+const ANCHORED_SIZE_MAX: usize = 256;
+
+/// Inserts the hunks of one edit, from left to right. A gap has the index of the present character
+/// that follows it.
+pub(super) struct Placement<'a> {
+    present: &'a Characters,
+    /// For each character of the base, its index in the present text.
+    located: &'a [Option<usize>],
+    /// The indexes in the base of the characters that neither this edit nor others have deleted.
+    survivors: Vec<usize>,
+    /// For each present character, whether this edit deletes it.
+    is_deleted: Vec<bool>,
+    /// The indexes of the present characters that this edit does not delete.
+    remaining: Vec<usize>,
+    /// The gap and the position of the last insertion. Hunks share a gap if others have deleted
+    /// what was between them.
+    last: (usize, Option<Vec<u8>>),
+}
+
+impl<'a> Placement<'a> {
+    pub(super) fn new(
+        present: &'a Characters,
+        located: &'a [Option<usize>],
+        hunks: &[Hunk],
+    ) -> Self {
+        let mut is_deleted = vec![false; present.len()];
+        for index in hunks.iter().flat_map(|hunk| &located[hunk.deleted.clone()]).flatten() {
+            is_deleted[*index] = true;
+        }
+        let survives = |at: &usize| located[*at].is_some_and(|index| !is_deleted[index]);
+        let survivors = (0..located.len()).filter(survives).collect();
+        let remaining = (0..present.len()).filter(|index| !is_deleted[*index]).collect();
+        Self { present, located, survivors, is_deleted, remaining, last: (0, None) }
+    }
+
+    /// Drafts one change for each inserted character, in order.
+    pub(super) fn insert(&mut self, hunk: &Hunk, draft: &mut Draft) -> Result<(), TypeError> {
+        let Some((first, rest)) = hunk.inserted.split_first() else { return Ok(()) };
+        let gap = self.gap_in_deleted(hunk).unwrap_or_else(|| self.gap_beside_newer(hunk));
+        let gap = gap.max(self.last.0);
+        let (mut last, right) = self.first_position(gap, draft)?;
+        put(&last, *first, draft);
+        for character in rest {
+            last = position(Some(&last), right, draft)?;
+            put(&last, *character, draft);
+        }
+        self.last = (gap, Some(last));
+        Ok(())
+    }
+
+    /// Returns the indexes of the present characters that the edit deletes.
+    pub(super) fn deleted(&self) -> impl Iterator<Item = usize> {
+        (0..self.is_deleted.len()).filter(|index| self.is_deleted[*index])
+    }
+
+    /// The gap after the newest deleted character, or before it if it ends the range.
+    fn gap_in_deleted(&self, hunk: &Hunk) -> Option<usize> {
+        let deleted = self.located[hunk.deleted.clone()].iter().flatten();
+        let newest = *deleted.clone().max_by_key(|index| self.present.time(**index))?;
+        Some(if deleted.max() == Some(&newest) { newest } else { newest + 1 })
+    }
+
+    fn gap_beside_newer(&self, hunk: &Hunk) -> usize {
+        let (left, right) = neighbours(&self.survivors, hunk.deleted.start);
+        let time = |index| self.present.time(index);
+        match (left.and_then(|at| self.located[at]), right.and_then(|at| self.located[at])) {
+            (Some(left), Some(right)) if time(right) > time(left) => right,
+            (Some(left), _) => left + 1,
+            (None, Some(right)) => right,
+            (None, None) => self.present.len(),
+        }
+    }
+
+    /// Returns the position of a hunk's first character, and the upper bound for the others.
+    fn first_position(
+        &self,
+        gap: usize,
+        draft: &Draft,
+    ) -> Result<(Vec<u8>, Option<&'a [u8]>), TypeError> {
+        let present = self.present;
+        let between = |(left, right): (Option<usize>, Option<usize>)| {
+            let left = left.map(|index| present.position(index)).max(self.last.1.as_deref());
+            let right = right.map(|index| present.position(index));
+            position(left, right, draft).map(|position| (position, right))
+        };
+        let narrow = (gap.checked_sub(1), (gap < present.len()).then_some(gap));
+        let wide = neighbours(&self.remaining, gap);
+        let shallow = between(wide)?;
+        if narrow == wide {
+            return Ok(shallow);
+        }
+        let size_max = ANCHORED_SIZE_MAX.min(shallow.0.len() + ANCHOR_COST_MAX);
+        // The narrow gap is also closed if the hunk before has been placed beyond it.
+        let anchored = between(narrow).ok().filter(|(position, _)| position.len() <= size_max);
+        Ok(anchored.unwrap_or(shallow))
+    }
+}
+
+/// Returns a position for the character that the draft inserts next.
+pub(super) fn position(
+    left: Option<&[u8]>,
+    right: Option<&[u8]>,
+    draft: &Draft,
+) -> Result<Vec<u8>, TypeError> {
+    between(left, right, draft.next_dot()).map_err(|error| match error {
+        TypeError::PositionTooLong => TextError::PositionTooLong.into(),
+        _ => TypeError::Malformed(Family::Text),
+    })
+}
+
+pub(super) fn put(position: &[u8], character: char, draft: &mut Draft) {
+    let payload = character.to_string().into_bytes();
+    draft.insert(Family::Text.column(position), Dots::new(), payload, None);
+}
+
+/// Returns the last of the ascending `indexes` below `gap`, and the first of the others.
+fn neighbours(indexes: &[usize], gap: usize) -> (Option<usize>, Option<usize>) {
+    let (before, after) = indexes.split_at(indexes.partition_point(|index| *index < gap));
+    (before.last().copied(), after.first().copied())
+}
