@@ -3,7 +3,7 @@
 use causality::{Actor, Dot, Incarnation, Millis, NodeId};
 use cells::types::list::{self, End};
 use cells::types::map;
-use cells::types::{between, key, register, set, sketch, string, zset};
+use cells::types::{between, key, register, set, sketch, string, text, zset};
 
 use crate::cluster::Cluster;
 
@@ -111,4 +111,21 @@ fn positions() {
     check(Some(&first), Some(&second), dot(9), &between_two);
     check(Some(&second), None, dot(10), &[&[0xe0, 1, 3], theirs, &[10, 0, 0x80]]);
     check(None, Some(&first), dot(11), &[&[0xa0, 0xfe, 2], theirs, &[11, 0xff, 0x80]]);
+}
+
+#[test]
+fn texts_and_their_snapshots() {
+    let mut cluster = Cluster::new(2);
+    cluster.run(0, |_, d| text::create("\u{e9}", d)).unwrap();
+    check(&cluster, &[21, 0xc3, 1, 0, 0, 0, 1, 1, 0, 0x80], &[0xc3, 0xa9]);
+    for (at, insert) in [(1, "abc"), (0, "de")] {
+        cluster.send(1 - at, at);
+        let splices = [text::Splice { index: 0, delete: 0, insert: insert.to_owned() }];
+        cluster.run(at, |v, d| text::edit(v, None, &splices, d)).unwrap();
+    }
+    let (_, snapshot) = cluster.query(0, |v| text::get_with_snapshot(v));
+    // Two characters of node 1 from counter 2, three of node 2 from 1, one of node 1 at 1.
+    let first = [3, 0, 1, 0, 0, 0, 1, 0, 0, 0, 4];
+    let second = [5, 1, 1, 0, 0, 0, 2, 0, 0, 0, 5];
+    assert_eq!(snapshot.encode(), [&[2][..], &first, &second, &[1, 0, 5]].concat());
 }

@@ -23,6 +23,7 @@ mod races;
 mod reference;
 mod sketches;
 mod strings;
+mod texts;
 mod zsets;
 
 /// Returns the number of seeds: `STARLING_SEEDS`, or the test's default.
