@@ -2,11 +2,11 @@
 //!
 //! A character is a Unicode scalar value. Its cell is inserted once and removed once, and leaves
 //! nothing behind. It is identified by the dot in its position, so a client can say which text it
-//! has read by listing dots (a [`Snapshot`]), and no history is needed to interpret its indexes.
+//! has read by listing dots (a [`Revision`]), and no history is needed to interpret its indexes.
 
 mod characters;
 mod placement;
-mod snapshot;
+mod revision;
 mod splices;
 
 use codec::{coded_enum, coded_struct};
@@ -17,7 +17,7 @@ use super::{Draft, TypeError};
 use crate::{Cell, Family, ReadCells, ReadControl};
 use characters::Characters;
 use placement::Placement;
-pub use snapshot::Snapshot;
+pub use revision::Revision;
 use splices::Spliced;
 
 /// The most characters that an edit may grow a text to. Merges may exceed it.
@@ -45,8 +45,8 @@ coded_struct!(Splice { index, delete, insert });
 pub struct Edited {
     /// The length of the text at this replica, with the edits of others.
     pub length: u64,
-    /// If the edit was based on a snapshot: that snapshot with the edit applied.
-    pub snapshot: Option<Snapshot>,
+    /// If the edit was based on a revision: that revision with the edit applied.
+    pub revision: Option<Revision>,
 }
 
 /// Why a command on a text was refused. Nothing was written.
@@ -58,7 +58,7 @@ pub enum TextError {
         /// The length of the text that the splice applies to.
         length: u64,
     },
-    /// The text would grow beyond [`LENGTH_MAX`], or is too long for a snapshot.
+    /// The text would grow beyond [`LENGTH_MAX`], or is too long for a revision.
     #[error("the text would exceed the maximum length of {LENGTH_MAX} characters")]
     TooLong,
     /// There are more splices than [`SPLICES_COUNT_MAX`].
@@ -67,7 +67,7 @@ pub enum TextError {
     /// Repeated insertions at one spot have made the positions there too long.
     #[error("too many insertions at this place: delete the passage and insert it again")]
     PositionTooLong,
-    /// The snapshot has characters that have not reached this replica yet.
+    /// The revision has characters that have not reached this replica yet.
     #[error("the context names characters that have not arrived here yet; try again")]
     ContextAhead,
 }
@@ -100,18 +100,18 @@ pub fn get(cells: &mut impl ReadCells) -> Result<String, TypeError> {
     Ok(text)
 }
 
-/// Returns the text, and the snapshot on which edits of it can be based.
+/// Returns the text, and the revision on which edits of it can be based.
 ///
 /// # Errors
-/// `TooLong` for a snapshot; reading failed, or a `Malformed` cell.
-pub fn get_with_snapshot(cells: &mut impl ReadCells) -> Result<(String, Snapshot), TypeError> {
+/// `TooLong` for a revision; reading failed, or a `Malformed` cell.
+pub fn get_with_revision(cells: &mut impl ReadCells) -> Result<(String, Revision), TypeError> {
     let (mut text, mut dots, mut reader) = (String::new(), Vec::new(), DotReader::default());
     cells.scan_prefix(&PREFIX, |position, cell| {
         text.push(character_of(cell)?);
         dots.push(reader.read(position).map_err(|_| TypeError::Malformed(Family::Text))?);
         Ok(ReadControl::Continue)
     })?;
-    Ok((text, Snapshot::new(dots)?))
+    Ok((text, Revision::new(dots)?))
 }
 
 /// Applies splices, each to the result of the one before. Their indexes refer to `base`, or without
@@ -121,7 +121,7 @@ pub fn get_with_snapshot(cells: &mut impl ReadCells) -> Result<(String, Snapshot
 /// A [`TextError`]; reading failed, or a `Malformed` cell.
 pub fn edit(
     cells: &mut impl ReadCells,
-    base: Option<&Snapshot>,
+    base: Option<&Revision>,
     splices: &[Splice],
     draft: &mut Draft,
 ) -> Result<Edited, TypeError> {
@@ -145,8 +145,8 @@ pub fn edit(
     for index in placement.deleted() {
         draft.delete(cells, Family::Text.column(present.position(index)))?;
     }
-    let snapshot = base.map(|base| Snapshot::new(spliced.dots(base.dots(), first))).transpose()?;
-    Ok(Edited { length: length as u64, snapshot })
+    let revision = base.map(|base| Revision::new(spliced.dots(base.dots(), first))).transpose()?;
+    Ok(Edited { length: length as u64, revision })
 }
 
 /// Writes a text into a key that is absent, or that the draft deletes.

@@ -114,7 +114,7 @@ fn positions() {
 }
 
 #[test]
-fn texts_and_their_snapshots() {
+fn texts_and_their_revisions() {
     let mut cluster = Cluster::new(2);
     cluster.run(0, |_, d| text::create("\u{e9}", d)).unwrap();
     check(&cluster, &[21, 0xc3, 1, 0, 0, 0, 1, 1, 0, 0x80], &[0xc3, 0xa9]);
@@ -123,9 +123,9 @@ fn texts_and_their_snapshots() {
         let splices = [text::Splice { index: 0, delete: 0, insert: insert.to_owned() }];
         cluster.run(at, |v, d| text::edit(v, None, &splices, d)).unwrap();
     }
-    let (_, snapshot) = cluster.query(0, |v| text::get_with_snapshot(v));
+    let (_, revision) = cluster.query(0, |v| text::get_with_revision(v));
     // Two characters of node 1 from counter 2, three of node 2 from 1, one of node 1 at 1.
     let first = [3, 0, 1, 0, 0, 0, 1, 0, 0, 0, 4];
     let second = [5, 1, 1, 0, 0, 0, 2, 0, 0, 0, 5];
-    assert_eq!(snapshot.encode(), [&[2][..], &first, &second, &[1, 0, 5]].concat());
+    assert_eq!(revision.encode(), [&[2][..], &first, &second, &[1, 0, 5]].concat());
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cells::types::text::{self, LENGTH_MAX, SPLICES_COUNT_MAX, Snapshot, Splice, TextError};
+use cells::types::text::{self, LENGTH_MAX, Revision, SPLICES_COUNT_MAX, Splice, TextError};
 use cells::types::{TypeError, key};
 use fastrand::Rng;
 
@@ -50,19 +50,19 @@ struct Client {
 
 impl Client {
     fn read(cluster: &Cluster, at: usize) -> Self {
-        let (text, snapshot) = cluster.query(at, |v| text::get_with_snapshot(v));
-        Self { characters: text.chars().collect(), context: snapshot.encode() }
+        let (text, revision) = cluster.query(at, |v| text::get_with_revision(v));
+        Self { characters: text.chars().collect(), context: revision.encode() }
     }
 
     fn edit(&mut self, cluster: &mut Cluster, at: usize, all: &[Splice]) -> Result<(), TypeError> {
-        let base = Snapshot::decode(&self.context).unwrap();
+        let base = Revision::decode(&self.context).unwrap();
         let edited = cluster.run(at, |v, d| text::edit(v, Some(&base), all, d))?;
         assert_eq!(edited.length, cluster.query(at, |v| text::length(v)));
-        let next = edited.snapshot.unwrap();
+        let next = edited.revision.unwrap();
         apply(&mut self.characters, all);
         assert_eq!(next.dots().len(), self.characters.len());
         self.context = next.encode();
-        assert_eq!(Snapshot::decode(&self.context), Ok(next));
+        assert_eq!(Revision::decode(&self.context), Ok(next));
         Ok(())
     }
 }
@@ -324,12 +324,12 @@ fn a_text_that_merged_beyond_the_limit_can_be_changed_but_not_grown() {
 }
 
 #[test]
-fn a_snapshot_cannot_claim_more_characters_than_its_limit() {
+fn a_revision_cannot_claim_more_characters_than_its_limit() {
     let run = |length: usize| {
         let mut bytes = vec![2];
         codec::put_varint(&mut bytes, 2 * length as u64 - 1);
-        Snapshot::decode(&[&bytes[..], &[0; 9], &[2]].concat()).map(|run| run.dots().len())
+        Revision::decode(&[&bytes[..], &[0; 9], &[2]].concat()).map(|run| run.dots().len())
     };
-    assert_eq!(run(Snapshot::LENGTH_MAX), Ok(Snapshot::LENGTH_MAX));
-    assert_eq!(run(Snapshot::LENGTH_MAX + 1), Err(codec::DecodeError::Limit("characters")));
+    assert_eq!(run(Revision::LENGTH_MAX), Ok(Revision::LENGTH_MAX));
+    assert_eq!(run(Revision::LENGTH_MAX + 1), Err(codec::DecodeError::Limit("characters")));
 }

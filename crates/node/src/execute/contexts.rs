@@ -8,7 +8,7 @@ use causality::{Context, ContextKey, ContextScope, Dot};
 use cells::KeyAddress;
 use cells::types::counter::Observed;
 use cells::types::string::Seen;
-use cells::types::text::Snapshot;
+use cells::types::text::Revision;
 
 /// Seals and opens the contexts of one key. Most calls have none, so the key is hashed only then.
 #[derive(Clone, Copy, Debug)]
@@ -41,17 +41,17 @@ impl Contexts<'_> {
     }
 
     /// Builds the context for the text that a client reads.
-    pub(crate) fn seal_snapshot(self, snapshot: &Snapshot) -> SealedContext {
-        SealedContext(self.scope().sign(self.secret, snapshot.encode()))
+    pub(crate) fn seal_revision(self, revision: &Revision) -> SealedContext {
+        SealedContext(self.scope().sign(self.secret, revision.encode()))
     }
 
     /// Returns the text that a client has read.
     ///
     /// # Errors
     /// `BadContext` if the context is not that of a text, or was issued for another key or cluster.
-    pub(crate) fn open_snapshot(self, sealed: &SealedContext) -> Result<Snapshot, CallError> {
+    pub(crate) fn open_revision(self, sealed: &SealedContext) -> Result<Revision, CallError> {
         let body = self.scope().verify(self.secret, &sealed.0).ok();
-        body.and_then(|body| Snapshot::decode(body).ok()).ok_or(CallError::BadContext)
+        body.and_then(|body| Revision::decode(body).ok()).ok_or(CallError::BadContext)
     }
 
     fn scope(self) -> ContextScope {

@@ -21,14 +21,14 @@ pub(super) fn run(
     match operation {
         TextOperation::Get => Ok(Outcome::Value(text::get(cells)?.into_bytes())),
         TextOperation::GetWithContext => {
-            let (text, snapshot) = text::get_with_snapshot(cells)?;
-            Ok(Outcome::Text { text, context: contexts.seal_snapshot(&snapshot) })
+            let (text, revision) = text::get_with_revision(cells)?;
+            Ok(Outcome::Text { text, context: contexts.seal_revision(&revision) })
         }
         TextOperation::Length => Ok(count(text::length(cells)?)),
         TextOperation::Edit { context, splices } => {
-            let base = context.as_ref().map(|sealed| contexts.open_snapshot(sealed)).transpose()?;
-            let Edited { length, snapshot } = text::edit(cells, base.as_ref(), splices, draft)?;
-            let context = snapshot.map(|snapshot| contexts.seal_snapshot(&snapshot));
+            let base = context.as_ref().map(|sealed| contexts.open_revision(sealed)).transpose()?;
+            let Edited { length, revision } = text::edit(cells, base.as_ref(), splices, draft)?;
+            let context = revision.map(|revision| contexts.seal_revision(&revision));
             Ok(Outcome::Edited { length, context })
         }
         TextOperation::Replace { text } => {

@@ -4,7 +4,7 @@
 //! encoding before a client gets it as its context.
 //!
 //! ```text
-//! snapshot: format 1 B | run, run, ..
+//! revision: format 1 B | run, run, ..
 //! run:      2 x (length - 1) + has actor, varint | actor, if it has one | distance varint
 //! actor:    its number by first appearance, varint | at that appearance, 8 B
 //! distance: of the first counter from the end of the run before, zigzag
@@ -22,22 +22,22 @@ const FORMAT: u8 = 2;
 
 /// The characters of a text as one client knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Snapshot {
+pub struct Revision {
     dots: Vec<Dot>,
 }
 
-impl Snapshot {
-    /// The most characters in a snapshot; it leaves room for merges of texts of the full length.
+impl Revision {
+    /// The most characters in a revision; it leaves room for merges of texts of the full length.
     pub const LENGTH_MAX: usize = 8 * LENGTH_MAX;
 
     pub(super) fn new(dots: Vec<Dot>) -> Result<Self, TextError> {
         if dots.len() > Self::LENGTH_MAX { Err(TextError::TooLong) } else { Ok(Self { dots }) }
     }
 
-    /// Decodes a snapshot.
+    /// Decodes a revision.
     ///
     /// # Errors
-    /// The bytes are not a snapshot, or it has more than [`Self::LENGTH_MAX`] characters.
+    /// The bytes are not a revision, or it has more than [`Self::LENGTH_MAX`] characters.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes);
         if reader.byte()? != FORMAT {
@@ -63,7 +63,7 @@ impl Snapshot {
         Ok(Self { dots })
     }
 
-    /// Encodes the snapshot.
+    /// Encodes the revision.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (mut out, mut numbers) = (vec![FORMAT], BTreeMap::new());
