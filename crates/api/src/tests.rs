@@ -60,8 +60,20 @@ fn operations() -> Vec<Operation> {
     .chain(others())
     .chain(strings().into_iter().map(Operation::String))
     .chain(lists().into_iter().map(Operation::List))
+    .chain(texts().into_iter().map(Operation::Text))
     .chain(zsets().into_iter().map(Operation::Zset))
     .collect()
+}
+
+fn texts() -> Vec<TextOperation> {
+    let splices = vec![Splice { index: 300, delete: 2, insert: "\u{e9}".into() }];
+    vec![
+        TextOperation::Get,
+        TextOperation::GetWithContext,
+        TextOperation::Length,
+        TextOperation::Edit { context: Some(SealedContext(vec![2])), splices },
+        TextOperation::Replace { text: "text".into() },
+    ]
 }
 
 #[test]
@@ -117,6 +129,9 @@ fn every_outcome_round_trips_and_truncation_is_an_error() {
         Outcome::Scores(vec![None, Score::new(1.5)]),
         Outcome::Scored(vec![(b"m".to_vec(), Score::new(f64::NEG_INFINITY).unwrap())]),
         Outcome::Rank(7, Score::new(0.0).unwrap()),
+        Outcome::Text { text: "text".into(), context: SealedContext(vec![2]) },
+        Outcome::Edited { length: 4, context: None },
+        Outcome::Failed(CallError::Text(TextError::OutOfRange { length: 4 })),
         Outcome::Failed(CallError::WrongType),
         Outcome::Failed(CallError::Unanswered),
         Outcome::Failed(CallError::SessionAhead),

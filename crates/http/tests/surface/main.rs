@@ -7,6 +7,7 @@ mod data;
 mod documents;
 mod generated;
 mod ordered;
+mod texts;
 mod together;
 
 use api::{KeyspaceConsistency, Operation, Outcome};

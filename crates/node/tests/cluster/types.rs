@@ -2,8 +2,9 @@
 //! rule.
 
 use api::{
-    Bit, Comparison, Counted, Level, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome,
-    Presence, PushRule, Score, ScoreRule, SetCondition, StringOperation, ZsetOperation, ZsetRange,
+    Batch, Bit, CallError, Comparison, Counted, IdempotencyKey, Level, Lifetime, ListEnd,
+    ListOperation, Operation, Order, Outcome, Part, Presence, PushRule, Score, ScoreRule,
+    SetCondition, Splice, StringOperation, TextError, TextOperation, ZsetOperation, ZsetRange,
 };
 
 use crate::net::{Net, call, id};
@@ -224,4 +225,27 @@ fn the_later_of_two_concurrent_expiries_wins() {
     ask(&mut net, RIGHT, "k", Operation::ExpireAt { at });
     let expected = Outcome::Expiry(Some(at.plus(5_000)));
     assert_eq!(agreed(&mut net, "k", Operation::ExpiryOf), expected);
+}
+
+#[test]
+fn an_edit_whose_context_is_ahead_succeeds_once_when_retried_with_its_idempotency_key() {
+    let edit = |context, index, insert: &str| {
+        let splices = vec![Splice { index, delete: 0, insert: insert.into() }];
+        Operation::Text(TextOperation::Edit { context, splices })
+    };
+    let mut net = partitioned(0, &[]);
+    ask(&mut net, LEFT, "k", edit(None, 0, "hello"));
+    let read = ask(&mut net, LEFT, "k", Operation::Text(TextOperation::GetWithContext));
+    let Outcome::Text { context, .. } = read else { panic!("{read:?}") };
+    let api::Call { keyspace, key, operation, .. } = call("k", edit(Some(context), 5, "!"));
+    let once = Operation::Batch(Batch {
+        idempotency_key: Some(IdempotencyKey { user: "ann".into(), name: vec![1] }),
+        ..Batch::of(vec![Part { keyspace, key, operation }])
+    });
+    let refusal = Outcome::Failed(CallError::Text(TextError::ContextAhead));
+    assert_eq!(ask(&mut net, RIGHT, "k", once.clone()), Outcome::Batch(vec![refusal]));
+    let get = || Operation::Text(TextOperation::Get);
+    assert_eq!(agreed(&mut net, "k", get()), Outcome::Value(b"hello".to_vec()));
+    assert_eq!(ask(&mut net, RIGHT, "k", once.clone()), ask(&mut net, RIGHT, "k", once));
+    assert_eq!(agreed(&mut net, "k", get()), Outcome::Value(b"hello!".to_vec()));
 }

@@ -9,7 +9,7 @@ use crate::lone::Lone;
 use crate::shapes::{any_shape, fill};
 
 /// More shapes with numbers in them; `#` stands for one.
-const MORE: [&str; 44] = [
+const MORE: [&str; 45] = [
     "SETRANGE K # V",
     "GETRANGE K # #",
     "SETBIT K # 1",
@@ -54,6 +54,7 @@ const MORE: [&str; 44] = [
     "XAUTOCLAIM K g V # # COUNT #",
     "XCLAIM K g V # E IDLE # RETRYCOUNT # FORCE",
     "HPEXPIRE K # FIELDS # V",
+    "TEXT.EDIT K # # V",
 ];
 
 const EDGES: [&str; 18] = [

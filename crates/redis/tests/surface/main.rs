@@ -18,5 +18,6 @@ mod replies;
 mod rights;
 mod scripts;
 mod shapes;
+mod texts;
 mod transcript;
 mod users;
