@@ -20,6 +20,7 @@ pub type Target = (&'static str, fn(&[u8]));
 pub const TARGETS: &[Target] = &[
     ("codec_values", plain::codec_values),
     ("client_context", plain::client_context),
+    ("text_context", plain::text_context),
     ("resp_requests", plain::resp_requests),
     ("resp_replies", plain::resp_replies),
     ("wire_stream", link::wire_stream),

@@ -1,6 +1,7 @@
 //! Stateless decoders: numbers, client contexts, and RESP requests and replies.
 
 use causality::{Context, ContextError, ContextKey, ContextScope};
+use cells::types::text::Revision;
 use codec::{Reader, put_slice, put_varint, varint_len};
 use resp::{Limits, Parsed, ParsedReply, Parser, ReplyLimits, ReplyParser};
 
@@ -43,6 +44,13 @@ pub(crate) fn client_context(input: &[u8]) {
         Ok(context) => assert_eq!(context.seal(&key, SCOPE), signed),
         Err(error) => assert_ne!(error, ContextError::Foreign, "the hash was right"),
     }
+}
+
+/// The body of a text's context is bounded, and survives another round trip.
+pub(crate) fn text_context(input: &[u8]) {
+    let Ok(revision) = Revision::decode(input) else { return };
+    assert!(revision.dots().len() <= Revision::LENGTH_MAX);
+    assert!(Revision::decode(&revision.encode()) == Ok(revision), "read and written differ");
 }
 
 /// Computes a valid MAC, as an attacker with the secret could.

@@ -114,7 +114,7 @@ pub(crate) fn cell_views(input: &[u8]) {
     let mut replica = open(&mut store).expect("an empty store opens");
     while !script.is_empty() {
         let [choice, expiry] = script.array();
-        let family = Family::from_byte(choice % 18).unwrap_or(Family::Register);
+        let family = Family::from_byte(choice % 22).unwrap_or(Family::Register);
         let (subkey, payload) = (script.part(), script.part().to_vec());
         let expiry = (expiry >= 128).then(|| NOW.plus(u64::from(expiry)).minus(192));
         let (column, removed) = (family.column(subkey), Dots::new());

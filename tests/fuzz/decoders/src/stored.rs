@@ -5,7 +5,7 @@
 
 use causality::{Actor, Clock, Dot, HybridTime, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
-use cells::types::{list, map, set, string};
+use cells::types::{Draft, list, map, set, string, text};
 use cells::{Body, CellAddress, Change, Family, Insert, KeyAddress, Keyspace, Op, ReadControl};
 use replica::{Condition, Replica, ReplicaError, SealedDetail, Settings};
 use storage::{Entry, EntryId, MemoryStore, Row, Store};
@@ -188,6 +188,9 @@ pub(crate) fn view_everything(replica: &Replica, store: &mut MemoryStore) {
     let _ = map::fields(&mut reader);
     let _ = zset::members(&mut reader);
     let _ = list::range(&mut reader, -100, 100);
+    let base = text::get_with_revision(&mut reader).ok().map(|(_, revision)| revision);
+    let splices = [text::Splice { index: 0, delete: 1, insert: "ab".to_owned() }];
+    let _ = text::edit(&mut reader, base.as_ref(), &splices, &mut Draft::new(replica.next_dot()));
     let _ = (set::count(&mut reader), map::count(&mut reader));
     let _ = (zset::count(&mut reader), list::count(&mut reader));
     let _ = reader.scan_scores(None, Toward::Up, |_| ReadControl::Continue);

@@ -106,6 +106,7 @@ macro_rules! target_tests {
 target_tests!(
     codec_values,
     client_context,
+    text_context,
     resp_requests,
     resp_replies,
     wire_stream,

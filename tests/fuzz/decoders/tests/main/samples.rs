@@ -20,6 +20,7 @@ pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
     match name {
         "codec_values" => codec_values(rng),
         "client_context" => client_context(rng),
+        "text_context" => text_context(rng),
         "resp_requests" => resp_requests(rng),
         "resp_replies" => resp_replies(rng),
         "wire_stream" => wire_stream(rng),
@@ -53,6 +54,16 @@ fn client_context(rng: &mut Rng) -> Vec<u8> {
         context.seal(&ContextKey::new([1; 16]), ContextScope { cluster: 1, shard: 1, key: 1 });
     sealed.truncate(sealed.len() - size_of::<u64>());
     sealed
+}
+
+/// A long run that names its actor, then short ones of the same actor.
+fn text_context(rng: &mut Rng) -> Vec<u8> {
+    let mut out = [&[2, 41, 0][..], &rng.u64(..).to_le_bytes()].concat();
+    put_varint(&mut out, 2 * rng.u64(1_000..1 << 40));
+    for _ in 0..rng.usize(..12) {
+        out.extend([2 * rng.u8(..9), rng.u8(..100)]);
+    }
+    out
 }
 
 fn resp_requests(rng: &mut Rng) -> Vec<u8> {
@@ -281,6 +292,10 @@ fn cell_views(rng: &mut Rng) -> Vec<u8> {
             put_part(&mut out, payload);
         }
     }
+    let dot = Dot::new(one.replica.actor(), rng.u64(1..1_000));
+    out.extend_from_slice(&[Family::Text as u8, 0]);
+    put_part(&mut out, &cells::types::between(None, None, dot).unwrap());
+    put_part(&mut out, b"x");
     out.extend_from_slice(&[Family::Sketch as u8, 0]);
     out
 }
