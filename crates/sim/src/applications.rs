@@ -3,6 +3,7 @@
 //! a random node. The invariants that they rely on are in [`promises`]. Other workloads
 //! use several datacenters: [`sessions`] and [`stock`].
 
+mod editors;
 mod jobs;
 mod promises;
 mod sessions;
@@ -75,7 +76,7 @@ impl World<'_> {
     /// Starts a job at a node, or retries the client's blocked command.
     pub(crate) fn run_application(&mut self, client: u32, at: usize, rng: &mut Rng) {
         let Some(connection) = self.applications.connections.get_mut(&client) else {
-            let job = Job::draw(rng, self.applications.promises.begun_count, self.setup);
+            let job = Job::draw(rng, client, &self.applications.promises, self.setup);
             return self.begin_job(client, at, job);
         };
         if let Some(blocked) = connection.blocked.take() {

@@ -20,7 +20,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -36,6 +36,7 @@ impl Profile {
         Self { name: "applications", draw: applications },
         Self { name: "sessions", draw: sessions },
         Self { name: "stock", draw: stock },
+        Self { name: "editors", draw: editors },
         Self { name: "truncated", draw: truncated },
     ];
 
@@ -300,6 +301,11 @@ fn ordered(rng: &mut Rng) -> Setup {
         _ => vec![(Level::LocalOne, Level::LocalQuorum)],
     };
     Setup { coordination, levels, request_timeout_ms: 2_000, scripts: rng.bool(), ..setup }
+}
+
+/// Clients that edit one text, under the faults of `applications`.
+fn editors(rng: &mut Rng) -> Setup {
+    Setup { workload: Workload::Editors, ..applications(rng) }
 }
 
 /// Applications that were written for one Redis, under the faults that lose nothing flushed.

@@ -114,6 +114,8 @@ pub enum Workload {
     Sessions,
     /// Shops that sell from bounded counters.
     Stock,
+    /// Editors of one text.
+    Editors,
 }
 
 impl Delay {

@@ -2,6 +2,7 @@
 
 use fastrand::Rng;
 
+use super::editors;
 use super::promises::Promises;
 use super::sessions::SessionJob;
 use super::stock::StockJob;
@@ -40,11 +41,20 @@ pub(super) enum Job {
     Recover,
     Session(SessionJob),
     Stock(StockJob),
+    /// Reads the text with its context.
+    Open,
+    /// Edits the text as this client knows it.
+    Edit(usize),
 }
 
 impl Job {
-    pub(super) fn draw(rng: &mut Rng, number: usize, setup: &Setup) -> Self {
+    pub(super) fn draw(rng: &mut Rng, client: u32, promises: &Promises, setup: &Setup) -> Self {
+        let number = promises.begun_count;
         match setup.workload {
+            Workload::Editors if promises.editors.has_copy(client) && rng.u8(..4) > 0 => {
+                return Self::Edit(number);
+            }
+            Workload::Editors => return Self::Open,
             Workload::Sessions => return Self::Session(SessionJob::draw(rng, number, setup)),
             Workload::Stock => return Self::Stock(StockJob::draw(rng, number)),
             Workload::Calls | Workload::Applications => {}
@@ -66,7 +76,7 @@ impl Job {
         }
     }
 
-    pub(super) fn commands(self, client: u32, promises: &Promises) -> Vec<String> {
+    pub(super) fn commands(self, client: u32, promises: &mut Promises) -> Vec<String> {
         // `pcall` ignores the error if the group already exists.
         let create = "EVAL redis.pcall('XGROUP','CREATE',KEYS[1],'g','0','MKSTREAM') 1 log";
         let consume = |count| format!("XREADGROUP GROUP g c{client} COUNT {count} STREAMS log >");
@@ -98,6 +108,8 @@ impl Job {
             Self::Recover => format!("{create}\n{}\nXAUTOCLAIM log g c 0 0 COUNT 9999", consume(0)),
             Self::Session(job) => job.command(),
             Self::Stock(job) => job.command(),
+            Self::Open => editors::READ.to_owned(),
+            Self::Edit(number) => promises.editors.begin_edit(client, number),
         };
         lines.lines().map(str::to_owned).collect()
     }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use resp::Reply;
 
+use super::editors::Editors;
 use super::jobs::Job;
 use super::sessions::Sessions;
 use super::stock::Stock;
@@ -21,6 +22,7 @@ pub(super) struct Promises {
     pub(super) done_count: usize,
     /// The cluster has converged, and no more faults follow.
     pub(super) is_over: bool,
+    pub(super) editors: Editors,
     is_audited: bool,
     /// Descriptions of the results that only one client may get.
     given: BTreeSet<String>,
@@ -111,6 +113,15 @@ impl Promises {
                 let mut once = entries(reply).filter(|_| is_ordered && job != Job::Recover);
                 once.try_for_each(|(_, value)| self.give(format!("entry {value} of the group")))
             }
+            Job::Open if self.is_over => self.editors.proofread(&reply[0]),
+            Job::Open => {
+                self.editors.keep(client, reply[0].chars().collect(), last);
+                Ok(())
+            }
+            Job::Edit(_) => {
+                self.editors.end_edit(client, last);
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
@@ -130,7 +141,9 @@ impl Promises {
             self.sessions.left().map(Job::Session).chain(self.stock.left(setup).map(Job::Stock));
         let last = (0..u32::MAX - 1).rev().zip(last);
         let last = last.map(|(client, job)| (client, job, format!("{job:?} never succeeded")));
-        readers.chain(group).chain(audit).chain(last).collect()
+        let text = (setup.workload == Workload::Editors && !self.editors.is_proofread())
+            .then(|| (u32::MAX - 1, Job::Open, "the text could not be read".to_owned()));
+        readers.chain(group).chain(audit).chain(text).chain(last).collect()
     }
 
     pub(super) fn last_read(&self, client: u32) -> &str {

@@ -93,6 +93,11 @@ fn applications() {
 }
 
 #[test]
+fn editors() {
+    check("editors", 20, 40);
+}
+
+#[test]
 fn narrow() {
     check("narrow", 20, 40);
 }
