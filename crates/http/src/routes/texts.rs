@@ -26,7 +26,7 @@ pub(crate) const ROUTES: &[Route] = &[
         &[answer(&[document("TextContent")])],
         |routed| {
             let operation = Operation::Text(TextOperation::GetWithContext);
-            one(routed, operation, ResponseFormat::Content(show))
+            one(routed, operation, ResponseFormat::Content(content))
         },
     ),
     Route {
@@ -65,19 +65,21 @@ fn edit(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
     let splice = |TextEdit { index, delete, insert }| Splice { index, delete, insert };
     let splices = edits.into_iter().map(splice).collect();
     let operation = Operation::Text(TextOperation::Edit { context, splices });
-    one(routed, operation, ResponseFormat::Content(show))
+    one(routed, operation, ResponseFormat::Content(edited))
 }
 
-fn show(outcome: Outcome) -> Response {
-    match outcome {
-        Outcome::Text { text, context } => {
-            let (length, context) = (text.chars().count() as u64, context.to_string());
-            Response::json(200, &TextContent { text, length, context })
-        }
-        Outcome::Edited { length, context } => {
-            let context = context.map(|context| context.to_string());
-            Response::json(200, &EditedText { length, context })
-        }
-        _ => Problem::new(INTERNAL, "the outcome does not fit the request").response(),
-    }
+fn content(outcome: Outcome) -> Response {
+    let (text, context) = match outcome {
+        Outcome::Text { text, context } => (text, context.to_string()),
+        _ => Default::default(),
+    };
+    Response::json(200, &TextContent { length: text.chars().count() as u64, text, context })
+}
+
+fn edited(outcome: Outcome) -> Response {
+    let (length, context) = match outcome {
+        Outcome::Edited { length, context } => (length, context),
+        _ => Default::default(),
+    };
+    Response::json(200, &EditedText { length, context: context.map(|next| next.to_string()) })
 }

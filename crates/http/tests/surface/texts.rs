@@ -1,4 +1,4 @@
-//! Texts.
+//! The routes that read and edit a text.
 
 use api::{CallError, Operation, Outcome, SealedContext, Splice, TextError, TextOperation};
 use http::Step;

@@ -1,6 +1,6 @@
 //! Clients that edit one text through their contexts, each edit at a random node.
 //!
-//! Every inserted character is unique. In the end the text has each acknowledged one that nobody
+//! Every inserted character is unique. The final text has each acknowledged one that no client
 //! tried to delete, none whose deletion was acknowledged, and every order that a client saw.
 
 use std::collections::{BTreeMap, BTreeSet};
