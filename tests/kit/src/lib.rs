@@ -6,6 +6,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test reports and stops")]
 
+mod binary;
 mod client;
 mod clock;
 mod cluster;
@@ -13,6 +14,7 @@ mod ports;
 mod process;
 mod up;
 
+pub use binary::binary;
 pub use client::{Client, text};
 pub use clock::{TIMEOUT, now, poll, seconds, sleep, until};
 pub use cluster::{Cluster, Member};

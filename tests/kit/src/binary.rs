@@ -1,0 +1,34 @@
+//! Finds `starling` for the examples: cargo names a binary only to the tests of its own package.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The path of the `starling` binary in this build's target folder; builds it if it is missing.
+///
+/// # Errors
+/// It cannot be built.
+pub fn binary() -> io::Result<PathBuf> {
+    let me = std::env::current_exe()?;
+    let folder = me.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).unwrap();
+    let starling = folder.join(format!("starling{}", std::env::consts::EXE_SUFFIX));
+    if !starling.exists() {
+        build(folder)?;
+    }
+    if !starling.exists() {
+        let advice = format!("there is no {}: cargo build --bin starling", starling.display());
+        return Err(io::Error::other(advice));
+    }
+    Ok(starling)
+}
+
+fn build(folder: &Path) -> io::Result<()> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--quiet", "--package", "starling", "--bin", "starling"]);
+    cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
+    if folder.ends_with("release") {
+        cargo.arg("--release");
+    }
+    let status = cargo.stdin(Stdio::null()).status()?;
+    if status.success() { Ok(()) } else { Err(io::Error::other("starling cannot be built")) }
+}
