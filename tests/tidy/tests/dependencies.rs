@@ -65,6 +65,7 @@ const TABLE: &[(&str, May)] = &[
     ("decoders", All),
     ("tidy", Use(&[])),
     ("timeline", Use(&["kit"])),
+    ("editor", Use(&["kit"])),
 ];
 
 /// Checks the manifest of the crate `name`; `crates` lists all workspace crates.
