@@ -2,6 +2,7 @@
 //!
 //! Routing, admission and permission checks all follow from this table.
 
+use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
     Batch, FieldAction, FieldStep, Lifetime, ListOperation, Operation, PushRule, ScoreRule,
@@ -135,6 +136,7 @@ fn class(operation: &Operation) -> Class {
         O::Fields(operation) => of_fields(&operation.action),
         O::Stream(operation) => of_stream(operation),
         O::Text(operation) => of_text(operation),
+        O::Bounded(operation) => of_bounded(operation),
         O::Batch(batch) => of_batch(batch),
     }
 }
@@ -219,6 +221,17 @@ fn of_text(operation: &TextOperation) -> Class {
             (Removal, Metadata)
         }
         O::Edit { .. } | O::Replace { .. } => (Write, Metadata),
+    }
+}
+
+/// Takes and transfers count as removals, so that stock can be sold when space is short.
+const fn of_bounded(operation: &BoundedOperation) -> Class {
+    use BoundedOperation as O;
+    match operation {
+        O::Get | O::Info => (Read, Content),
+        O::Take { .. } => (Removal, Content),
+        O::Balance | O::Give { .. } | O::Receive { .. } => (Removal, Metadata),
+        O::Add { .. } => (Write, Content),
     }
 }
 

@@ -38,6 +38,22 @@ pub enum CallError {
     /// A command on a text failed. Nothing was written.
     #[error(transparent)]
     Text(TextError),
+    /// A bounded counter has the units, but this datacenter could not get the rights to them.
+    /// Nothing was taken.
+    #[error("the units exist, but another datacenter holds the rights to them")]
+    NoRights,
+    /// The order or the level of a write cannot keep a bounded counter's bound. Nothing was
+    /// written.
+    #[error(
+        "a bounded counter is written only by a primary, at a level that includes local_quorum"
+    )]
+    BoundedUnordered,
+    /// This would copy or revive the rights of a bounded counter. Nothing was written.
+    #[error("{what} is not supported for a bounded counter")]
+    NotForBounded {
+        /// What was attempted.
+        what: String,
+    },
     /// The string would grow beyond its limit. Nothing was written.
     #[error("string exceeds maximum allowed size (proto-max-bulk-len)")]
     StringTooLong,
@@ -179,6 +195,9 @@ coded_enum!(CallError {
     42 => TooManyReads,
     43 => TooManyWrites,
     44 => TooManyReceipts,
+    45 => NoRights,
+    46 => BoundedUnordered,
+    47 => NotForBounded { what },
     53 => Text(error),
 });
 

@@ -4,6 +4,7 @@
 //! not depend on protocols, peers or sockets.
 
 mod batch;
+pub mod bounded;
 mod call;
 mod classes;
 mod conditions;

@@ -3,6 +3,7 @@
 use causality::Millis;
 use codec::coded_enum;
 
+use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
     Batch, Comparison, FieldsOperation, Lifetime, ListOperation, Pick, Presence, SetCondition,
@@ -171,6 +172,8 @@ pub enum Operation {
     Stream(Box<StreamOperation>),
     /// A text operation.
     Text(TextOperation),
+    /// An operation on a bounded counter.
+    Bounded(Box<BoundedOperation>),
     /// Adds elements to a `HyperLogLog`. Returns `Integer` 1 if the estimate may change, else 0.
     SketchAdd {
         /// The elements.
@@ -240,6 +243,7 @@ coded_enum!(Operation {
     35 => Stream(operation),
     36 => Fields(operation),
     37 => MapReplace { fields },
+    38 => Bounded(operation),
     48 => Text(operation),
     200 => OnShard { shard, operation },
     201 => Batch(batch),

@@ -5,6 +5,7 @@ pub use cells::types::ANSWER_SIZE_MAX;
 use codec::{DecodeError, Reader, coded_enum};
 
 use crate::batch::read_part;
+use crate::bounded::BoundedInfo;
 use crate::streams::StreamOutcome;
 use crate::{CallError, Position, Score, SealedContext, Siblings};
 
@@ -72,6 +73,8 @@ pub enum Outcome {
         /// If the edit had a context: the text of that context, with the edit applied.
         context: Option<SealedContext>,
     },
+    /// A bounded counter, by datacenter.
+    Bounded(BoundedInfo),
     /// The call failed.
     Failed(CallError),
 }
@@ -93,6 +96,7 @@ coded_enum!(Outcome {
     14 => Rank(rank, score),
     15 => Fields(numbers),
     16 => Stream(outcome),
+    17 => Bounded(info),
     20 => Text { text, context },
     21 => Edited { length, context },
     40 => Keys { next, keys },
@@ -114,9 +118,12 @@ pub enum KeyType {
     Stream,
     /// Not a type of Redis.
     Text,
+    /// A bounded counter, which Redis does not have.
+    Bounded,
 }
 coded_enum!(KeyType {
-    0 => None, 1 => String, 2 => Set, 3 => Hash, 4 => Zset, 5 => List, 8 => Stream, 21 => Text,
+    0 => None, 1 => String, 2 => Set, 3 => Hash, 4 => Zset, 5 => List, 8 => Stream,
+    9 => Bounded, 21 => Text,
 });
 
 impl KeyType {
@@ -132,6 +139,7 @@ impl KeyType {
             Self::List => "list",
             Self::Stream => "stream",
             Self::Text => "text",
+            Self::Bounded => "bounded",
         }
     }
 }
@@ -153,6 +161,7 @@ impl Outcome {
             Self::Stream(outcome) => outcome.size(),
             Self::Text { text, context } => text.len() + context.0.len(),
             Self::Edited { context, .. } => context.as_ref().map_or(0, |context| context.0.len()),
+            Self::Bounded(info) => all(&info.datacenters, |holding| holding.name.len()),
             Self::Batch(outcomes) => all(outcomes, Self::size),
             Self::Siblings(siblings) => {
                 let shown = siblings.value.as_ref().map_or(0, Vec::len);

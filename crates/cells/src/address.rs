@@ -57,6 +57,10 @@ pub enum Family {
     StreamState = 17,
     /// Stream bookkeeping; these cells alone do not make a key exist.
     StreamMark = 18,
+    /// One creation of a bounded counter; the subkey is the dot that created it.
+    Generation = 19,
+    /// A datacenter's totals in a bounded counter; the subkey is the generation, then its name.
+    Account = 20,
     /// The characters of a text by position.
     Text = 21,
 }
@@ -101,6 +105,8 @@ impl Family {
             16 => Self::StreamEntry,
             17 => Self::StreamState,
             18 => Self::StreamMark,
+            19 => Self::Generation,
+            20 => Self::Account,
             21 => Self::Text,
             _ => return None,
         })
@@ -113,7 +119,8 @@ impl Family {
     }
 
     /// Returns whether a whole-key clear hides the family's versions. Counter entries and floors
-    /// are cumulative totals, so a deletion raises the floors instead.
+    /// are cumulative totals, so a deletion raises the floors instead. Accounts are totals too, and
+    /// end with their generation.
     #[must_use]
     pub const fn is_clearable(self) -> bool {
         !matches!(
@@ -124,6 +131,7 @@ impl Family {
                 | Self::MapFloor
                 | Self::ZsetCount
                 | Self::ZsetFloor
+                | Self::Account
         )
     }
 
@@ -178,7 +186,7 @@ mod tests {
     #[test]
     fn families_keep_their_numbers() {
         for number in 0..=u8::MAX {
-            let is_used = (1..=18).contains(&number) && number != 14 || number == 21;
+            let is_used = (1..=21).contains(&number) && number != 14;
             let read = Family::from_byte(number).map(|family| family as u8);
             assert_eq!(read, is_used.then_some(number));
         }

@@ -5,6 +5,7 @@
 pub(crate) mod bootstrap;
 pub(crate) mod changes;
 pub(crate) mod clock_sync;
+pub(crate) mod datacenters;
 pub(crate) mod gossiping;
 pub(crate) mod incarnations;
 pub(crate) mod levels;

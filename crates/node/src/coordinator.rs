@@ -19,6 +19,7 @@ mod read_plan;
 mod reads;
 mod replies;
 mod rerouting;
+mod rights;
 mod routing;
 pub(crate) mod sampling;
 pub(crate) mod sessions;
@@ -39,6 +40,7 @@ use calls::Calls;
 use forwards::Forwards;
 use pipelines::Pipelines;
 use replies::Queued;
+use rights::Rights;
 use sampling::Sampler;
 use sessions::Sessions;
 use transactions::{RunTime, Transactions};
@@ -54,6 +56,7 @@ pub(crate) struct Coordinator {
     pub(crate) waits: Waits,
     parked: Vec<Parked>,
     pub(crate) pipelines: Pipelines,
+    pub(crate) rights: Rights,
     transactions: Transactions,
     sampler: Sampler,
     replies: Vec<Queued>,
@@ -79,6 +82,7 @@ impl Coordinator {
             self.calls.next_deadline(),
             self.waits.next_deadline(),
             self.pipelines.next_deadline(),
+            self.rights.next_deadline(),
             self.forwards.next_deadline(),
             self.primaries.next_deadline(),
         ];
@@ -105,7 +109,8 @@ impl Coordinator {
         let (count, bytes) = self.forwards.load();
         let (held_count, held_bytes) = self.pipelines.load();
         let limits = &cx.config.coordination;
-        self.calls.waiting.len() + count + self.parked.len() + held_count >= limits.calls_max
+        let waiting_count = self.parked.len() + self.rights.waiting_count();
+        self.calls.waiting.len() + count + waiting_count + held_count >= limits.calls_max
             || self.calls.bytes + bytes + held_bytes >= limits.call_bytes_max
     }
 

@@ -27,6 +27,8 @@ pub(crate) enum Effect {
     ReadSampled { shard: u16, keys: Vec<KeyOf> },
     /// A stream has trimmed entries whose rows can be reclaimed.
     StreamTrimmed(KeyOf),
+    /// The rights of a bounded counter should be evened out among the datacenters.
+    RightsUneven(KeyOf),
     /// Rows of a shard could not be read or decoded.
     DamageSuspected { shard: u16 },
     /// A replica has begun a snapshot sync, and cannot be read meanwhile.

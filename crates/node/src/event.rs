@@ -143,6 +143,8 @@ pub(crate) enum Requester {
     Peer(u64),
     /// A committed transaction, for its writes to one shard.
     Transaction(TransactionId),
+    /// A transfer of a bounded counter's rights.
+    Transfer(u64),
 }
 
 /// Where a call's reply goes, its deadline, and what the reply promises.

@@ -2,6 +2,7 @@
 
 mod batches;
 mod bits;
+mod bounded;
 mod contexts;
 mod fields;
 mod keys;
@@ -30,6 +31,7 @@ use crate::fallbacks::ReplicaKind;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
+use bounded::accounting;
 use contexts::Contexts;
 use outcomes::{Evaluated, Executed, mint, replica_error, stored_count};
 use receipts::execute_once;
@@ -94,6 +96,10 @@ fn execute_on_key(
         Some(operation) => Some((operation, stream_replication(cx, primaries, shard, operation)?)),
         None => None,
     };
+    let mut on_bounded = match call.operation.on_bounded() {
+        Some(one) => Some((one, accounting(cx, primaries, (shard, kind), call, one)?)),
+        None => None,
+    };
     let may_trim = on_stream.is_some();
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
     let contexts = Contexts { secret, cluster, shard, key };
@@ -111,11 +117,12 @@ fn execute_on_key(
     let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
     reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
-    let outcome = match on_stream {
-        Some((operation, replication)) => {
+    let outcome = match (on_stream, &mut on_bounded) {
+        (Some((operation, replication)), _) => {
             streams::run(&mut reader, operation, replication, &mut draft)
         }
-        None => run(&mut reader, &call.operation, &mut draft, contexts),
+        (_, Some((one, accounting))) => bounded::run(&mut reader, one, accounting, &mut draft),
+        _ => run(&mut reader, &call.operation, &mut draft, contexts),
     };
     let written = draft.changes().len();
     let begun = key::begin(&mut reader, &mut draft);
@@ -134,6 +141,9 @@ fn execute_on_key(
     begun?;
     let group = reader.into_group();
     replica.keep_group(group);
+    if on_bounded.is_some_and(|(_, accounting)| accounting.is_uneven) {
+        cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
+    }
     if is_pretended || draft.is_empty() {
         return Ok((outcome, Vec::new()));
     }
@@ -171,6 +181,7 @@ fn run(
         | Operation::OnShard { .. }
         | Operation::Batch(_)
         | Operation::Stream(_)
+        | Operation::Bounded(_)
         | Operation::Watch
         | Operation::Version => Ok(Outcome::Failed(CallError::EmptyKey)),
         Operation::SetAdd { .. }

@@ -1,5 +1,6 @@
 //! Maintenance: incrementally removes expired and obsolete data.
 
+mod accounts;
 mod expiry;
 mod leftovers;
 pub(crate) mod orphans;

@@ -3,6 +3,7 @@
 //!
 //! Without the feature `mutation` `Context::is_mutated` is constantly false.
 
+pub(crate) mod bounded;
 pub(crate) mod calls;
 
 /// One wrong rule.
@@ -205,6 +206,26 @@ pub enum Mutation {
     WallClockFollowed,
     /// Expired data is removed even while cluster time is uncertain.
     TimeTrusted,
+    /// Any owner writes a bounded counter, and any acknowledgement counts.
+    BoundedWithoutPrimary,
+    /// Of the siblings of an account, only the newest counts.
+    AccountLastWriterWins,
+    /// A datacenter counts the gifts that it sees in the giver's account.
+    GiftReadFromGiver,
+    /// A giver tells its total before the gift is acknowledged.
+    GiftToldEarly,
+    /// A gift of nothing tells its total without writing.
+    EmptyGiftNotWritten,
+    /// A giver in debt tells its whole total.
+    DebtIgnored,
+    /// A receiver adds the giver's total to its own.
+    ReceiveAdds,
+    /// The value of a bounded counter is all that was added less all that was taken.
+    BoundedValueIsNet,
+    /// A bounded counter that is created again uses the same accounts.
+    GenerationReused,
+    /// Accounts are removed as soon as one owner sees no generation for them.
+    AccountsSweptEarly,
 }
 
 #[cfg(feature = "mutation")]
@@ -273,6 +294,20 @@ impl Mutation {
         Self::RepairedUncounted,
         Self::VerificationUnpaced,
         Self::OneOwnerVerified,
+    ];
+
+    /// The wrong rules of bounded counters.
+    pub const OF_BOUNDED: [Self; 10] = [
+        Self::BoundedWithoutPrimary,
+        Self::AccountLastWriterWins,
+        Self::GiftReadFromGiver,
+        Self::GiftToldEarly,
+        Self::EmptyGiftNotWritten,
+        Self::DebtIgnored,
+        Self::ReceiveAdds,
+        Self::BoundedValueIsNet,
+        Self::GenerationReused,
+        Self::AccountsSweptEarly,
     ];
 
     /// The wrong rules of damaged shards.

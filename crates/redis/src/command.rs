@@ -52,6 +52,7 @@ pub(crate) enum Group {
     Geo,
     Stream,
     Text,
+    Bounded,
     Connection,
     Server,
     Cluster,
@@ -103,6 +104,7 @@ pub(crate) enum Category {
     Transaction,
     Scripting,
     Text,
+    Bounded,
 }
 
 /// Starts a row. Its group and container are filled in by [`crate::table`].
@@ -258,6 +260,7 @@ impl Group {
             Self::Geo => ("geo", Some(Category::Geo)),
             Self::Stream => ("stream", Some(Category::Stream)),
             Self::Text => ("text", Some(Category::Text)),
+            Self::Bounded => ("bounded", Some(Category::Bounded)),
             Self::Connection => ("connection", Some(Category::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
@@ -295,7 +298,7 @@ impl Category {
     }
 
     /// Every category with its name, in the order of the enum.
-    pub(crate) const ALL: [(&str, Self); 22] = [
+    pub(crate) const ALL: [(&str, Self); 23] = [
         ("keyspace", Self::Keyspace),
         ("read", Self::Read),
         ("write", Self::Write),
@@ -318,6 +321,7 @@ impl Category {
         ("transaction", Self::Transaction),
         ("scripting", Self::Scripting),
         ("text", Self::Text),
+        ("bounded", Self::Bounded),
     ];
 
     pub(crate) const fn name(self) -> &'static str {

@@ -6,6 +6,7 @@ mod acl;
 mod bitfield;
 mod bits;
 pub(crate) mod blocking;
+mod bounded;
 mod client;
 mod cluster;
 mod collection_scans;
@@ -80,6 +81,7 @@ pub(crate) const FAMILIES: &[(Group, &[Command])] = &[
     (Group::Stream, streams::groups::COMMANDS),
     (Group::Stream, streams::info::COMMANDS),
     (Group::Text, texts::COMMANDS),
+    (Group::Bounded, bounded::COMMANDS),
     (Group::Connection, connection::COMMANDS),
     (Group::Connection, client::COMMANDS),
     (Group::Server, acl::COMMANDS),

@@ -100,6 +100,7 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         CallError::Stream(api::streams::StreamError::GroupExists) => {
             writer.error_fmt(format_args!("BUSYGROUP {error}"));
         }
+        CallError::NoRights => writer.error_fmt(format_args!("NORIGHTS {error}")),
         CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
         CallError::SessionAhead | CallError::Text(TextError::ContextAhead) => {
             writer.error_fmt(format_args!("TRYAGAIN {error}"));

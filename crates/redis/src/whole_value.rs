@@ -137,6 +137,11 @@ impl StoredValue {
         if *kind == KeyType::None {
             return Ok(None);
         }
+        if *kind == KeyType::Bounded {
+            // A copy would have the same rights, and sell them a second time.
+            let what = "copying, moving or dumping the value".into();
+            return Err(CallError::NotForBounded { what }.into());
+        }
         let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
         let [string, sketch, list, set, map, zset, stream, expiries, text] = contents else {
             return Err(incomplete());

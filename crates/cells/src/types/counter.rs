@@ -371,7 +371,7 @@ fn read_floors(
     })
 }
 
-fn column(family: Family, subkey: &[u8], birth: Dot) -> Vec<u8> {
+pub(super) fn column(family: Family, subkey: &[u8], birth: Dot) -> Vec<u8> {
     let mut column = Vec::with_capacity(1 + subkey.len() + BIRTH_SIZE);
     column.push(family as u8);
     column.extend_from_slice(subkey);
@@ -404,7 +404,7 @@ pub(crate) fn read_name(subkey: &[u8], family: Family) -> Result<&[u8], TypeErro
     name.filter(|_| reader.is_empty()).ok_or(TypeError::Malformed(family))
 }
 
-fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
+pub(super) fn read_birth(bytes: &[u8], family: Family) -> Result<Dot, TypeError> {
     let ([actor, counter], []) = bytes.as_chunks() else {
         return Err(TypeError::Malformed(family));
     };

@@ -8,7 +8,7 @@ use causality::{Dots, HybridTime, Millis};
 use smallvec::SmallVec;
 
 use super::counter::{Part, has_any, reset_entry, tallies};
-use super::{Draft, History, KeyExpiry, TypeError, key_expiry, register, string};
+use super::{Draft, History, KeyExpiry, TypeError, bounded, key_expiry, register, string};
 use crate::{Cell, Change, Families, Family, ReadCells, ReadControl};
 
 /// A key of more cells than this is deleted by a clear, which costs about a hundred bytes.
@@ -37,6 +37,8 @@ pub enum Kind {
     Sketch,
     /// A stream.
     Stream,
+    /// A bounded counter.
+    Bounded,
     /// A text.
     Text,
 }
@@ -52,7 +54,7 @@ pub struct Kinds {
 
 impl Kind {
     /// Every type, in the order of their families.
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::String,
         Self::Set,
         Self::Map,
@@ -60,6 +62,7 @@ impl Kind {
         Self::List,
         Self::Sketch,
         Self::Stream,
+        Self::Bounded,
         Self::Text,
     ];
 
@@ -67,7 +70,8 @@ impl Kind {
     #[must_use]
     pub const fn of(family: Family) -> Option<Self> {
         match family {
-            Family::Clear | Family::KeyExpiry | Family::StreamMark => None,
+            Family::Clear | Family::KeyExpiry | Family::StreamMark | Family::Account => None,
+            Family::Generation => Some(Self::Bounded),
             Family::StreamEntry | Family::StreamState => Some(Self::Stream),
             Family::Register | Family::RegisterCount | Family::RegisterFloor => Some(Self::String),
             Family::SetMember => Some(Self::Set),
@@ -90,6 +94,7 @@ impl Kind {
             Self::Sketch => Family::Sketch,
             Self::Stream => Family::StreamEntry,
             Self::Text => Family::Text,
+            Self::Bounded => Family::Generation,
         }
     }
 
@@ -99,7 +104,9 @@ impl Kind {
             Self::String => Some(Part::String),
             Self::Map => Some(Part::Map),
             Self::Zset => Some(Part::Zset),
-            Self::Set | Self::List | Self::Sketch | Self::Stream | Self::Text => None,
+            Self::Set | Self::List | Self::Sketch | Self::Stream | Self::Bounded | Self::Text => {
+                None
+            }
         }
     }
 }
@@ -210,6 +217,11 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn expiry(cells: &mut impl ReadCells) -> Result<Option<Millis>, TypeError> {
+    if cells.families().may_have(Family::Generation)
+        && kinds(cells)?.is_some_and(|kinds| kinds.shown == Kind::Bounded)
+    {
+        return bounded::expiry(cells);
+    }
     if let Some(shown) = string::shown(cells)? {
         return Ok(shown.expiry);
     }

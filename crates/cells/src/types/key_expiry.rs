@@ -243,7 +243,9 @@ pub(crate) const fn expires_with_key(family: Family) -> bool {
         | Family::Register
         | Family::RegisterFloor
         | Family::MapFloor
-        | Family::ZsetFloor => false,
+        | Family::ZsetFloor
+        | Family::Generation
+        | Family::Account => false,
         Family::RegisterCount
         | Family::SetMember
         | Family::MapField

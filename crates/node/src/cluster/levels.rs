@@ -166,6 +166,13 @@ pub(crate) fn meet_level(level: Level, sets: &[Owners], counts: impl Fn(NodeId) 
     sets.iter().all(|set| is_met_in(level, set, |owner| counts(owner.node)))
 }
 
+/// Returns whether a level includes a majority of this datacenter in every owner set.
+pub(crate) fn implies_local_quorum(level: Level, sets: &[Owners]) -> bool {
+    let majority = |set| Requirement::new(Level::LocalQuorum, set);
+    level != Level::Any
+        && sets.iter().all(|set| Requirement::new(level, set).implies(&majority(set)))
+}
+
 fn is_met_in(level: Level, set: &[Owner], participates: impl Fn(&Owner) -> bool) -> bool {
     let participates = |owner: &Owner| owner.participates(&participates);
     if level == Level::EachQuorum {

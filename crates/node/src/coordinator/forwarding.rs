@@ -18,6 +18,7 @@ use super::forwards::Forwarded;
 use super::owner_choice::level_of;
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
+use crate::event::Requester;
 use crate::mutation::Mutation;
 
 impl Coordinator {
@@ -56,7 +57,7 @@ impl Coordinator {
         role: Role,
         mut tried: Vec<NodeId>,
     ) {
-        if self.is_full(cx) {
+        if self.is_full(cx) && !matches!(incoming.requester, Requester::Transfer(_)) {
             self.fail(incoming.requester, CallError::Busy);
             return;
         }

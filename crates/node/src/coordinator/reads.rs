@@ -15,7 +15,7 @@ use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::sessions::Needs;
 use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
 use crate::context::Context;
-use crate::event::ReplyTo;
+use crate::event::{ReplyTo, Requester};
 use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
@@ -28,7 +28,8 @@ impl Coordinator {
         IncomingCall { requester, shard, call, needs, deadline, .. }: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
-        if self.is_full(cx) {
+        // Takes may fill the node while they wait for a transfer.
+        if self.is_full(cx) && !matches!(requester, Requester::Transfer(_)) {
             self.fail(requester, CallError::Busy);
             return false;
         }
@@ -45,9 +46,9 @@ impl Coordinator {
         let is_sloppy = is_cut_off(cx, shard, &call);
         let reply_to = ReplyTo { requester, deadline, is_sloppy, ack_policy };
         if until.is_none() && is_one(level) {
-            self.run_call(cx, reply_to, shard, &call);
+            let has_run = self.run_call(cx, reply_to, shard, &call);
             self.sampler.sample(cx, shard, &call);
-            true
+            has_run
         } else {
             // A transaction may read more than the key that it is routed by.
             let is_atomic = matches!(call.operation, Operation::Atomic { .. });

@@ -98,7 +98,7 @@ impl Coordinator {
     }
 
     /// Returns where a call on a shard runs.
-    fn route(&self, cx: &Context, incoming: &IncomingCall) -> Route {
+    pub(super) fn route(&self, cx: &Context, incoming: &IncomingCall) -> Route {
         match self.primaries.route_to_primary(cx, incoming.shard, &incoming.call) {
             Route::Here if self.is_in_transaction() => Route::Later,
             route => route,
@@ -106,7 +106,7 @@ impl Coordinator {
     }
 
     /// Runs, forwards or parks a call, according to its route; returns whether it has run.
-    fn dispatch(
+    pub(super) fn dispatch(
         &mut self,
         cx: &mut Context,
         mut incoming: IncomingCall,

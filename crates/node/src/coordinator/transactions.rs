@@ -15,11 +15,13 @@ use super::Coordinator;
 use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::sessions::Touch;
-use super::writes::admit_call;
+use super::writes::{admit_call, writes_account};
+use crate::cluster::levels::implies_local_quorum;
 use crate::context::Context;
 use crate::event::{AtomicCommand, Outbox, ReplyTo, Requester, TransactionId};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
+use crate::mutation::Mutation;
 
 /// The most bytes that a transaction may write, buffered until commit. Removals may take four times
 /// as much.
@@ -37,6 +39,8 @@ pub(crate) struct Transactions {
     /// The approximate size of `written`, in bytes.
     written_size: usize,
     level: Option<Level>,
+    /// Whether it has written an account of a shard that this node has since ceased to lead.
+    is_deposed: bool,
     pub(super) run_time: RunTime,
     committed: BTreeMap<TransactionId, Committed>,
     last_id: TransactionId,
@@ -66,6 +70,12 @@ impl Transactions {
     pub(super) const fn new_id(&mut self) -> TransactionId {
         self.last_id.0 += 1;
         self.last_id
+    }
+
+    /// Notes that this node is no longer primary of a shard.
+    pub(super) fn note_deposed(&mut self, shard: u16) {
+        let mut written = self.written.iter();
+        self.is_deposed |= written.any(|((_, of), ops)| *of == shard && writes_account(ops));
     }
 
     /// Takes the outcome of a transaction's writes to one shard. Returns the transaction's reply
@@ -146,7 +156,16 @@ impl Coordinator {
         let fits = std::mem::take(&mut self.transactions.written_size) <= MESSAGE_SIZE_MAX;
         let is_joined = written.len() > 1 && fits;
         let level = self.transactions.level.take().unwrap_or(Level::One);
-        let (requester, outcome) = (reply_to.requester, Outcome::Value(reply));
+        // Another primary may have spent the same rights meanwhile.
+        let is_lost =
+            |shard| !self.primaries.leads(cx.now, shard) && !cx.topology.is_sole_owner(shard);
+        let is_deposed = std::mem::take(&mut self.transactions.is_deposed)
+            || written.iter().any(|((_, shard), ops)| writes_account(ops) && is_lost(*shard));
+        let requester = reply_to.requester;
+        let outcome = match is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
+            true => Outcome::Failed(CallError::Unanswered),
+            false => Outcome::Value(reply),
+        };
         if written.is_empty() {
             cx.out.answered.push((id, true));
             self.reply(requester, outcome, false);
@@ -160,6 +179,10 @@ impl Coordinator {
                 let deadline = reply_to.deadline.max(cx.deadline());
                 let reply_to =
                     ReplyTo { requester: Requester::Transaction(id), deadline, ..reply_to };
+                // The level is that of the last write, which may be in another keyspace.
+                let is_low =
+                    writes_account(&ops) && !implies_local_quorum(level, cx.write_sets(shard));
+                let level = if is_low { Level::LocalQuorum } else { level };
                 self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));
             }
         }

@@ -5,6 +5,7 @@
 
 use api::{Call, CallError, Level, Operation, Outcome};
 use causality::Instant;
+use cells::{Family, OwnedOp};
 use storage::StoreError;
 use wire::{Batch, Message, Ops, ShardId};
 
@@ -13,7 +14,7 @@ use super::call::{PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
 use super::sessions::Touch;
-use crate::cluster::levels::{FallbackNode, Requirement, meet_level};
+use crate::cluster::levels::{AckPolicy, FallbackNode, Requirement, meet_level};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
 use crate::event::{AtomicCommand, ReplyTo};
@@ -22,41 +23,39 @@ use crate::execute::outcomes::Executed;
 use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
-use crate::mutation::calls::promised_level;
+use crate::mutation::calls::{answered_level, promised_level};
 use crate::primaries::has_one_primary;
 
 impl Coordinator {
-    /// Runs a call on the replica of an owner.
+    /// Runs a call on the replica of an owner; returns false if it waits to run again.
     pub(super) fn run_call(
         &mut self,
         cx: &mut Context,
         reply_to: ReplyTo,
         shard: u16,
         call: &Call,
-    ) {
+    ) -> bool {
         if let Operation::Atomic { command, is_write, spans_all } = &call.operation {
             let is_split = cx.has_primaries() && !has_one_primary(cx);
             let confined_to = (*spans_all && is_split).then_some(shard);
             // Its shards are not known in advance, and a partial run could not be rolled back.
             let mut shards = 0..cx.topology.shard_count();
             if *is_write && *spans_all && !is_split && !shards.all(|shard| cx.serves(shard)) {
-                return self.fail(reply_to.requester, CallError::NoOwner);
+                self.fail(reply_to.requester, CallError::NoOwner);
+                return true;
             }
             let (id, command, session) =
                 (self.transactions.new_id(), command.clone(), call.session);
-            return cx.out.commands.push(AtomicCommand {
-                id,
-                command,
-                confined_to,
-                session,
-                reply_to,
-            });
+            cx.out.commands.push(AtomicCommand { id, command, confined_to, session, reply_to });
+            return true;
         }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);
             self.fail(reply_to.requester, error);
-            return;
+            return true;
         }
+        let withheld = self.rights.withheld(cx, shard, call);
+        let call = withheld.as_ref().unwrap_or(call);
         // A sole owner has tried the fast path before the command became a call.
         let is_shared = !cx.topology.others(shard).is_empty();
         let point_result = is_shared.then(|| execute_point(cx, shard, call)).flatten();
@@ -67,7 +66,12 @@ impl Coordinator {
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
-        self.replicate(cx, reply_to, shard, call.write, done);
+        if self.rights.hold(reply_to, shard, call, &done.0) {
+            return false;
+        }
+        let level = answered_level(cx, call);
+        self.replicate(cx, reply_to, shard, level, done);
+        true
     }
 
     /// Sends a call's operations to the other owners; replies once enough of them have
@@ -75,14 +79,20 @@ impl Coordinator {
     pub(super) fn replicate(
         &mut self,
         cx: &mut Context,
-        reply_to: ReplyTo,
+        mut reply_to: ReplyTo,
         shard: u16,
         level: Level,
         (outcome, ops): Executed,
     ) {
         let ReplyTo { requester, is_sloppy, .. } = reply_to;
         let is_changed = !ops.is_empty();
-        let fallback_nodes = if is_changed { fallback_nodes(cx, shard) } else { Vec::new() };
+        // The next primary must find every account that was acknowledged.
+        let is_strict = writes_account(&ops) && !cx.is_mutated(Mutation::BoundedWithoutPrimary);
+        if is_strict {
+            reply_to.ack_policy = AckPolicy::WithPrimary;
+        }
+        let may_fall_back = is_changed && !is_strict;
+        let fallback_nodes = if may_fall_back { fallback_nodes(cx, shard) } else { Vec::new() };
         let is_alone = cx.topology.others(shard).is_empty() && fallback_nodes.is_empty();
         if is_changed {
             cx.unstable.insert(shard);
@@ -146,6 +156,11 @@ impl Coordinator {
             _ => false,
         }
     }
+}
+
+/// Whether operations change an account of a bounded counter.
+pub(super) fn writes_account(ops: &[OwnedOp]) -> bool {
+    ops.iter().any(|op| op.cell.column.first() == Some(&(Family::Account as u8)))
 }
 
 /// Refuses a write whose level cannot be met, or for which there is no room.

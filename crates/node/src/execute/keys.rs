@@ -7,9 +7,14 @@ use cells::types::key::Kind;
 use cells::types::{Draft, key};
 use replica::Reader;
 
+use super::bounded::refuse_bounded;
 use super::outcomes::{Evaluated, integer};
 
 pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+    if let Operation::ExpireAt { .. } | Operation::ExpireIf { .. } | Operation::Persist = operation
+    {
+        refuse_bounded(cells, "changing the expiry")?;
+    }
     match operation {
         Operation::Delete => Ok(integer(key::delete(cells, draft)?)),
         Operation::Type => Ok(Outcome::Type(
@@ -43,6 +48,7 @@ pub(super) const fn type_of(kind: Kind) -> KeyType {
         Kind::List => KeyType::List,
         Kind::Stream => KeyType::Stream,
         Kind::Text => KeyType::Text,
+        Kind::Bounded => KeyType::Bounded,
     }
 }
 

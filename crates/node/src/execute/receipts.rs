@@ -36,6 +36,10 @@ pub(super) fn execute_once(
     batch: &Batch,
     IdempotencyKey { user, name }: &IdempotencyKey,
 ) -> Result<Executed, CallError> {
+    // A lost primary's receipt may arrive late, and report a take that the merge has absorbed.
+    if batch.parts.iter().any(|part| part.operation.on_bounded().is_some()) {
+        return Err(CallError::NotForBounded { what: "an idempotency key".into() });
+    }
     let stem = format!("receipt:{:016x}", xxh3_64(user.as_bytes())).into_bytes();
     let key = receipt_key(cx, call, &stem, name);
     let on_receipt =

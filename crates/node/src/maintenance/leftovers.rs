@@ -12,6 +12,7 @@
 //! - The floor of one of this node's births (the dots that identify entries) is removed when every
 //!   owner has everything that was minted until the entry was seen gone: no copy of the entry can
 //!   arrive then, under any dot. Floors of retired actors stay: decision 0015.
+//! - The accounts of deleted bounded counters: [`super::accounts`].
 //!
 //! Everything is removed by ordinary operations, so that owners agree at every moment. The walk
 //! over all keys repeats for ever, a few keys per round.
@@ -25,6 +26,7 @@ use cells::{Draft, KeyAddress};
 use replica::Leftover;
 use wire::ShardId;
 
+use super::accounts::DeadGenerations;
 use super::orphans::remove_orphans;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::context::Context;
@@ -66,6 +68,7 @@ pub(crate) struct Walk {
     shard: u16,
     at: Cursor,
     orphans: BTreeMap<u16, Orphans>,
+    dead: BTreeMap<u16, DeadGenerations>,
 }
 
 /// A position in a shard: the key and the column to resume at; `None` means the beginning.
@@ -176,6 +179,10 @@ impl Walk {
             let from = column.take().filter(|_| at.key.as_ref() == Some(&leftover.place));
             let (more, next) = self.purge_key(cx, shard, leftover, from.as_deref());
             minted += more;
+            if leftover.has_accounts && cx.maintains(shard) {
+                let key = KeyAddress { keyspace: leftover.keyspace, key: &leftover.key };
+                minted += self.dead.entry(shard).or_default().purge(cx, shard, key);
+            }
             if minted >= EMPTIED_MAX || next.is_some() {
                 // Enough for this round; the walk comes back to this key.
                 let key = Some(leftover.place.clone());
@@ -184,6 +191,9 @@ impl Walk {
         }
         if found.next.is_none() {
             self.end_walk_of(shard);
+            if self.dead.get_mut(&shard).is_some_and(|dead| dead.end_walk(cx, shard)) {
+                self.dead.remove(&shard);
+            }
         }
         (found.passed, found.next.map(|key| Cursor { key: Some(key), column: None }))
     }

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use api::bounded::BoundedOperation;
 use api::{Call, Level, Lifetime, Operation, SetCondition, StringOperation};
 use causality::Millis;
 use cells::OwnedBody;
@@ -20,6 +21,12 @@ pub(crate) fn asked_level(cx: &Context, level: Level) -> Level {
 /// The level that a write is answered at.
 pub(crate) fn promised_level(cx: &Context, level: Level) -> Level {
     if cx.is_mutated(Mutation::WriteAnsweredEarly) { Level::One } else { weakened(cx, level) }
+}
+
+/// The level that a call's writes wait for.
+pub(crate) fn answered_level(cx: &Context, call: &Call) -> Level {
+    let is_gift = || matches!(call.operation.on_bounded(), Some(BoundedOperation::Give { .. }));
+    if cx.is_mutated(Mutation::GiftToldEarly) && is_gift() { Level::One } else { call.write }
 }
 
 fn weakened(cx: &Context, level: Level) -> Level {

@@ -120,9 +120,10 @@ impl Node<dyn Store> {
         self.cx.counts.elements + 9 * self.cx.counts.written
     }
 
-    /// Whether pipelined calls can start now. A driver with a coarse timer wakes the node at once.
+    /// Whether waiting calls can go on now. A driver with a coarse timer wakes the node at once.
     #[must_use]
     pub fn has_ready_calls(&self) -> bool {
         self.coordinator.pipelines.next_deadline().is_some()
+            || self.coordinator.rights.next_deadline().is_some_and(|due| due <= self.cx.now)
     }
 }

@@ -45,6 +45,7 @@ impl Node<dyn Store> {
                 anti_entropy.repairs.compare_keys(cx, shard, keys);
             }
             Effect::StreamTrimmed(key) => maintenance.trimmed.insert(key),
+            Effect::RightsUneven(key) => coordinator.rights.note_uneven(key),
             Effect::DamageSuspected { shard } => anti_entropy.verification.suspect(shard),
             Effect::SyncBegan { shard } => coordinator.read_shard_elsewhere(cx, shard),
             Effect::SyncsEnded => {

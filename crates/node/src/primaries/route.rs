@@ -43,11 +43,9 @@ impl Primaries {
         if !cx.has_primaries() || is_near || cx.is_mutated(Mutation::PrimaryBypassed) {
             return Route::Near;
         }
-        if let Some(StreamOperation::Fence { beside, .. }) = call.operation.on_stream()
-            && !cx.topology.is_near(*beside)
-        {
+        if let Some(beside) = beside(&call.operation).filter(|node| !cx.topology.is_near(*node)) {
             // The receiver refuses it unless it is, or can reach, that datacenter's primary.
-            return if cx.is_reachable(*beside) { Route::ViaProxy(*beside) } else { Route::Near };
+            return if cx.is_reachable(beside) { Route::ViaProxy(beside) } else { Route::Near };
         }
         let is_atomic = matches!(call.operation, Operation::Atomic { spans_all: true, .. });
         if self.leads(cx.now, shard) {
@@ -103,6 +101,14 @@ impl Primaries {
     }
 }
 
+/// The node in whose datacenter an operation must run, if it names one.
+fn beside(operation: &Operation) -> Option<NodeId> {
+    match operation.on_stream() {
+        Some(StreamOperation::Fence { beside, .. }) => Some(*beside),
+        _ => operation.on_bounded()?.beside(),
+    }
+}
+
 /// Whether one node may soon be primary of all shards: in this node's view, or in that of a peer
 /// which has learnt of a change first. If not, a transaction is confined to the shard of its key.
 fn may_unite(cx: &Context) -> bool {
@@ -125,6 +131,9 @@ pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
         return false;
     }
     if cx.is_mutated(Mutation::AnsweredWithoutPrimary) || cx.is_mutated(Mutation::PrimaryBypassed) {
+        return false;
+    }
+    if operation.on_bounded().is_some() && cx.is_mutated(Mutation::BoundedWithoutPrimary) {
         return false;
     }
     let owners = cx.topology.owners(shard);

@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use api::bounded::BoundedOperation;
 use api::streams::{IdRange, StreamOperation, StreamOutcome};
 use api::{
     CallError, KeyType, ListOperation, Operation, Outcome, Paged, TextOperation, ZsetOperation,
@@ -117,6 +118,7 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             KeyType::List => "quicklist",
             KeyType::Stream => "stream",
             KeyType::Text => "text",
+            KeyType::Bounded => "raw",
             KeyType::Set if exceeds("set-max-intset-entries") => "hashtable",
             KeyType::Hash if exceeds("hash-max-listpack-entries") => "hashtable",
             KeyType::Zset if exceeds("zset-max-listpack-entries") => "skiplist",
@@ -274,6 +276,7 @@ fn read_sample(key_ref: &KeyRef, limit: u64) -> Operation {
         [Operation::Zset(ZsetOperation::Count), page(Paged::Zset)],
         [StreamOperation::Length.into(), entries.into()],
         [Operation::Exists, Operation::Text(TextOperation::Get)],
+        [Operation::Exists, BoundedOperation::Info.into()],
     ];
     key_ref.batch(pairs.into_iter().flatten())
 }
@@ -288,6 +291,11 @@ fn element_sizes(sample: &Outcome) -> Vec<usize> {
         Outcome::Scored(scored) => scored.iter().map(|(member, _)| member.len() + 8).collect(),
         Outcome::Stream(found) if let StreamOutcome::Entries(entries) = &**found => {
             entries.iter().map(|entry| entry.fields.iter().map(Vec::len).sum()).collect()
+        }
+        Outcome::Bounded(info) => {
+            // An account has two totals for each datacenter.
+            let totals_size = 16 * info.datacenters.len();
+            vec![info.datacenters.iter().map(|one| one.name.len() + totals_size).sum()]
         }
         _ => Vec::new(),
     }

@@ -4,6 +4,7 @@
 //! node's `notify-keyspace-events` selects the events. Replicated operations are not published
 //! again. An expiry or eviction is published by the node responsible for the key's shard.
 
+use api::bounded::BoundedOperation;
 use api::streams::{StreamOperation, StreamOutcome};
 use api::{
     Call, FieldAction, KEYSPACE_COUNT, Lifetime, ListEnd, ListOperation, Operation, Order, Outcome,
@@ -117,18 +118,19 @@ impl EventClasses {
 #[must_use]
 pub fn events_of(call: &Call) -> Vec<KeyEvent> {
     let of = |keyspace: Keyspace, key: &[u8], operation: &Operation, part| {
-        let is_conditional = matches!(
-            operation,
-            Operation::String(StringOperation::IfEqual { .. })
-                | Operation::String(StringOperation::Exchange {
-                    condition: SetCondition::IfPresent,
-                    ..
-                })
-                | Operation::Zset(ZsetOperation::Replace { .. })
-                | Operation::Fields(_)
-                | Operation::MapSetAbsent { .. }
-                | Operation::List(ListOperation::Push { .. } | ListOperation::Insert { .. })
-        );
+        let is_conditional =
+            matches!(
+                operation,
+                Operation::String(StringOperation::IfEqual { .. })
+                    | Operation::String(StringOperation::Exchange {
+                        condition: SetCondition::IfPresent,
+                        ..
+                    })
+                    | Operation::Zset(ZsetOperation::Replace { .. })
+                    | Operation::Fields(_)
+                    | Operation::MapSetAbsent { .. }
+                    | Operation::List(ListOperation::Push { .. } | ListOperation::Insert { .. })
+            ) || matches!(operation.on_bounded(), Some(BoundedOperation::Take { .. }));
         let needs_absent = matches!(
             operation,
             Operation::String(StringOperation::Exchange { condition: SetCondition::IfAbsent, .. })
@@ -226,6 +228,11 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             all
         }
         Operation::Increment { .. } => one('$', "incrby"),
+        Operation::Bounded(operation) => match **operation {
+            BoundedOperation::Add { .. } => one('d', "bounded.add"),
+            BoundedOperation::Take { amount: 1.., .. } => one('d', "bounded.take"),
+            _ => Vec::new(),
+        },
         Operation::Delete
         | Operation::String(StringOperation::Take | StringOperation::IfEqual { .. }) => {
             one('g', "del")

@@ -34,6 +34,18 @@ impl Replica {
         theirs.min().map_or(mine, |least| least.min(mine))
     }
 
+    /// Returns whether every owner has reported all operations of a clock.
+    #[must_use]
+    pub fn is_stable(&self, clock: &Clock, owners: &[NodeId]) -> bool {
+        let mut others = owners.iter().filter(|node| **node != self.me.node());
+        others.all(|node| {
+            self.reported.get(node).is_some_and(|reported| {
+                let missing = clock.difference(reported);
+                missing.iter().all(|(actor, _)| self.state.sealed.is_retired(actor))
+            })
+        })
+    }
+
     /// Returns the counter up to which every owner had an actor's operations when the log was last
     /// pruned. Unlike [`Replica::stable_base`], it survives a restart.
     #[must_use]

@@ -108,7 +108,7 @@ impl Replica {
                         (at, cell)
                             if matches!(
                                 cell.family(),
-                                Some(Family::Register | Family::MapField)
+                                Some(Family::Register | Family::MapField | Family::Generation)
                             ) =>
                         {
                             (at, cell.key)

@@ -16,7 +16,7 @@ use crate::replica::Replica;
 /// After this many rows of one key, a scan seeks to the next key.
 const ROWS_MAX: u32 = 16;
 
-/// A key with metadata that may need cleanup: an expiry record, stream marks or counter floors.
+/// A key with metadata that may need cleanup: an expiry record, marks, floors or accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leftover {
     /// The keyspace.
@@ -29,6 +29,8 @@ pub struct Leftover {
     pub has_marks: bool,
     /// It has floors of counters.
     pub has_floors: bool,
+    /// It has accounts of a bounded counter.
+    pub has_accounts: bool,
     /// The key's group: its position in a scan.
     pub place: Vec<u8>,
 }
@@ -173,6 +175,8 @@ fn leftover(place: &[u8], key: KeyAddress<'_>, metadata: &KeyMetadata) -> Option
     let has_expiry = metadata.count(Family::KeyExpiry) > 0;
     let (keyspace, key, place) = (key.keyspace, key.key.to_vec(), place.to_vec());
     let has_marks = metadata.count(Family::StreamMark) > 0;
-    let leftover = Leftover { keyspace, key, has_expiry, has_marks, has_floors, place };
-    (has_expiry || has_marks || has_floors).then_some(leftover)
+    let has_accounts = metadata.count(Family::Account) > 0;
+    let leftover =
+        Leftover { keyspace, key, has_expiry, has_marks, has_floors, has_accounts, place };
+    (has_expiry || has_marks || has_floors || has_accounts).then_some(leftover)
 }

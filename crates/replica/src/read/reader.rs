@@ -146,8 +146,11 @@ impl<'a> Reader<'a> {
         let mut families = if may_be_string { Families::PLAIN } else { Families::NONE };
         for family in metadata.families() {
             // A family is certainly visible unless its versions expire, with the key or alone.
-            let may_expire =
-                expiries.record.is_some() || matches!(family, Family::Register | Family::MapField);
+            let may_expire = expiries.record.is_some()
+                || matches!(
+                    family,
+                    Family::Register | Family::MapField | Family::Generation | Family::Account
+                );
             families = if may_expire {
                 families.with_possible(family)
             } else {

@@ -37,7 +37,7 @@ impl Replica {
         let Body::Insert(Insert { payload, expiry: None }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
         let is_independent = match op.cell.family()? {
-            Family::Register | Family::MapField | Family::SetMember => true,
+            Family::Register | Family::MapField | Family::SetMember | Family::Account => true,
             // An increment may outgrow a floor that hides it.
             Family::RegisterCount | Family::MapCount => !self.totals.has_floors(),
             _ => false,

@@ -147,6 +147,11 @@ pub(crate) fn place(column: &[u8]) -> String {
             return cells::types::stream::name_cell(column)
                 .unwrap_or_else(|| hexadecimal::encode(column));
         }
+        Some(Family::Generation) => return "generation".to_owned(),
+        Some(Family::Account) => {
+            let datacenter = cells::types::bounded::datacenter_of(subkey);
+            return format!("account of {}", String::from_utf8_lossy(datacenter));
+        }
         Some(Family::Clear) | None => "other",
     };
     match (subkey.is_empty(), std::str::from_utf8(subkey)) {

@@ -1,0 +1,378 @@
+//! Moves the rights of bounded counters between datacenters, and holds the calls that wait for it.
+//!
+//! A move is two ordinary calls: `Give` at the giver's primary, and then `Receive` at the
+//! receiver's, with the total that the giver has answered. Either may be lost or repeated, and the
+//! next move between the two completes an interrupted one. So nothing here needs to survive a
+//! crash or a failover. A node has one move under way for a key.
+
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use api::bounded::{BoundedOperation, Reach};
+use api::{Call, CallError, CallOrder, Level, Outcome};
+use causality::Instant;
+use cells::KeyAddress;
+use cells::types::bounded::Bounded;
+
+use super::Coordinator;
+use super::call::IncomingCall;
+use super::sessions::Needs;
+use crate::cluster::datacenters::Datacenters;
+use crate::context::Context;
+use crate::event::{KeyOf, ReplyTo, Requester};
+use crate::mutation::bounded::Flaw;
+use crate::mutation::calls::call_time;
+use plan::Move;
+
+/// How long takes pause after every datacenter was asked in vain, although some seem to have
+/// rights.
+const PAUSE_MS: u64 = 50;
+
+/// The most keys that are evened out in the background at once; others are left as they are.
+const KEYS_MAX: usize = 4_096;
+
+/// The most keys handled in one event.
+const KEYS_PER_EVENT: usize = 64;
+
+/// The keys whose rights are being moved.
+#[derive(Debug, Default)]
+pub(crate) struct Rights {
+    ids: BTreeMap<KeyOf, u64>,
+    transfers: BTreeMap<u64, Transfer>,
+    /// When each transfer is looked at next.
+    due: BTreeSet<(Instant, u64)>,
+    last_id: u64,
+    waiting_count: usize,
+}
+
+/// The moves of one key.
+#[derive(Debug, Default)]
+struct Transfer {
+    key: KeyOf,
+    due: Option<Instant>,
+    /// The takes that lack rights, and the calls that wait until the rights are even.
+    waiting: Vec<IncomingCall>,
+    stage: Stage,
+    /// The moves that were made for takes since rights last arrived.
+    tried: Vec<Move>,
+    is_uneven: bool,
+    /// The remaining moves that even the rights out, and the error of an earlier one.
+    planned: VecDeque<Move>,
+    failure: Option<CallError>,
+}
+
+#[derive(Debug, Default)]
+enum Stage {
+    #[default]
+    Idle,
+    Paused(Instant),
+    Giving(Move),
+    /// The giver has answered with this total.
+    Given(Move, u64),
+    Receiving,
+}
+
+impl Rights {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.due.first().map(|(at, _)| *at)
+    }
+
+    pub(super) const fn waiting_count(&self) -> usize {
+        self.waiting_count
+    }
+
+    /// Has a key's rights evened out in the background.
+    pub(crate) fn note_uneven(&mut self, key: KeyOf) {
+        if self.ids.len() < KEYS_MAX || self.ids.contains_key(&key) {
+            self.wake(key).is_uneven = true;
+        }
+    }
+
+    /// Holds a call that has just run, if it must wait for moves; returns whether it does.
+    pub(super) fn hold(
+        &mut self,
+        ReplyTo { requester, deadline, .. }: ReplyTo,
+        shard: u16,
+        call: &Call,
+        outcome: &Outcome,
+    ) -> bool {
+        let is_balance = match (call.operation.on_bounded(), outcome) {
+            (Some(BoundedOperation::Balance), Outcome::Done) => true,
+            (
+                Some(BoundedOperation::Take { reach: Reach::Anywhere, .. }),
+                Outcome::Failed(CallError::NoRights),
+            ) => false,
+            _ => return false,
+        };
+        self.waiting_count += 1;
+        let transfer = self.wake((call.keyspace, call.key.clone()));
+        transfer.is_uneven |= is_balance;
+        let (call, needs) = (call.clone(), Needs::Nothing);
+        let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
+        transfer.waiting.push(incoming);
+        true
+    }
+
+    /// Returns a gift of nothing in place of one that takes here are waiting for. Otherwise two
+    /// datacenters could pass the same rights back and forth; the one with the lower name wins.
+    pub(super) fn withheld(&self, cx: &Context, shard: u16, call: &Call) -> Option<Call> {
+        let BoundedOperation::Give { generation, to, beside, .. } = call.operation.on_bounded()?
+        else {
+            return None;
+        };
+        let transfer = self.transfers.get(self.ids.get(&(call.keyspace, call.key.clone()))?)?;
+        (transfer.wanted() > 0 && Datacenters::of(cx, shard).own < *to).then(|| {
+            let (generation, to, beside) = (*generation, to.clone(), *beside);
+            let nothing = BoundedOperation::Give { generation, to, amount: 0, beside };
+            Call { operation: nothing.into(), ..call.clone() }
+        })
+    }
+
+    /// Takes the outcome of a transfer's call.
+    pub(super) fn answered(&mut self, id: u64, outcome: Outcome) {
+        let Some(transfer) = self.transfers.get_mut(&id) else { return };
+        match (std::mem::take(&mut transfer.stage), outcome) {
+            (Stage::Giving(one), Outcome::Integer(total @ 1..)) => {
+                transfer.stage = Stage::Given(one, total.unsigned_abs());
+            }
+            (_, Outcome::Failed(error)) => transfer.failure = Some(error),
+            _ => {}
+        }
+        self.schedule(id, Some(Instant(0)));
+    }
+
+    /// Returns a key's transfer, which is then due.
+    fn wake(&mut self, key: KeyOf) -> &mut Transfer {
+        let id = *self.ids.entry(key).or_insert_with_key(|key| {
+            self.last_id += 1;
+            let transfer = Transfer { key: key.clone(), ..Transfer::default() };
+            self.transfers.insert(self.last_id, transfer);
+            self.last_id
+        });
+        self.schedule(id, Some(Instant(0)));
+        self.transfers.get_mut(&id).expect("every id has a transfer")
+    }
+
+    fn schedule(&mut self, id: u64, due: Option<Instant>) {
+        let Some(transfer) = self.transfers.get_mut(&id) else { return };
+        if let Some(before) = std::mem::replace(&mut transfer.due, due) {
+            self.due.remove(&(before, id));
+        }
+        self.due.extend(due.map(|at| (at, id)));
+    }
+}
+
+/// What a transfer has decided.
+#[derive(Debug, Default)]
+struct Decisions {
+    answers: Vec<(Requester, Outcome)>,
+    /// Calls to route: those that have waited, and the transfer's own.
+    calls: Vec<IncomingCall>,
+}
+
+impl Transfer {
+    /// The units that the waiting takes want.
+    fn wanted(&self) -> u64 {
+        self.waiting.iter().filter_map(amount_of).fold(0, u64::saturating_add)
+    }
+
+    /// Releases the takes that can be decided now, and refuses those that no move could serve.
+    fn release(&mut self, counter: &Bounded, datacenters: &Datacenters, out: &mut Decisions) {
+        let mut rights = counter.rights(&datacenters.own);
+        let value = counter.value(|name| datacenters.is_present(name));
+        let in_reach = counter.value(|name| datacenters.is_in_reach(name));
+        for incoming in std::mem::take(&mut self.waiting) {
+            match amount_of(&incoming) {
+                Some(amount) if amount <= rights => {
+                    rights -= amount;
+                    self.tried.clear();
+                    out.calls.push(incoming);
+                }
+                Some(amount) if amount > value => out.calls.push(incoming),
+                Some(amount) if amount > in_reach => {
+                    out.answers.push((incoming.requester, Outcome::Failed(CallError::NoRights)));
+                }
+                _ => self.waiting.push(incoming),
+            }
+        }
+    }
+
+    /// Chooses the next move: for the takes if any wait, or else to even the rights out.
+    fn next_move(
+        &mut self,
+        now: Instant,
+        counter: &Bounded,
+        datacenters: &Datacenters,
+    ) -> Option<Move> {
+        let wanted = self.wanted();
+        if wanted == 0 {
+            if self.planned.is_empty() && std::mem::take(&mut self.is_uneven) {
+                (self.planned, self.failure) = (plan::balancing(counter, datacenters).into(), None);
+            }
+            return self.planned.pop_front();
+        }
+        // These moves make the plan obsolete.
+        self.is_uneven |= !std::mem::take(&mut self.planned).is_empty();
+        let missing = wanted.saturating_sub(counter.rights(&datacenters.own));
+        let mut requests = plan::requests(counter, datacenters, missing).into_iter();
+        let next = requests.find(|one| !self.tried.iter().any(|tried| tried.has_same_ends(one)));
+        match &next {
+            Some(one) => self.tried.push(one.clone()),
+            None => (self.tried, self.stage) = (Vec::new(), Stage::Paused(now.plus(PAUSE_MS))),
+        }
+        next
+    }
+
+    /// Advances as far as possible; returns the operation to run next, if any.
+    fn advance(
+        &mut self,
+        now: Instant,
+        counter: &Bounded,
+        datacenters: &Datacenters,
+        out: &mut Decisions,
+    ) -> Option<BoundedOperation> {
+        match std::mem::take(&mut self.stage) {
+            Stage::Given(Move { generation, from, to, .. }, total) => {
+                if let Some(&beside) = datacenters.in_reach.get(&to) {
+                    self.stage = Stage::Receiving;
+                    return Some(BoundedOperation::Receive { generation, from, total, beside });
+                }
+            }
+            Stage::Paused(until) if until <= now => {}
+            stage => self.stage = stage,
+        }
+        self.release(counter, datacenters, out);
+        // The released takes change the counter; the next move is chosen after they have run.
+        if !matches!(self.stage, Stage::Idle) || !out.calls.is_empty() {
+            return None;
+        }
+        while let Some(one) = self.next_move(now, counter, datacenters) {
+            if let Some(&beside) = datacenters.in_reach.get(&one.from) {
+                let Move { generation, to, amount, .. } = one.clone();
+                self.stage = Stage::Giving(one);
+                return Some(BoundedOperation::Give { generation, to, amount, beside });
+            }
+        }
+        if matches!(self.stage, Stage::Idle) {
+            let outcome = self.failure.take().map_or(Outcome::Done, Outcome::Failed);
+            out.answers.extend(self.waiting.drain(..).map(|one| (one.requester, outcome.clone())));
+        }
+        None
+    }
+
+    /// When it must be looked at again, unless an answer comes first.
+    fn next_due(&self) -> Option<Instant> {
+        let own = match self.stage {
+            Stage::Idle | Stage::Given(..) => Some(Instant(0)),
+            Stage::Paused(until) => Some(until),
+            Stage::Giving(_) | Stage::Receiving => None,
+        };
+        self.waiting.iter().map(|incoming| incoming.deadline).chain(own).min()
+    }
+
+    fn is_finished(&self) -> bool {
+        let has_work = self.is_uneven || !self.planned.is_empty() || !self.waiting.is_empty();
+        matches!(self.stage, Stage::Idle) && !has_work
+    }
+}
+
+impl Coordinator {
+    /// Advances the transfers that are due.
+    pub(crate) fn move_rights(&mut self, cx: &mut Context) {
+        for _ in 0..KEYS_PER_EVENT {
+            let Some(&(_, id)) = self.rights.due.first().filter(|(at, _)| *at <= cx.now) else {
+                return;
+            };
+            let Decisions { answers, calls } = self.decide(cx, id);
+            for (requester, outcome) in answers {
+                self.reply(requester, outcome, false);
+            }
+            for incoming in calls {
+                let route = self.route(cx, &incoming);
+                self.dispatch(cx, incoming, route, None);
+            }
+        }
+    }
+
+    fn decide(&mut self, cx: &mut Context, id: u64) -> Decisions {
+        let rights = &mut self.rights;
+        let transfer = rights.transfers.get_mut(&id).expect("a transfer that is due exists");
+        let (mut out, waited) = (Decisions::default(), transfer.waiting.len());
+        for late in transfer.waiting.extract_if(.., |incoming| incoming.deadline <= cx.now) {
+            let error = amount_of(&late).map_or(CallError::Unanswered, |_| CallError::NoRights);
+            out.answers.push((late.requester, Outcome::Failed(error)));
+        }
+        let shard = cx.topology.shard_of(&transfer.key.1);
+        let leads = self.primaries.leads(cx.now, shard) || cx.topology.is_sole_owner(shard);
+        let datacenters = Datacenters::of(cx, shard);
+        match leads.then(|| read(cx, shard, &transfer.key, &datacenters.own)).flatten() {
+            Some(counter) => {
+                let next = transfer.advance(cx.now, &counter, &datacenters, &mut out);
+                out.calls.extend(next.map(|next| own_call(cx, id, &transfer.key, next)));
+            }
+            None => {
+                // The calls had no effect, so the next primary may run them.
+                let failed = Outcome::Failed(CallError::NoPrimary);
+                let waiting = transfer.waiting.drain(..);
+                match leads {
+                    true => out.answers.extend(waiting.map(|one| (one.requester, failed.clone()))),
+                    false => out.calls.extend(waiting),
+                }
+                *transfer = Transfer {
+                    key: transfer.key.clone(),
+                    due: transfer.due,
+                    ..Transfer::default()
+                };
+            }
+        }
+        rights.waiting_count -= waited - transfer.waiting.len();
+        if transfer.is_finished() {
+            rights.ids.remove(&transfer.key);
+            rights.schedule(id, None);
+            rights.transfers.remove(&id);
+        } else {
+            let due = transfer.next_due();
+            rights.schedule(id, due);
+        }
+        out
+    }
+}
+
+/// The amount of a take; `None` for any other call.
+fn amount_of(incoming: &IncomingCall) -> Option<u64> {
+    match incoming.call.operation.on_bounded()? {
+        BoundedOperation::Take { amount, .. } => Some(*amount),
+        _ => None,
+    }
+}
+
+fn read(cx: &mut Context, shard: u16, (keyspace, key): &KeyOf, own: &str) -> Option<Bounded> {
+    let (time, is_served, flaw) = (call_time(cx), cx.serves(shard), Flaw::of(cx));
+    let replica = cx.replicas.get(shard).filter(|_| is_served)?;
+    let key = KeyAddress { keyspace: *keyspace, key };
+    let mut cells = replica.reader(&mut cx.store, key, time).ok()?;
+    let mut counter = Bounded::read(&mut cells).ok()?;
+    flaw.misread(&mut cells, &mut counter, own).ok().map(|()| counter)
+}
+
+fn own_call(cx: &Context, id: u64, key: &KeyOf, operation: BoundedOperation) -> IncomingCall {
+    let call = Call {
+        keyspace: key.0,
+        key: key.1.clone(),
+        read: Level::LocalQuorum,
+        write: Level::LocalQuorum,
+        session: None,
+        staleness: None,
+        order: CallOrder::Primary,
+        operation: operation.into(),
+    };
+    IncomingCall {
+        requester: Requester::Transfer(id),
+        shard: cx.topology.shard_of(&call.key),
+        call,
+        needs: Needs::Nothing,
+        deadline: cx.deadline(),
+        is_ahead: false,
+    }
+}

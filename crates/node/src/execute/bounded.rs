@@ -1,0 +1,154 @@
+//! Operations on bounded counters, and the conditions under which this node may write one.
+
+use std::collections::BTreeSet;
+
+use api::bounded::{BoundedInfo, BoundedOperation, GenerationId, Holding};
+use api::{Call, CallError, CallOrder, Outcome};
+use cells::types::Draft;
+use cells::types::bounded::{Account, Bounded, Generation, receive};
+use cells::types::key::{self, Kind};
+use cells::{Family, ReadCells as _};
+use replica::Reader;
+
+use super::outcomes::{Evaluated, count, expect_kind, integer};
+use crate::cluster::datacenters::Datacenters;
+use crate::cluster::levels::{Requirement, implies_local_quorum};
+use crate::context::Context;
+use crate::fallbacks::ReplicaKind;
+use crate::mutation::Mutation;
+use crate::mutation::bounded::Flaw;
+use crate::primaries::Primaries;
+
+/// What an operation needs besides the cells.
+#[derive(Debug)]
+pub(super) struct Accounting {
+    datacenters: Datacenters,
+    flaw: Flaw,
+    /// Whether the operation has left the rights so uneven that they should be moved.
+    pub(super) is_uneven: bool,
+}
+
+/// Computes what an operation needs. Refuses a write unless this node is the only one that can
+/// have a write to the account acknowledged.
+pub(super) fn accounting(
+    cx: &Context,
+    primaries: &Primaries,
+    (shard, kind): (u16, ReplicaKind),
+    call: &Call,
+    operation: &BoundedOperation,
+) -> Result<Accounting, CallError> {
+    if operation.beside().is_some_and(|beside| !cx.topology.is_near(beside)) {
+        return Err(CallError::NoPrimary);
+    }
+    if call.operation.is_write() && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
+        let (sets, is_alone) = (cx.write_sets(shard), cx.topology.is_sole_owner(shard));
+        let is_ordered = call.order == CallOrder::Primary && (cx.has_primaries() || is_alone);
+        if !is_ordered || !implies_local_quorum(call.write, sets) {
+            return Err(CallError::BoundedUnordered);
+        }
+        let strict = Requirement::across(call.write, sets);
+        if !strict.can_be_met(|node| cx.is_reachable(node)) {
+            return Err(strict.missed(|node| cx.is_reachable(node)));
+        }
+        if kind == ReplicaKind::Fallback || !(is_alone || primaries.leads(cx.now, shard)) {
+            return Err(CallError::NoPrimary);
+        }
+    }
+    Ok(Accounting { datacenters: Datacenters::of(cx, shard), flaw: Flaw::of(cx), is_uneven: false })
+}
+
+/// Fails if the key is a bounded counter; `what` is not possible for one.
+pub(super) fn refuse_bounded(cells: &mut Reader<'_>, what: &str) -> Result<(), CallError> {
+    let is_bounded = cells.families().may_have(Family::Generation)
+        && key::kinds(cells)?.is_some_and(|kinds| kinds.shown == Kind::Bounded);
+    if is_bounded { Err(CallError::NotForBounded { what: what.into() }) } else { Ok(()) }
+}
+
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &BoundedOperation,
+    Accounting { datacenters, flaw, is_uneven }: &mut Accounting,
+    draft: &mut Draft,
+) -> Evaluated {
+    // A transfer concerns one generation, whichever type the key shows.
+    if operation.beside().is_none() {
+        expect_kind(cells, Kind::Bounded)?;
+    }
+    let own = datacenters.own.as_str();
+    let mut counter = Bounded::read(cells)?;
+    flaw.misread(cells, &mut counter, own)?;
+    let value = |counter: &Bounded| counter.value(|name| datacenters.is_present(name));
+    match operation {
+        BoundedOperation::Add { amount, expiry } => {
+            let new = GenerationId { birth: flaw.birth(draft.next_dot()), expiry: *expiry };
+            counter.add(cells, (own, *amount), new, draft)?;
+            let (rights, share) = rights_and_share(&counter, datacenters);
+            *is_uneven = rights > share + share / 4;
+            Ok(flaw.shown(&counter, value(&counter)))
+        }
+        BoundedOperation::Take { amount, .. } => {
+            if counter.take(cells, (own, *amount), draft)? {
+                let (rights, share) = rights_and_share(&counter, datacenters);
+                *is_uneven = rights < share.div_ceil(4);
+                return Ok(integer(true));
+            }
+            let is_elsewhere = counter.exists() && value(&counter) >= *amount;
+            if is_elsewhere { Err(CallError::NoRights) } else { Ok(integer(false)) }
+        }
+        BoundedOperation::Get | BoundedOperation::Info if !counter.exists() => Ok(Outcome::Nothing),
+        BoundedOperation::Get => Ok(flaw.shown(&counter, value(&counter))),
+        BoundedOperation::Info => {
+            let datacenters = holdings(&counter, datacenters);
+            Ok(Outcome::Bounded(BoundedInfo { value: value(&counter), datacenters }))
+        }
+        BoundedOperation::Balance => {
+            *is_uneven = counter.exists() && datacenters.in_reach.len() > 1;
+            Ok(Outcome::Done)
+        }
+        BoundedOperation::Give { to: other, .. }
+        | BoundedOperation::Receive { from: other, .. }
+            if other == own =>
+        {
+            Ok(Outcome::Nothing)
+        }
+        BoundedOperation::Give { generation, to, amount, .. } => {
+            let rights = counter.rights(own);
+            let gift = counter.give(cells, *generation, (own, to), *amount, draft)?;
+            flaw.after_gift(rights - counter.rights(own), draft);
+            Ok(gift.map_or(Outcome::Nothing, |gift| count(flaw.told(gift))))
+        }
+        BoundedOperation::Receive { generation, from, total, .. } => {
+            let total = flaw.received(&counter, *generation, (from, own), *total);
+            receive(cells, *generation, (from, own), total, draft)?;
+            Ok(Outcome::Done)
+        }
+    }
+}
+
+/// This datacenter's rights, and an equal share of the units in reach.
+fn rights_and_share(counter: &Bounded, datacenters: &Datacenters) -> (u64, u64) {
+    let in_reach = counter.value(|name| datacenters.is_in_reach(name));
+    (counter.rights(&datacenters.own), in_reach / datacenters.in_reach.len() as u64)
+}
+
+/// Every datacenter that has members, and those without that have left something behind.
+fn holdings(counter: &Bounded, datacenters: &Datacenters) -> Vec<Holding> {
+    let accounts = counter.generations.iter().flat_map(|generation| &generation.accounts);
+    let named = accounts.flat_map(|(name, account)| account.given.keys().chain([name]));
+    let names: BTreeSet<&String> = named.chain(datacenters.present()).collect();
+    let holding = |name: &String| {
+        let incoming = |generation: &Generation| {
+            let gifts = generation.accounts.keys().map(|from| generation.open_gift(from, name));
+            gifts.fold(0, u64::saturating_add)
+        };
+        Holding {
+            name: name.clone(),
+            rights: counter.sum(|generation| generation.apparent_rights(name)),
+            debt: counter.sum(|generation| generation.accounts.get(name).map_or(0, Account::debt)),
+            incoming: counter.sum(incoming),
+            is_stranded: !datacenters.is_present(name),
+        }
+    };
+    let is_shown = |one: &Holding| !one.is_stranded || one.rights > 0 || one.incoming > 0;
+    names.into_iter().map(holding).filter(is_shown).collect()
+}

@@ -1,0 +1,58 @@
+//! Removes the accounts of deleted bounded counters, once every owner has the deletion.
+//!
+//! An owner that had the removal of an account, but not that of its generation, would forget the
+//! takes in it and sell those units again. So one walk notes the dead generations together with
+//! the replica's clock, and a later one removes their accounts if every owner has reached it.
+
+use std::collections::BTreeSet;
+
+use causality::{Clock, Dot};
+use cells::types::bounded::sweep;
+use cells::{Draft, KeyAddress};
+
+use super::leftovers::mint_unawaited;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// The most generations per shard that one walk notes.
+const NOTED_MAX: usize = 4_096;
+
+/// The dead generations of one shard whose accounts are still stored.
+#[derive(Debug, Default)]
+pub(super) struct DeadGenerations {
+    /// Those found by the last walk, and the replica's clock at its end.
+    known: BTreeSet<Dot>,
+    clock: Clock,
+    /// Those found by the current walk.
+    next: BTreeSet<Dot>,
+}
+
+impl DeadGenerations {
+    /// Removes a key's accounts as far as that is safe; returns how many operations that took.
+    pub(super) fn purge(&mut self, cx: &mut Context, shard: u16, key: KeyAddress<'_>) -> usize {
+        let is_careless = cx.is_mutated(Mutation::AccountsSweptEarly);
+        let Some(replica) = cx.replicas.get(shard) else { return 0 };
+        let is_everywhere = replica.is_stable(&self.clock, cx.topology.everyone(shard));
+        let is_settled = |birth| is_careless || is_everywhere && self.known.contains(&birth);
+        let mut draft = Draft::new(replica.next_dot());
+        let Ok(mut stored) = replica.stored_reader(&mut cx.store, key) else { return 0 };
+        let Ok(kept) = sweep(&mut stored, is_settled, &mut draft) else { return 0 };
+        for birth in kept.into_iter().take(NOTED_MAX.saturating_sub(self.next.len())) {
+            // An account may have overtaken its generation, which is not dead then.
+            let mut creation = Clock::new();
+            creation.insert(birth);
+            if replica.covers(&creation) {
+                self.next.insert(birth);
+            }
+        }
+        mint_unawaited(cx, shard, key, draft)
+    }
+
+    /// Finishes a walk; returns whether no dead generation remains.
+    pub(super) fn end_walk(&mut self, cx: &Context, shard: u16) -> bool {
+        self.known = std::mem::take(&mut self.next);
+        let Some(replica) = cx.replicas.get(shard) else { return true };
+        self.clock = replica.whole_clock();
+        self.known.is_empty()
+    }
+}
