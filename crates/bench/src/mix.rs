@@ -30,6 +30,10 @@ pub(crate) enum Action {
     Zadd,
     /// `LPUSH` to one of a few lists.
     Lpush,
+    /// `BOUNDED.ADD` of more units than a run can take.
+    Stock,
+    /// `BOUNDED.TAKE` of one unit.
+    Take,
 }
 
 /// A workload: the kinds of request and their weights.
@@ -42,12 +46,13 @@ pub struct Mix {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "'{0}' is not a mix; mixes are ycsb-a to ycsb-f, one of get, set, insert, modify, scan, index, \
-     incr, hset, sadd, zadd, lpush, or several with their shares, as in get:80,set:20"
+     incr, hset, sadd, zadd, lpush, stock, take, or several with their shares, as in \
+     get:80,set:20"
 )]
 pub struct MixError(String);
 
 impl Action {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 13] = [
         Self::Get,
         Self::Set,
         Self::Insert,
@@ -59,6 +64,8 @@ impl Action {
         Self::Sadd,
         Self::Zadd,
         Self::Lpush,
+        Self::Stock,
+        Self::Take,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -74,6 +81,8 @@ impl Action {
             Self::Sadd => "sadd",
             Self::Zadd => "zadd",
             Self::Lpush => "lpush",
+            Self::Stock => "stock",
+            Self::Take => "take",
         }
     }
 }
@@ -96,7 +105,8 @@ impl Mix {
     pub(crate) fn preload(&self) -> Vec<Action> {
         let has = |wanted| self.parts.iter().any(|(action, _)| *action == wanted);
         let set = (has(Action::Get) || has(Action::Modify)).then_some(Action::Set);
-        set.into_iter().chain(has(Action::Scan).then_some(Action::Index)).collect()
+        let index = has(Action::Scan).then_some(Action::Index);
+        [set, index, has(Action::Take).then_some(Action::Stock)].into_iter().flatten().collect()
     }
 }
 

@@ -25,6 +25,14 @@ pub(crate) fn encode(
             let name = format!("bench:count:{key}");
             resp::encode_command(out, [b"INCR", name.as_bytes()]);
         }
+        Action::Stock => {
+            let name = format!("bench:stock:{key}");
+            resp::encode_command(out, [b"BOUNDED.ADD", name.as_bytes(), b"1000000000"]);
+        }
+        Action::Take => {
+            let name = format!("bench:stock:{key}");
+            resp::encode_command(out, [b"BOUNDED.TAKE", name.as_bytes(), b"1"]);
+        }
         Action::Hset => resp::encode_command(out, [&b"HSET"[..], &of("hash"), name, value]),
         Action::Sadd => resp::encode_command(out, [&b"SADD"[..], &of("set"), name]),
         Action::Zadd => {

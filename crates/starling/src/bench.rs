@@ -23,8 +23,8 @@ use crate::{Exit, output};
 /// time, which avoids coordinated omission.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Mixes: get, set, insert, modify, scan, index, incr, hset, sadd, zadd, lpush; several with their
-shares, as in get:80,set:20; or ycsb-a to ycsb-f.
+Mixes: get, set, insert, modify, scan, index, incr, hset, sadd, zadd, lpush, stock, take; several
+with their shares, as in get:80,set:20; or ycsb-a to ycsb-f.
 
 Example:
   starling bench --mix ycsb-b --choice zipfian --save before.json
