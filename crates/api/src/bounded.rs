@@ -31,8 +31,8 @@ pub enum BoundedOperation {
     /// Evens out the rights among the datacenters in reach. Returns `Done`: afterwards, or at once
     /// in a batch or a transaction.
     Balance,
-    /// The first half of a transfer, between nodes only. Returns as `Integer` the total that the
-    /// receiver may count, or `Nothing` if the generation is unknown.
+    /// The first half of a move of rights, between nodes only. Returns as `Integer` the total that
+    /// the receiver may count, or `Nothing` if the generation is unknown.
     Give {
         /// The generation whose rights move.
         generation: GenerationId,
@@ -43,7 +43,7 @@ pub enum BoundedOperation {
         /// A node of the giving datacenter.
         beside: NodeId,
     },
-    /// The second half of a transfer, between nodes only. Returns `Done`.
+    /// The second half of a move of rights, between nodes only. Returns `Done`.
     Receive {
         /// The generation whose rights move.
         generation: GenerationId,

@@ -224,7 +224,7 @@ fn of_text(operation: &TextOperation) -> Class {
     }
 }
 
-/// Takes and transfers count as removals, so that stock can be sold when space is short.
+/// Takes and moves of rights count as removals, so that stock can be sold when space is short.
 const fn of_bounded(operation: &BoundedOperation) -> Class {
     use BoundedOperation as O;
     match operation {

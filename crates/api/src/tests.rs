@@ -1,13 +1,29 @@
 //! Round trips of every kind of call and outcome through its encoding.
 
-use causality::{Actor, Dot, HybridTime, Millis};
+use causality::{Actor, Dot, HybridTime, Millis, NodeId};
 use cells::Keyspace;
 use codec::{Coded, DecodeError};
 
+use crate::bounded::{BoundedOperation, GenerationId, Reach};
 use crate::*;
 
 fn on_shard(operation: ShardOperation) -> Operation {
     Operation::OnShard { shard: 1023, operation }
+}
+
+fn bounded() -> Vec<BoundedOperation> {
+    let (birth, expiry, beside) = (Dot::new(Actor::from_bits(3), 4), Some(Millis(7)), NodeId(2));
+    let generation = GenerationId { birth, expiry };
+    vec![
+        BoundedOperation::Add { amount: u64::MAX, expiry },
+        BoundedOperation::Take { amount: 1, reach: Reach::Local },
+        BoundedOperation::Take { amount: 0, reach: Reach::Anywhere },
+        BoundedOperation::Get,
+        BoundedOperation::Info,
+        BoundedOperation::Balance,
+        BoundedOperation::Give { generation, to: "west".into(), amount: 5, beside },
+        BoundedOperation::Receive { generation, from: "east".into(), total: 9, beside },
+    ]
 }
 
 fn operations() -> Vec<Operation> {
@@ -58,6 +74,7 @@ fn operations() -> Vec<Operation> {
     ]
     .into_iter()
     .chain(others())
+    .chain(bounded().into_iter().map(Operation::from))
     .chain(strings().into_iter().map(Operation::String))
     .chain(lists().into_iter().map(Operation::List))
     .chain(texts().into_iter().map(Operation::Text))

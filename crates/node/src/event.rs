@@ -143,8 +143,8 @@ pub(crate) enum Requester {
     Peer(u64),
     /// A committed transaction, for its writes to one shard.
     Transaction(TransactionId),
-    /// A transfer of a bounded counter's rights.
-    Transfer(u64),
+    /// What moves the rights of a bounded counter.
+    Mover(u64),
 }
 
 /// Where a call's reply goes, its deadline, and what the reply promises.

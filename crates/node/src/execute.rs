@@ -19,6 +19,8 @@ mod strings;
 mod texts;
 mod zsets;
 
+use api::bounded::BoundedOperation;
+use api::streams::StreamOperation;
 use api::{Call, CallError, Operation, Outcome, StringOperation};
 use cells::KeyAddress;
 use cells::types::stream::leaves_trimmed;
@@ -31,12 +33,12 @@ use crate::fallbacks::ReplicaKind;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
-use bounded::accounting;
+use bounded::{Accounting, accounting};
 use contexts::Contexts;
 use outcomes::{Evaluated, Executed, mint, replica_error, stored_count};
 use receipts::execute_once;
 use shards::execute_on_shard;
-use streams::stream_replication;
+use streams::{StreamReplication, stream_replication};
 
 /// Runs a call here. Either all of its operations are minted or none.
 pub(crate) fn execute(
@@ -80,6 +82,33 @@ fn read_version(
     Ok((Outcome::Integer(version), Vec::new()))
 }
 
+/// What an operation needs to know of the cluster, besides the cells of its key.
+enum Inputs<'a> {
+    None,
+    Stream(&'a StreamOperation, StreamReplication),
+    Bounded(&'a BoundedOperation, Accounting),
+}
+
+impl<'a> Inputs<'a> {
+    #[inline]
+    fn of(
+        cx: &Context,
+        primaries: &Primaries,
+        (shard, kind): (u16, ReplicaKind),
+        call: &'a Call,
+    ) -> Result<Self, CallError> {
+        Ok(match &call.operation {
+            Operation::Stream(one) => {
+                Self::Stream(one, stream_replication(cx, primaries, shard, one)?)
+            }
+            Operation::Bounded(one) => {
+                Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?)
+            }
+            _ => Self::None,
+        })
+    }
+}
+
 /// Runs an operation of a data type: reads the key, drafts the changes, and mints them.
 fn execute_on_key(
     cx: &mut Context,
@@ -92,15 +121,7 @@ fn execute_on_key(
     let is_pretended = is_pretended(cx, &call.operation);
     let (time, read_time) = (cx.time(), call_time(cx));
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
-    let on_stream = match call.operation.on_stream() {
-        Some(operation) => Some((operation, stream_replication(cx, primaries, shard, operation)?)),
-        None => None,
-    };
-    let mut on_bounded = match call.operation.on_bounded() {
-        Some(one) => Some((one, accounting(cx, primaries, (shard, kind), call, one)?)),
-        None => None,
-    };
-    let may_trim = on_stream.is_some();
+    let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
     let contexts = Contexts { secret, cluster, shard, key };
     let replica = match kind {
@@ -117,12 +138,15 @@ fn execute_on_key(
     let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
     reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
-    let outcome = match (on_stream, &mut on_bounded) {
-        (Some((operation, replication)), _) => {
-            streams::run(&mut reader, operation, replication, &mut draft)
+    let mut is_uneven = false;
+    let outcome = match inputs {
+        Inputs::None => run(&mut reader, &call.operation, &mut draft, contexts),
+        Inputs::Stream(one, replication) => streams::run(&mut reader, one, replication, &mut draft),
+        Inputs::Bounded(one, mut accounting) => {
+            let outcome = bounded::run(&mut reader, one, &mut accounting, &mut draft);
+            is_uneven = accounting.is_uneven;
+            outcome
         }
-        (_, Some((one, accounting))) => bounded::run(&mut reader, one, accounting, &mut draft),
-        _ => run(&mut reader, &call.operation, &mut draft, contexts),
     };
     let written = draft.changes().len();
     let begun = key::begin(&mut reader, &mut draft);
@@ -141,13 +165,13 @@ fn execute_on_key(
     begun?;
     let group = reader.into_group();
     replica.keep_group(group);
-    if on_bounded.is_some_and(|(_, accounting)| accounting.is_uneven) {
+    if is_uneven {
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
     }
     if is_pretended || draft.is_empty() {
         return Ok((outcome, Vec::new()));
     }
-    if may_trim && leaves_trimmed(&draft) {
+    if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
     let ops = mint(replica, &mut cx.store, time, key, draft);

@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! generation   family | the dot that created it          no payload; makes the key exist
-//! account      family | that dot | name of a datacenter  an `Account`
+//! account      family | that dot | name of a datacenter  added, taken, given, received
 //! ```
+//!
+//! Totals are varints. Given and received are each a count, then pairs of a name and a total.
 //!
 //! A deletion removes generations and leaves accounts, which count for nothing without theirs: a
 //! removed account would forget its takes, and a late version of it could revive the key.

@@ -57,7 +57,7 @@ impl Coordinator {
         role: Role,
         mut tried: Vec<NodeId>,
     ) {
-        if self.is_full(cx) && !matches!(incoming.requester, Requester::Transfer(_)) {
+        if self.is_full(cx) && !matches!(incoming.requester, Requester::Mover(_)) {
             self.fail(incoming.requester, CallError::Busy);
             return;
         }

@@ -28,8 +28,8 @@ impl Coordinator {
         IncomingCall { requester, shard, call, needs, deadline, .. }: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
-        // Takes may fill the node while they wait for a transfer.
-        if self.is_full(cx) && !matches!(requester, Requester::Transfer(_)) {
+        // Takes may fill the node while they wait for rights.
+        if self.is_full(cx) && !matches!(requester, Requester::Mover(_)) {
             self.fail(requester, CallError::Busy);
             return false;
         }

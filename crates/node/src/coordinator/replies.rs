@@ -51,7 +51,7 @@ impl Coordinator {
                 cx.out.replies.push(Reply { request, outcome, is_sloppy });
             }
             Requester::Peer(_) => self.forwards.answer_peer(cx, requester, outcome, is_sloppy),
-            Requester::Transfer(id) => self.rights.answered(id, outcome),
+            Requester::Mover(id) => self.rights.answered(id, outcome),
             Requester::Transaction(id) => {
                 if let Some(reply) = self.transactions.end_part(cx, id, outcome, is_sloppy) {
                     self.deliver(cx, reply);

@@ -39,16 +39,16 @@ const KEYS_PER_EVENT: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     ids: BTreeMap<KeyOf, u64>,
-    transfers: BTreeMap<u64, Transfer>,
-    /// When each transfer is looked at next.
+    movers: BTreeMap<u64, Mover>,
+    /// When each mover is looked at next.
     due: BTreeSet<(Instant, u64)>,
     last_id: u64,
     waiting_count: usize,
 }
 
-/// The moves of one key.
+/// Makes the moves of one key.
 #[derive(Debug, Default)]
-struct Transfer {
+struct Mover {
     key: KeyOf,
     due: Option<Instant>,
     /// The takes that lack rights, and the calls that wait until the rights are even.
@@ -106,11 +106,11 @@ impl Rights {
             _ => return false,
         };
         self.waiting_count += 1;
-        let transfer = self.wake((call.keyspace, call.key.clone()));
-        transfer.is_uneven |= is_balance;
+        let mover = self.wake((call.keyspace, call.key.clone()));
+        mover.is_uneven |= is_balance;
         let (call, needs) = (call.clone(), Needs::Nothing);
         let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
-        transfer.waiting.push(incoming);
+        mover.waiting.push(incoming);
         true
     }
 
@@ -121,57 +121,57 @@ impl Rights {
         else {
             return None;
         };
-        let transfer = self.transfers.get(self.ids.get(&(call.keyspace, call.key.clone()))?)?;
-        (transfer.wanted() > 0 && Datacenters::of(cx, shard).own < *to).then(|| {
+        let mover = self.movers.get(self.ids.get(&(call.keyspace, call.key.clone()))?)?;
+        (mover.wanted() > 0 && Datacenters::of(cx, shard).own < *to).then(|| {
             let (generation, to, beside) = (*generation, to.clone(), *beside);
             let nothing = BoundedOperation::Give { generation, to, amount: 0, beside };
             Call { operation: nothing.into(), ..call.clone() }
         })
     }
 
-    /// Takes the outcome of a transfer's call.
+    /// Takes the outcome of a mover's call.
     pub(super) fn answered(&mut self, id: u64, outcome: Outcome) {
-        let Some(transfer) = self.transfers.get_mut(&id) else { return };
-        match (std::mem::take(&mut transfer.stage), outcome) {
+        let Some(mover) = self.movers.get_mut(&id) else { return };
+        match (std::mem::take(&mut mover.stage), outcome) {
             (Stage::Giving(one), Outcome::Integer(total @ 1..)) => {
-                transfer.stage = Stage::Given(one, total.unsigned_abs());
+                mover.stage = Stage::Given(one, total.unsigned_abs());
             }
-            (_, Outcome::Failed(error)) => transfer.failure = Some(error),
+            (_, Outcome::Failed(error)) => mover.failure = Some(error),
             _ => {}
         }
         self.schedule(id, Some(Instant(0)));
     }
 
-    /// Returns a key's transfer, which is then due.
-    fn wake(&mut self, key: KeyOf) -> &mut Transfer {
+    /// Returns a key's mover, which is then due.
+    fn wake(&mut self, key: KeyOf) -> &mut Mover {
         let id = *self.ids.entry(key).or_insert_with_key(|key| {
             self.last_id += 1;
-            let transfer = Transfer { key: key.clone(), ..Transfer::default() };
-            self.transfers.insert(self.last_id, transfer);
+            let mover = Mover { key: key.clone(), ..Mover::default() };
+            self.movers.insert(self.last_id, mover);
             self.last_id
         });
         self.schedule(id, Some(Instant(0)));
-        self.transfers.get_mut(&id).expect("every id has a transfer")
+        self.movers.get_mut(&id).expect("every id has a mover")
     }
 
     fn schedule(&mut self, id: u64, due: Option<Instant>) {
-        let Some(transfer) = self.transfers.get_mut(&id) else { return };
-        if let Some(before) = std::mem::replace(&mut transfer.due, due) {
+        let Some(mover) = self.movers.get_mut(&id) else { return };
+        if let Some(before) = std::mem::replace(&mut mover.due, due) {
             self.due.remove(&(before, id));
         }
         self.due.extend(due.map(|at| (at, id)));
     }
 }
 
-/// What a transfer has decided.
+/// What a mover has decided.
 #[derive(Debug, Default)]
 struct Decisions {
     answers: Vec<(Requester, Outcome)>,
-    /// Calls to route: those that have waited, and the transfer's own.
+    /// Calls to route: those that have waited, and the mover's own.
     calls: Vec<IncomingCall>,
 }
 
-impl Transfer {
+impl Mover {
     /// The units that the waiting takes want.
     fn wanted(&self) -> u64 {
         self.waiting.iter().filter_map(amount_of).fold(0, u64::saturating_add)
@@ -278,7 +278,7 @@ impl Transfer {
 }
 
 impl Coordinator {
-    /// Advances the transfers that are due.
+    /// Advances the movers that are due.
     pub(crate) fn move_rights(&mut self, cx: &mut Context) {
         for _ in 0..KEYS_PER_EVENT {
             let Some(&(_, id)) = self.rights.due.first().filter(|(at, _)| *at <= cx.now) else {
@@ -297,42 +297,38 @@ impl Coordinator {
 
     fn decide(&mut self, cx: &mut Context, id: u64) -> Decisions {
         let rights = &mut self.rights;
-        let transfer = rights.transfers.get_mut(&id).expect("a transfer that is due exists");
-        let (mut out, waited) = (Decisions::default(), transfer.waiting.len());
-        for late in transfer.waiting.extract_if(.., |incoming| incoming.deadline <= cx.now) {
+        let mover = rights.movers.get_mut(&id).expect("a mover that is due exists");
+        let (mut out, waited) = (Decisions::default(), mover.waiting.len());
+        for late in mover.waiting.extract_if(.., |incoming| incoming.deadline <= cx.now) {
             let error = amount_of(&late).map_or(CallError::Unanswered, |_| CallError::NoRights);
             out.answers.push((late.requester, Outcome::Failed(error)));
         }
-        let shard = cx.topology.shard_of(&transfer.key.1);
+        let shard = cx.topology.shard_of(&mover.key.1);
         let leads = self.primaries.leads(cx.now, shard) || cx.topology.is_sole_owner(shard);
         let datacenters = Datacenters::of(cx, shard);
-        match leads.then(|| read(cx, shard, &transfer.key, &datacenters.own)).flatten() {
+        match leads.then(|| read(cx, shard, &mover.key, &datacenters.own)).flatten() {
             Some(counter) => {
-                let next = transfer.advance(cx.now, &counter, &datacenters, &mut out);
-                out.calls.extend(next.map(|next| own_call(cx, id, &transfer.key, next)));
+                let next = mover.advance(cx.now, &counter, &datacenters, &mut out);
+                out.calls.extend(next.map(|next| own_call(cx, id, &mover.key, next)));
             }
             None => {
                 // The calls had no effect, so the next primary may run them.
                 let failed = Outcome::Failed(CallError::NoPrimary);
-                let waiting = transfer.waiting.drain(..);
+                let waiting = mover.waiting.drain(..);
                 match leads {
                     true => out.answers.extend(waiting.map(|one| (one.requester, failed.clone()))),
                     false => out.calls.extend(waiting),
                 }
-                *transfer = Transfer {
-                    key: transfer.key.clone(),
-                    due: transfer.due,
-                    ..Transfer::default()
-                };
+                *mover = Mover { key: mover.key.clone(), due: mover.due, ..Mover::default() };
             }
         }
-        rights.waiting_count -= waited - transfer.waiting.len();
-        if transfer.is_finished() {
-            rights.ids.remove(&transfer.key);
+        rights.waiting_count -= waited - mover.waiting.len();
+        if mover.is_finished() {
+            rights.ids.remove(&mover.key);
             rights.schedule(id, None);
-            rights.transfers.remove(&id);
+            rights.movers.remove(&id);
         } else {
-            let due = transfer.next_due();
+            let due = mover.next_due();
             rights.schedule(id, due);
         }
         out
@@ -368,7 +364,7 @@ fn own_call(cx: &Context, id: u64, key: &KeyOf, operation: BoundedOperation) -> 
         operation: operation.into(),
     };
     IncomingCall {
-        requester: Requester::Transfer(id),
+        requester: Requester::Mover(id),
         shard: cx.topology.shard_of(&call.key),
         call,
         needs: Needs::Nothing,

@@ -70,7 +70,7 @@ pub(super) fn run(
     Accounting { datacenters, flaw, is_uneven }: &mut Accounting,
     draft: &mut Draft,
 ) -> Evaluated {
-    // A transfer concerns one generation, whichever type the key shows.
+    // A move concerns one generation, whichever type the key shows.
     if operation.beside().is_none() {
         expect_kind(cells, Kind::Bounded)?;
     }

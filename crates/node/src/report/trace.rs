@@ -4,8 +4,10 @@
 //! which of them have each version, have superseded it, or have not received it yet.
 
 use causality::{Dot, HybridTime, Instant, Millis, NodeId};
+use cells::types::bounded::Account;
 use cells::types::register;
 use cells::{Cell, Family, KeyAddress, ReadCells, ReadControl};
+use codec::Coded as _;
 use storage::Store;
 
 use crate::node::Node;
@@ -86,8 +88,13 @@ fn traced_versions(column: &[u8], cell: &Cell<'_>) -> Vec<TracedVersion> {
         siblings.iter().find(|sibling| sibling.dot == dot).map(|sibling| sibling.value)
     };
     let version = |version: &cells::Version<'_>| {
-        let of_stream = cells::types::stream::show_version(column, version.payload);
-        let value = written(version.dot).or(of_stream.as_deref()).unwrap_or(version.payload);
+        let as_text = match family {
+            Some(Family::Account) => {
+                Account::from_bytes(version.payload).ok().map(|one| one.to_string().into_bytes())
+            }
+            _ => cells::types::stream::show_version(column, version.payload),
+        };
+        let value = written(version.dot).or(as_text.as_deref()).unwrap_or(version.payload);
         TracedVersion {
             column: column.to_vec(),
             dot: version.dot,

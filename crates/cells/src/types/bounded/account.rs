@@ -1,6 +1,7 @@
 //! The account of one datacenter in a bounded counter: totals that only rise.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use codec::{Coded, coded_struct};
 
@@ -74,6 +75,14 @@ impl Account {
 
     fn balance(&self) -> i128 {
         self.before_gifts() - sum(&self.given)
+    }
+}
+
+impl fmt::Display for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "added {}, taken {}", self.added, self.taken)?;
+        self.given.iter().try_for_each(|(to, total)| write!(f, ", {total} to {to}"))?;
+        self.received.iter().try_for_each(|(from, total)| write!(f, ", {total} from {from}"))
     }
 }
 

@@ -5,7 +5,7 @@ use cells::types::bounded::{Bounded, Generation};
 
 use crate::cluster::datacenters::Datacenters;
 
-/// One transfer of rights. It also completes earlier gifts between the two datacenters.
+/// One move of rights. It also completes earlier gifts between the two datacenters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Move {
     pub(super) generation: GenerationId,
