@@ -49,6 +49,9 @@ problems! {
         "Nothing was written. Begin a session with `new`.";
     BAD_CONTEXT = "bad-context", 400, "The context was not issued for this key by this cluster",
         "Nothing was written. Read the key again as JSON; the document has its context.";
+    NOT_FOR_BOUNDED = "not-for-bounded", 400, "A bounded counter does not allow this",
+        "Nothing was written. Send no Idempotency-Key, and write at local_quorum or more in a \
+         keyspace whose order is primary.";
     UNAUTHORIZED = "unauthorized", 401, "Authentication is required",
         "Nothing was done. Send the header Authorization: Basic, or Bearer with user:password.";
     FORBIDDEN = "forbidden", 403, "Permission denied",
@@ -110,6 +113,8 @@ problems! {
         "Allow more staleness, read at a quorum, or try again when all owners are up.";
     NO_OWNER = "no-owner", 503, "No owner of the key can be reached",
         "Nothing was written. Ask another node, or try again.";
+    NO_RIGHTS = "no-rights", 503, "Another datacenter holds the rights to the units",
+        "Nothing was taken. Try again, without `local`, when that datacenter can be reached.";
     NOT_READY = "not-ready", 503, "The node is not ready",
         "Ask another node.";
     UNANSWERED = "unanswered", 504, "The owner that was asked did not answer",
@@ -268,6 +273,10 @@ impl From<CallError> for Problem {
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
             CallError::NoOwner | CallError::NoPrimary => {
                 Self::new(NO_OWNER, detail).with_header("Retry-After", "1")
+            }
+            CallError::NoRights => Self::new(NO_RIGHTS, detail).with_header("Retry-After", "1"),
+            CallError::BoundedUnordered | CallError::NotForBounded { .. } => {
+                Self::new(NOT_FOR_BOUNDED, detail)
             }
             CallError::Unanswered => Self::new(UNANSWERED, detail),
             _ => Self::new(INTERNAL, detail),

@@ -2,6 +2,7 @@
 
 mod batch;
 mod body;
+mod bounded;
 mod collections;
 mod dashboard;
 pub(crate) mod data;
@@ -19,6 +20,7 @@ pub(crate) const TABLES: &[&[Route]] = &[
     collections::ROUTES,
     ordered::ROUTES,
     texts::ROUTES,
+    bounded::ROUTES,
     keys::ROUTES,
     batch::ROUTES,
     operations::ROUTES,

@@ -45,6 +45,31 @@ pub(crate) struct Numbers {
     pub(crate) added: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) removed: Option<i64>,
+    /// Of a bounded counter; false if its value is too low.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) taken: Option<bool>,
+}
+
+/// A bounded counter, as far as this datacenter knows it.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct BoundedCounter {
+    pub(crate) value: u64,
+    pub(crate) datacenters: Vec<DatacenterRights>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct DatacenterRights {
+    pub(crate) name: String,
+    /// The units that it may take without asking.
+    pub(crate) rights: u64,
+    /// What its next additions must pay off first.
+    pub(crate) debt: u64,
+    /// Rights that were given to it, and that it has not received yet.
+    pub(crate) incoming: u64,
+    /// It has no members left, so its rights are not part of the value.
+    pub(crate) stranded: bool,
 }
 
 #[derive(Debug, Serialize)]

@@ -18,6 +18,25 @@ pub(crate) struct Addition {
     pub(crate) by: i64,
 }
 
+/// Exactly one of `add`, `take` and `balance`.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BoundedChange {
+    /// Units to add; a `ttl` counts only if this creates the key.
+    #[serde(default, deserialize_with = "strict::some")]
+    pub(crate) add: Option<u64>,
+    /// Units to take, all or none.
+    #[serde(default, deserialize_with = "strict::some")]
+    pub(crate) take: Option<u64>,
+    /// With `take`: do not ask other datacenters for rights.
+    #[serde(default)]
+    pub(crate) local: bool,
+    /// Even out the rights among the datacenters in reach.
+    #[serde(default)]
+    pub(crate) balance: bool,
+}
+
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

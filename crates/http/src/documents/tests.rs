@@ -29,6 +29,7 @@ fn derive() -> Map<String, Value> {
         cluster::Cluster,
         cluster::Node,
         cluster::Trace,
+        data::BoundedCounter,
         data::EditedText,
         data::Elements,
         data::Fields,
@@ -52,6 +53,7 @@ fn derive() -> Map<String, Value> {
     all.extend(schemas!(
         settings().for_deserialize(),
         requests::Addition,
+        requests::BoundedChange,
         requests::ListChange,
         requests::ListPop,
         requests::MapChange,

@@ -133,6 +133,7 @@ pub(super) fn numbers(names: &[Number], outcomes: &[Outcome]) -> Response {
             (Number::Length, Outcome::Integer(length)) => numbers.length = Some(*length),
             (Number::Added, Outcome::Integer(count)) => numbers.added = Some(*count),
             (Number::Removed, Outcome::Integer(count)) => numbers.removed = Some(*count),
+            (Number::Taken, Outcome::Integer(taken)) => numbers.taken = Some(*taken == 1),
             (Number::Score, Outcome::Scores(scores)) => {
                 numbers.score = scores.first().copied().flatten().map(Into::into);
             }

@@ -149,6 +149,7 @@ pub(crate) enum Number {
     Score,
     Added,
     Removed,
+    Taken,
 }
 
 /// One request of a batch.
@@ -282,7 +283,7 @@ fn failure(outcome: &Outcome) -> Option<&CallError> {
     }
 }
 
-fn no_such_key() -> Problem {
+pub(super) fn no_such_key() -> Problem {
     Problem::new(NO_SUCH_KEY, "the owners that were asked have no value for the key")
 }
 

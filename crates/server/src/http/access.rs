@@ -7,6 +7,7 @@
 use std::cell::Cell;
 use std::net::IpAddr;
 
+use api::bounded::BoundedOperation;
 use api::{
     Batch, ListEnd, ListOperation, Operation, StringOperation, TextOperation, ZsetOperation,
 };
@@ -154,6 +155,14 @@ fn command(operation: &Operation) -> &'static str {
         Operation::String(StringOperation::Range { .. }) => "getrange",
         Operation::Text(TextOperation::GetWithContext) => "text.get",
         Operation::Text(TextOperation::Edit { .. }) => "text.edit",
+        Operation::Bounded(operation) => match **operation {
+            BoundedOperation::Add { .. } => "bounded.add",
+            BoundedOperation::Take { .. } => "bounded.take",
+            BoundedOperation::Get => "bounded.get",
+            BoundedOperation::Info => "bounded.info",
+            BoundedOperation::Balance => "bounded.balance",
+            BoundedOperation::Give { .. } | BoundedOperation::Receive { .. } => "flushdb",
+        },
         // Operations without a route need the broadest permissions.
         other if other.is_write() => "flushdb",
         _ => "keys",
