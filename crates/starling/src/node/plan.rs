@@ -26,6 +26,9 @@ pub(super) fn show(
     output::line(table.text())?;
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
+    for warning in stranded(forecast) {
+        output::line(warning)?;
+    }
     output::line(if is_begun {
         "started: `starling node list` shows the progress"
     } else {
@@ -71,11 +74,32 @@ fn summary(forecast: &Value) -> String {
     )
 }
 
+/// A warning for each datacenter that loses its last node.
+fn stranded(forecast: &Value) -> Vec<String> {
+    let datacenters = forecast["datacenters"].as_array().into_iter().flatten();
+    let emptied = datacenters.filter(|one| one["copies_after"] == 0 && one["copies_before"] != 0);
+    let warning = |datacenter: &Value| {
+        let name = datacenter["datacenter"].as_str().unwrap_or_default();
+        format!("WARNING: {name} has no node left: its rights in bounded counters are stranded")
+    };
+    emptied.map(warning).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
-    use super::summary;
+    use super::{stranded, summary};
+
+    #[test]
+    fn a_plan_warns_when_a_datacenter_loses_its_last_node() {
+        let plan = json!({ "datacenters": [
+            { "datacenter": "east", "copies_before": 3, "copies_after": 2 },
+            { "datacenter": "west", "copies_before": 1, "copies_after": 0 },
+        ] });
+        let [warning] = &stranded(&plan)[..] else { panic!("one warning") };
+        assert!(warning.contains("west has no node left"));
+    }
 
     #[test]
     fn a_plan_warns_of_shards_at_risk() {
