@@ -10,6 +10,7 @@
     reason = "tests fail by panicking, count small things, and report what they measure"
 )]
 
+mod bounded;
 mod cluster;
 mod commands;
 mod counters;

@@ -6,6 +6,7 @@
 mod actor_retirement;
 mod batches;
 mod behaviour;
+mod bounded;
 mod clocks;
 mod contexts;
 mod costs;

@@ -529,6 +529,11 @@ impl Net {
         let mut out = Outbox::default();
         let Some(node) = self.nodes.get_mut(&to) else { return };
         node.handle(Instant(self.now.0), event, &mut out);
+        self.take_outbox(to, out);
+    }
+
+    /// Acts on what a node has put into its outbox.
+    pub fn take_outbox(&mut self, to: NodeId, out: Outbox) {
         let size = out.replies.iter().map(|reply| reply.outcome.size()).sum();
         self.answers_size_max = self.answers_size_max.max(size);
         for node::Reply { request, outcome, is_sloppy } in out.replies {

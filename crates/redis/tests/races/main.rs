@@ -5,14 +5,29 @@ mod document;
 mod table;
 mod world;
 
+use node::CoordinationConfig;
+use table::Race;
 use world::World;
+
+/// How the names of the rows begin that need primaries.
+const BOUNDED: &str = "bounded counters";
 
 #[test]
 fn concurrent_writes_converge_as_documented() {
+    check(CoordinationConfig::default(), |race| !race.name.starts_with(BOUNDED));
+}
+
+#[test]
+fn bounded_counters_converge_as_documented() {
+    let ordered = CoordinationConfig { has_primaries: true, ..CoordinationConfig::default() };
+    check(ordered, |race| race.name.starts_with(BOUNDED));
+}
+
+fn check(coordination: CoordinationConfig, is_wanted: fn(&Race) -> bool) {
     for seed in 0..3 {
-        let mut world = World::start(seed);
+        let mut world = World::start(seed, coordination);
         let mut wrong = String::new();
-        for race in table::races() {
+        for race in table::races().into_iter().filter(is_wanted) {
             let play = |world: &mut World, node: usize, lines: &[String]| {
                 for line in lines {
                     let reply = world.ask(node, line);

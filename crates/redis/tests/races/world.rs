@@ -5,7 +5,9 @@ use std::ops::RangeInclusive;
 
 use api::{Call, Outcome};
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
-use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId};
+use node::{
+    Clocks, Config, CoordinationConfig, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId,
+};
 use redis::{ClientId, ClusterView, Now, Session, Step};
 use resp::{Protocol, Replies, ReplyLimits, Writer};
 use storage::MemoryStore;
@@ -37,7 +39,7 @@ fn datacenter(node: NodeId) -> &'static str {
 }
 
 impl World {
-    pub(crate) fn start(seed: u64) -> Self {
+    pub(crate) fn start(seed: u64, coordination: CoordinationConfig) -> Self {
         let member = |node: usize| MemberConfig {
             id: id(node),
             datacenter: datacenter(id(node)).into(),
@@ -59,7 +61,7 @@ impl World {
                 request_timeout_ms: 500,
                 exchange_interval_ms: 1_000,
                 gossip: GossipConfig::default(),
-                coordination: node::CoordinationConfig::default(),
+                coordination,
                 verification: node::VerificationConfig::default(),
             };
             (member.id, Node::open(config, MemoryStore::new(), clocks).expect("empty stores"))
@@ -81,8 +83,8 @@ impl World {
             rng: fastrand::Rng::with_seed(seed),
         };
         world.link(|_, _| true, Event::LinkUp);
-        // Nothing is answered before the founders have met.
-        world.run(100);
+        // Nothing is answered before the founders have met, and have elected their primaries.
+        world.run(if coordination.has_primaries { 2_000 } else { 100 });
         world
     }
 

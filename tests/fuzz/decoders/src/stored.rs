@@ -4,6 +4,7 @@
 //! Corruption that passes the checksums must cause errors, never panics.
 
 use causality::{Actor, Clock, Dot, HybridTime, Incarnation, Millis, NodeId};
+use cells::types::bounded::Bounded;
 use cells::types::zset::{self, Toward};
 use cells::types::{Draft, list, map, set, string, text};
 use cells::{Body, CellAddress, Change, Family, Insert, KeyAddress, Keyspace, Op, ReadControl};
@@ -185,6 +186,7 @@ pub(crate) fn view_everything(replica: &Replica, store: &mut MemoryStore) {
     let _ = set::members(&mut reader);
     let _ = cells::types::Elements { cells: &mut reader, family: Family::SetMember }
         .page(Some(b"m"), 3);
+    let _ = Bounded::read(&mut reader).map(|counter| counter.value(|name| name.len() > 1));
     let _ = map::fields(&mut reader);
     let _ = zset::members(&mut reader);
     let _ = list::range(&mut reader, -100, 100);

@@ -1,0 +1,267 @@
+//! Bounded counters: rights move between datacenters, and only a primary spends them.
+
+use api::bounded::{BoundedOperation, Reach};
+use api::{Batch, Call, CallError, CallOrder, IdempotencyKey, Level, Operation, Outcome, Part};
+use causality::Millis;
+use node::{Event, Mutation, Outbox, QuorumMode, RequestId, RunTime};
+use storage::{ScanControl, Store as _};
+
+use crate::net::{Net, call, id};
+
+const KEY: &str = "seats";
+const TAKEN: Outcome = Outcome::Integer(1);
+const SOLD_OUT: Outcome = Outcome::Integer(0);
+const NO_RIGHTS: Outcome = Outcome::Failed(CallError::NoRights);
+
+fn start(datacenters: &[u32], seed: u64) -> Net {
+    let mut net = Net::start_with(datacenters, seed, |config| {
+        config.coordination.has_primaries = true;
+        config.request_timeout_ms = 2_000;
+    });
+    net.run(1_500);
+    net
+}
+
+fn ordered(operation: impl Into<Operation>) -> Call {
+    Call { order: CallOrder::Primary, ..call(KEY, operation.into()) }
+}
+
+fn add(amount: u64) -> Call {
+    ordered(BoundedOperation::Add { amount, expiry: None })
+}
+
+fn take(amount: u64) -> Call {
+    ordered(BoundedOperation::Take { amount, reach: Reach::Anywhere })
+}
+
+fn take_locally(amount: u64) -> Call {
+    ordered(BoundedOperation::Take { amount, reach: Reach::Local })
+}
+
+/// Each datacenter's rights, once nothing is under way.
+fn rights(net: &mut Net) -> Vec<u64> {
+    net.run(1_000);
+    let Outcome::Bounded(info) = net.ask(id(1), ordered(BoundedOperation::Info)) else {
+        panic!("the key exists");
+    };
+    info.datacenters.iter().map(|holding| holding.rights).collect()
+}
+
+/// Cuts the first three nodes off from the next three.
+fn cut(net: &mut Net) {
+    (1..=3).for_each(|left| (4..=6).for_each(|right| net.cut(id(left), id(right))));
+}
+
+fn rows(net: &mut Net) -> usize {
+    let (shard, mut count) = (net.shard_of(KEY), 0);
+    for node in net.nodes.values_mut() {
+        let scanned = node.store_mut().scan_shard(shard, &[0, 0, 0, 1], &mut |_, _| {
+            count += 1;
+            ScanControl::Continue
+        });
+        scanned.unwrap();
+    }
+    count
+}
+
+#[test]
+fn an_addition_is_shared_and_a_take_gathers_it_again() {
+    let mut net = start(&[3, 3, 3], 1);
+    assert_eq!(net.ask(id(2), add(90)), Outcome::Integer(90));
+    assert_eq!(rights(&mut net), [30, 30, 30]);
+    assert_eq!(net.ask(id(5), take(91)), SOLD_OUT);
+    assert_eq!(net.ask(id(5), take_locally(31)), NO_RIGHTS);
+    assert_eq!(net.ask(id(5), take(90)), TAKEN);
+    assert_eq!(rights(&mut net), [0, 0, 0]);
+}
+
+#[test]
+fn a_datacenter_that_runs_low_is_refilled_and_balance_waits_for_the_moves() {
+    let mut net = start(&[3, 3], 2);
+    net.ask(id(1), add(100));
+    assert_eq!(rights(&mut net), [50, 50]);
+    assert_eq!(net.ask(id(4), take(20)), TAKEN);
+    assert_eq!(rights(&mut net), [50, 30]);
+    assert_eq!(net.ask(id(4), ordered(BoundedOperation::Balance)), Outcome::Done);
+    assert_eq!(net.ask(id(4), take_locally(40)), TAKEN);
+    assert_eq!(rights(&mut net), [20, 20]);
+}
+
+#[test]
+fn each_side_of_a_partition_sells_its_own_share() {
+    let mut net = start(&[3, 3], 3);
+    net.ask(id(1), add(10));
+    net.run(1_000);
+    cut(&mut net);
+    for node in [1, 4] {
+        assert_eq!(net.ask(id(node), take(5)), TAKEN);
+        let asked = net.now;
+        assert_eq!(net.ask(id(node), take(1)), NO_RIGHTS);
+        assert!(net.now < asked.plus(100), "nobody in reach is worth waiting for");
+    }
+    net.heal();
+    net.run(5_000);
+    assert_eq!(net.ask(id(1), take(1)), SOLD_OUT);
+}
+
+#[test]
+fn a_take_that_gets_no_answer_from_afar_has_taken_nothing() {
+    let mut net = start(&[3, 3], 4);
+    net.ask(id(1), add(10));
+    net.run(1_000);
+    (1..=3).for_each(|left| (4..=6).for_each(|right| net.drop_between(id(left), id(right))));
+    for node in 1..=3 {
+        assert_eq!(net.ask(id(node), take(6)), NO_RIGHTS);
+    }
+    net.stop_dropping();
+    net.run(5_000);
+    assert_eq!(net.ask(id(1), take(10)), TAKEN);
+}
+
+#[test]
+fn a_gift_whose_answer_was_lost_is_completed_by_the_next_move() {
+    let mut open_count = 0;
+    for delay_ms in 0..25 {
+        let mut net = start(&[3, 3], 5);
+        net.ask(id(1), add(10));
+        net.run(delay_ms * 4);
+        cut(&mut net);
+        net.run(3_000);
+        net.heal();
+        net.run(5_000);
+        open_count += u64::from(rights(&mut net).iter().sum::<u64>() < 10);
+        assert_eq!(net.ask(id(1), take(10)), TAKEN, "{delay_ms}");
+        assert_eq!(rights(&mut net), [0, 0]);
+    }
+    assert!(open_count > 0, "no cut fell between the two calls");
+}
+
+#[test]
+fn datacenters_that_compete_sell_exactly_the_stock() {
+    for seed in 0..10 {
+        let mut net = start(&[3, 3, 3], seed);
+        net.ask(id(1), add(100));
+        net.run(1_000);
+        // Each take needs more than a share, so all want the same rights.
+        for node in 1..=9 {
+            net.ask_later(id(node), take(50));
+        }
+        net.run(5_000);
+        let replies = net.take_replies();
+        let count = |wanted: &Outcome| replies.iter().filter(|reply| reply.1 == *wanted).count();
+        assert_eq!((count(&TAKEN), count(&SOLD_OUT)), (2, 7), "seed {seed}: {replies:?}");
+    }
+}
+
+#[test]
+fn writes_that_cannot_keep_the_bound_are_refused() {
+    let mut net = start(&[3, 3], 6);
+    net.ask(id(1), add(10));
+    let unordered = Outcome::Failed(CallError::BoundedUnordered);
+    assert_eq!(net.ask(id(1), Call { order: CallOrder::Near, ..take(1) }), unordered);
+    // Four of six owners may be one here and three there.
+    for write in [Level::Any, Level::One, Level::LocalOne, Level::Quorum] {
+        assert_eq!(net.ask(id(1), Call { write, ..take(1) }), unordered, "{write}");
+    }
+    let part = Part { keyspace: take(1).keyspace, key: KEY.into(), operation: take(1).operation };
+    let idempotency_key = Some(IdempotencyKey { user: "u".into(), name: b"n".to_vec() });
+    let once = Operation::Batch(Batch { idempotency_key, ..Batch::of(vec![part]) });
+    for operation in [once, Operation::Persist, Operation::ExpireAt { at: Millis(1 << 40) }] {
+        let outcome = net.ask(id(1), ordered(operation));
+        assert!(matches!(outcome, Outcome::Failed(CallError::NotForBounded { .. })), "{outcome:?}");
+    }
+    assert_eq!(rights(&mut net), [5, 5]);
+    assert_eq!(net.ask(id(1), Call { write: Level::EachQuorum, ..take(8) }), TAKEN);
+}
+
+#[test]
+fn fallback_nodes_do_not_count() {
+    let mut net = Net::start_with(&[5], 7, |config| {
+        (config.coordination.has_primaries, config.coordination.quorum) =
+            (true, QuorumMode::Sloppy);
+    });
+    net.run(1_500);
+    assert_eq!(net.ask(id(1), add(10)), Outcome::Integer(10));
+    let owners = net.owners(KEY);
+    owners[1..].iter().for_each(|owner| net.isolate(*owner));
+    net.run(30_000);
+    let outcome = net.ask(owners[0], take(1));
+    assert!(matches!(outcome, Outcome::Failed(CallError::NotEnoughReplicas { .. })), "{outcome:?}");
+    net.heal();
+    net.run(10_000);
+    assert_eq!(rights(&mut net), [10]);
+}
+
+/// A long script takes the whole stock, while its node is replaced as primary. Returns its outcome.
+fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
+    let mut net = start(&[3], 10);
+    net.run(10_000);
+    net.ask(id(1), add(10));
+    net.run(100);
+    net.mutate(mutation);
+    let (now, mut out) = (net.instant(), Outbox::default());
+    let primary = net.nodes.get_mut(&id(1)).unwrap();
+    let call = ordered(Operation::Atomic { command: Vec::new(), is_write: true, spans_all: true });
+    primary.handle(now, Event::Called { request: RequestId(1 << 40), call }, &mut out);
+    let script = out.commands.pop().expect("node 1 is primary");
+    assert_eq!(primary.run_in_transaction(now, &take(10)), TAKEN);
+    primary.suspend_transaction(RunTime::Long, &mut out);
+    net.take_outbox(id(1), out);
+    net.isolate(id(1));
+    net.run(5_000);
+    assert_eq!(net.ask(id(2), take(10)), TAKEN);
+    // The first node has time to become primary again.
+    net.heal();
+    net.run(30_000);
+    let (now, mut out) = (net.instant(), Outbox::default());
+    net.nodes.get_mut(&id(1)).unwrap().finish_transaction(now, script, b"1".to_vec(), &mut out);
+    net.take_outbox(id(1), out);
+    net.run(5_000);
+    net.take_replies().pop().unwrap().1
+}
+
+#[test]
+fn a_script_whose_node_was_deposed_meanwhile_does_not_report_its_take() {
+    assert_eq!(outcome_of_deposed_script(None), Outcome::Failed(CallError::Unanswered));
+    let careless = outcome_of_deposed_script(Some(Mutation::BoundedWithoutPrimary));
+    assert_eq!(careless, Outcome::Value(b"1".to_vec()));
+}
+
+/// Deletes a counter while the other datacenter is cut off; returns whether its accounts were kept
+/// until that one knew.
+fn keeps_accounts(mutation: Option<Mutation>) -> bool {
+    let mut net = start(&[3, 3], 8);
+    net.mutate(mutation);
+    net.ask(id(1), add(10));
+    net.run(1_000);
+    cut(&mut net);
+    assert_eq!(net.ask(id(1), ordered(Operation::Delete)), Outcome::Integer(1));
+    net.run(100);
+    let before = rows(&mut net);
+    net.run(200_000);
+    let is_kept = rows(&mut net) == before;
+    net.heal();
+    net.run(250_000);
+    assert_eq!(rows(&mut net), 0);
+    is_kept
+}
+
+#[test]
+fn accounts_are_removed_once_every_owner_has_the_deletion() {
+    assert!(keeps_accounts(None));
+    assert!(!keeps_accounts(Some(Mutation::AccountsSweptEarly)));
+}
+
+#[test]
+fn an_expired_counter_leaves_nothing() {
+    let mut net = start(&[3, 3], 9);
+    let expiry = Some(net.now.plus(3_000));
+    net.ask(id(1), ordered(BoundedOperation::Add { amount: 10, expiry }));
+    assert_eq!(rights(&mut net), [5, 5]);
+    assert_eq!(net.ask(id(4), ordered(Operation::ExpiryOf)), Outcome::Expiry(expiry));
+    net.run(2_000);
+    assert_eq!(net.ask(id(4), take(1)), SOLD_OUT);
+    assert_eq!(net.ask(id(4), ordered(Operation::Exists)), Outcome::Integer(0));
+    net.run(120_000);
+    assert_eq!(rows(&mut net), 0);
+}
