@@ -92,6 +92,7 @@ impl Rights {
     /// Holds a call that has just run, if it must wait for moves; returns whether it does.
     pub(super) fn hold(
         &mut self,
+        cx: &Context,
         ReplyTo { requester, deadline, .. }: ReplyTo,
         shard: u16,
         call: &Call,
@@ -105,6 +106,9 @@ impl Rights {
             ) => false,
             _ => return false,
         };
+        if cx.topology.all_owners(shard).iter().all(|owner| owner.is_local) {
+            return false;
+        }
         self.waiting_count += 1;
         let mover = self.wake((call.keyspace, call.key.clone()));
         mover.is_uneven |= is_balance;

@@ -66,7 +66,7 @@ impl Coordinator {
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
-        if self.rights.hold(reply_to, shard, call, &done.0) {
+        if self.rights.hold(cx, reply_to, shard, call, &done.0) {
             return false;
         }
         let level = answered_level(cx, call);
