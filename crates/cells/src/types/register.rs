@@ -10,9 +10,9 @@
 //! replicas diverge, so a replica that finds one ([`orphans`]) removes it by an ordinary operation.
 //!
 //! ```text
-//! payload: 0 | value                                                           a write
-//!          1 + n | time 8 B | actor 8 B | counter 8 B | n x ancestor | value   a touch of that write
-//! ancestor: actor 8 B | counter 8 B | until 8 B (all ones: never)              big-endian; n <= 2
+//! payload: 0 | value                                                          a write
+//!          1 + n | time 8 B | actor 8 B | counter 8 B | n x ancestor | value  a touch of it
+//! ancestor: actor 8 B | counter 8 B | until 8 B (all ones: never)             big-endian; n <= 2
 //! ```
 
 use causality::{Actor, Dot, Dots, HybridTime, Millis};

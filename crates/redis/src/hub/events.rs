@@ -270,14 +270,7 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
         Operation::List(operation) => {
             names_on_list(operation).into_iter().map(|name| ('l', name)).collect()
         }
-        Operation::Text(TextOperation::Edit { splices, .. })
-            if splices.iter().all(|splice| splice.delete == 0 && splice.insert.is_empty()) =>
-        {
-            Vec::new()
-        }
-        Operation::Text(TextOperation::Edit { .. } | TextOperation::Replace { .. }) => {
-            one('d', "text.edit")
-        }
+        Operation::Text(operation) if changes_text(operation) => one('d', "text.edit"),
         Operation::Zset(operation) => match operation {
             ZsetOperation::Add { .. } | ZsetOperation::Replace { .. } => one('z', "zadd"),
             ZsetOperation::Increment { .. } => one('z', "zincr"),
@@ -287,6 +280,16 @@ fn names(operation: &Operation) -> Vec<(char, &'static str)> {
             _ => Vec::new(),
         },
         _ => Vec::new(),
+    }
+}
+
+fn changes_text(operation: &TextOperation) -> bool {
+    match operation {
+        TextOperation::Edit { splices, .. } => {
+            splices.iter().any(|splice| splice.delete > 0 || !splice.insert.is_empty())
+        }
+        TextOperation::Replace { .. } => true,
+        TextOperation::Get | TextOperation::GetWithContext | TextOperation::Length => false,
     }
 }
 

@@ -18,9 +18,9 @@ fn concurrent_writes_converge_as_documented() {
 }
 
 #[test]
-fn bounded_counters_converge_as_documented() {
+fn they_converge_in_the_same_way_with_primaries() {
     let ordered = CoordinationConfig { has_primaries: true, ..CoordinationConfig::default() };
-    check(ordered, |race| race.name.starts_with(BOUNDED));
+    check(ordered, |_| true);
 }
 
 fn check(coordination: CoordinationConfig, is_wanted: fn(&Race) -> bool) {
@@ -62,7 +62,7 @@ fn check(coordination: CoordinationConfig, is_wanted: fn(&Race) -> bool) {
 /// It has no row, since it would flush the other rows' keys.
 #[test]
 fn a_flush_leaves_neither_a_renewed_session_nor_an_endless_limiter() {
-    let mut world = World::start(0);
+    let mut world = World::start(0, CoordinationConfig::default());
     for line in ["SET session ann EX 1000", "INCR hits", "EXPIREAT hits 4000000000"] {
         world.ask(1, line);
     }
