@@ -31,7 +31,7 @@ use crate::snapshot::Snapshots;
 use crate::state::DurableState;
 use crate::tracking::changed_keys::ChangedKeys;
 use crate::tracking::conflicts::ConflictLog;
-use crate::tracking::orphans::Orphans;
+use crate::tracking::orphans::Orphan;
 use crate::tracking::watches::Watches;
 
 /// Limits and bounds of a replica.
@@ -101,7 +101,7 @@ pub struct Replica {
     pub(crate) reused_keys: ReusedKeys,
     pub(crate) cached_hash: Option<CachedHash>,
     pub(crate) conflict_log: ConflictLog,
-    pub(crate) orphans: Orphans,
+    pub(crate) orphans: Vec<Orphan>,
     pub(crate) changes: ChangedKeys,
     pub(crate) watches: Watches,
     pub(crate) scratch: Scratch,
@@ -172,7 +172,7 @@ impl Replica {
             reused_keys: ReusedKeys::default(),
             cached_hash: None,
             conflict_log: ConflictLog::default(),
-            orphans: Orphans::new(),
+            orphans: Vec::new(),
             changes: ChangedKeys::default(),
             watches: Watches::default(),
             scratch: Scratch::default(),

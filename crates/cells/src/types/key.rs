@@ -192,8 +192,8 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
     // Expired increments must stay hidden, and those that another datacenter is making under the
     // expiry must end with it. The record is not written again: that could end a key that has been
     // made anew elsewhere. The next write replaces it, see `begin`.
-    let is_kept = record.has_expired(now)
-        || record.expiry(now).is_some() && draft.history() == History::Shared && counts(cells)?;
+    let is_pending = record.expiry(now).is_some() && draft.history() == History::Shared;
+    let is_kept = record.has_expired(now) || is_pending && may_be_incremented(cells)?;
     match few_cells(cells)? {
         Some(removals) => {
             removals.into_iter().for_each(|removal| draft.push(removal));
@@ -405,6 +405,12 @@ pub fn counts(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
         }
     }
     Ok(false)
+}
+
+/// An increment of a written string sets the record itself; other increments rely on it.
+fn may_be_incremented(cells: &mut impl ReadCells) -> Result<bool, TypeError> {
+    let families = cells.families();
+    Ok(shows(cells, Kind::Map, families)? || shows(cells, Kind::Zset, families)? || counts(cells)?)
 }
 
 fn has_element(cells: &mut impl ReadCells, family: Family) -> Result<bool, TypeError> {

@@ -252,8 +252,8 @@ pub struct Held<'c, 'a, F> {
 }
 
 impl<F: Fn(Dot) -> bool> Held<'_, '_, F> {
-    /// Whether a version is a touch of a value that this replica had, and that was removed there
-    /// before it could expire.
+    /// Whether a version is a touch of a value that this replica had, and that is gone before
+    /// any expiry that the touch knows of.
     pub fn has_removed(&self, version: &Version<'_>) -> bool {
         let Some(touch) = Sibling::of_touch(version) else { return false };
         let is_due = |one: Ancestor| one.until > self.horizon && (self.is_applied)(one.dot);

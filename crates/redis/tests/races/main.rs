@@ -78,3 +78,24 @@ fn a_flush_leaves_neither_a_renewed_session_nor_an_endless_limiter() {
         assert_eq!(world.ask(node, "EXPIRETIME hits"), "4000000000");
     }
 }
+
+/// Expired versions leave no row, so only the log tells such an expiry from a removal.
+#[test]
+fn after_a_long_partition_a_shortened_expiry_is_not_taken_for_a_removal() {
+    let mut world = World::start(0, CoordinationConfig::default());
+    let ask = |world: &mut World, node, lines: &str| {
+        lines.split(", ").for_each(|line| assert_ne!(world.ask(node, line), "0", "{line}"));
+    };
+    ask(&mut world, 1, "SET renewed v EX 800, SET persisted v EX 800, SET removed v EX 800");
+    world.run(3_000);
+    world.cut();
+    ask(&mut world, 1, "EXPIRE renewed 2, EXPIRE persisted 2, EXPIRE removed 2");
+    ask(&mut world, 1, "SET removed other EX 800, DEL removed");
+    ask(&mut world, 3, "EXPIRE renewed 900, PERSIST persisted, PERSIST removed");
+    world.run(30_000);
+    world.heal();
+    world.run(10_000);
+    for node in world.all() {
+        assert_eq!(world.ask(node, "MGET renewed persisted removed"), "v v nothing");
+    }
+}

@@ -158,7 +158,7 @@ impl Replica {
     }
 
     /// Groups the missing dots that touch the keys by cell; `None` if the log lacks one.
-    fn group_by_key(
+    pub(crate) fn group_by_key(
         &mut self,
         store: &mut dyn Store,
         missing: &Clock,

@@ -158,10 +158,7 @@ impl Replica {
             let old = self.decode_row(&mine)?;
             let received = snapshot.staged(&address);
             let new = self.join(address.borrow(), &old, received, |dot| theirs.contains(dot));
-            let is_known_there = |dot| theirs.contains(dot);
-            let orphans =
-                self.orphans_of_join(address.borrow(), (&old, &new), received, is_known_there);
-            self.note_orphans(address.borrow(), &orphans);
+            self.note_joined(address.borrow(), &old, &new);
             self.replace_cell(store, address.borrow(), &old, &new)?;
         }
         if !self.is_mutated(Mutation::FloorsNotRaised) {

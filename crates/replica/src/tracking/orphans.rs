@@ -2,16 +2,31 @@
 //!
 //! The replica only finds them. Its node removes them, because it alone can send the removal on.
 
-use causality::{Dot, Dots};
+use causality::{Clock, Counters, Dot, Dots};
 use cells::types::register::{self, Held};
-use cells::{Cell, CellAddress, Change, Keyspace, Op, OwnedCellAddress, Version};
+use cells::{Body, Cell, CellAddress, Change, Family, Keyspace, Op, OwnedCellAddress, Version};
 use storage::Store;
-use wire::shard::StateCell;
 
+use crate::error::ReplicaError;
 use crate::replica::Replica;
 
-/// The orphans that were found and not yet taken.
-pub(crate) type Orphans = Vec<(OwnedCellAddress, Dots)>;
+/// A touch that seems to be an orphan.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Orphan {
+    address: OwnedCellAddress,
+    dot: Dot,
+    /// An operation has named its origin. Otherwise its value was merely absent when it arrived.
+    is_named: bool,
+}
+
+/// What the log says about a value that is absent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Absence {
+    /// Another touch shortened its expiry, and that has passed.
+    Expired,
+    Removed,
+    Unexplained,
+}
 
 impl Replica {
     /// Returns the removals of the orphans found since the last call, each with its key.
@@ -22,13 +37,10 @@ impl Replica {
         let mut found = std::mem::take(&mut self.orphans);
         found.sort_unstable();
         let mut removals = Vec::new();
-        for same in found.chunk_by(|left, right| left.0 == right.0) {
-            let address = &same[0].0;
+        for same in found.chunk_by(|left, right| left.address == right.address) {
+            let address = &same[0].address;
             // Unreadable rows are left to verification.
-            let Ok(row) = self.read_row(store, address.borrow()) else { continue };
-            let Ok(cell) = self.decode_row(&row) else { continue };
-            let mut removed = cell.dots();
-            removed.retain(|dot| same.iter().any(|(_, dots)| dots.contains(dot)));
+            let removed = self.confirm_orphans(store, address.borrow(), same).unwrap_or_default();
             if !removed.is_empty() {
                 let change = Change { column: address.column.to_vec(), removed, insert: None };
                 removals.push((address.keyspace, address.key.clone(), change));
@@ -37,50 +49,90 @@ impl Replica {
         removals
     }
 
+    /// Returns those of a cell's orphans that are live and must be removed.
+    fn confirm_orphans(
+        &mut self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        found: &[Orphan],
+    ) -> Result<Dots, ReplicaError> {
+        let row = self.read_row(store, address)?;
+        let (cell, mut removed) = (self.decode_row(&row)?, Dots::new());
+        for version in &cell.live {
+            let Some(orphan) = found.iter().rfind(|one| one.dot == version.dot) else { continue };
+            let is_orphan = orphan.is_named
+                || match self.absence(store, address)? {
+                    // Of two concurrent expiries the later one holds.
+                    Absence::Expired => false,
+                    Absence::Removed => true,
+                    // The log has been truncated. In doubt, what was made permanent is kept.
+                    Absence::Unexplained => {
+                        version.expiry.is_some() || version.time.millis() > self.horizon()
+                    }
+                };
+            removed.extend(is_orphan.then_some(version.dot));
+        }
+        Ok(removed)
+    }
+
+    /// Looks in the log for what ended a cell's value. It has the operations that the writer of a
+    /// concurrent touch had not seen, unless it could not be kept for that long.
+    fn absence(
+        &mut self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+    ) -> Result<Absence, ReplicaError> {
+        let mut logged = Clock::new();
+        for (actor, counters) in self.state.applied.iter() {
+            logged.insert_all(actor, &counters.difference(&Counters::up_to(self.floor(actor))));
+        }
+        let (mut expired, mut superseded, mut is_removed) = (Dots::new(), Dots::new(), false);
+        let by_cell = self.group_by_key(store, &logged, &[address.key])?.unwrap_or_default();
+        for ((_, cell), dots) in by_cell {
+            let is_clear = cell.borrow().family() == Some(Family::Clear);
+            for dot in dots.into_iter().filter(|_| is_clear || *cell.column == *address.column) {
+                self.read_logged(store, dot, |op| {
+                    let has_expired = op.body.expiry().is_some_and(|at| at <= self.horizon());
+                    expired.extend(has_expired.then_some(dot));
+                    superseded.extend_from_slice(op.removed);
+                    is_removed |= matches!(op.body, Body::Remove | Body::Clear(_));
+                })?;
+            }
+        }
+        superseded.sort_unstable();
+        Ok(match expired.iter().any(|dot| superseded.binary_search(dot).is_err()) {
+            true => Absence::Expired,
+            false if is_removed => Absence::Removed,
+            false => Absence::Unexplained,
+        })
+    }
+
     /// Returns the orphans that an operation reveals in the cell that it is about to change.
-    pub(crate) fn orphans_by(&self, cell: &Cell<'_>, op: &Op<'_>) -> Dots {
+    pub(crate) fn orphans_by(&self, cell: &Cell<'_>, op: &Op<'_>) -> Vec<Orphan> {
         if !register::is_register(op.cell.family()) {
-            return Dots::new();
+            return Vec::new();
         }
         let is_applied = |dot| self.is_applied(dot);
         let found = register::orphans(&Held { cell, is_applied, horizon: self.horizon() }, op);
         // An operation that was minted again names its first dot, which never arrives. It may
         // repeat a touch as a removal, or follow one that did, and so proves no deletion.
-        let is_repeated =
-            || op.removed.iter().any(|dot| !is_applied(*dot) && !self.may_arrive(*dot));
-        if found.is_empty() || self.has_losses() || is_repeated() { Dots::new() } else { found }
+        let is_lost = |dot: &Dot| !is_applied(*dot) && !self.may_arrive(*dot);
+        if found.is_empty() || self.has_losses() || op.removed.iter().any(is_lost) {
+            return Vec::new();
+        }
+        let orphan = |dot| Orphan { address: op.cell.into(), dot, is_named: dot != op.dot };
+        found.into_iter().map(orphan).collect()
     }
 
-    /// Returns the orphans among the versions that joining a snapshot has left in a cell: the
-    /// touches of one side whose value the other has removed.
-    pub(crate) fn orphans_of_join(
-        &self,
-        address: CellAddress<'_>,
-        (mine, joined): (&Cell<'_>, &Cell<'_>),
-        received: Option<&StateCell>,
-        is_known_there: impl Fn(Dot) -> bool,
-    ) -> Dots {
+    /// Notes the orphans among the versions that a snapshot adds to a cell.
+    pub(crate) fn note_joined(&mut self, address: CellAddress<'_>, old: &Cell<'_>, new: &Cell<'_>) {
         if !register::is_register(address.family()) || self.has_losses() {
-            return Dots::new();
+            return;
         }
-        let mut theirs = Cell::default();
-        for version in received.iter().flat_map(|received| &received.versions) {
-            // Without its payload a version may be of any origin, like a malformed one.
-            let payload = version.payload.as_deref().unwrap_or_default();
-            let (dot, time, expiry) = (version.dot, version.time, version.expiry);
-            theirs.live.push(Version { dot, time, expiry, payload });
-        }
-        let horizon = self.horizon();
-        let here = Held { cell: mine, is_applied: |dot| self.is_applied(dot), horizon };
-        let there = Held { cell: &theirs, is_applied: is_known_there, horizon };
-        let is_orphan = |one: &&Version<'_>| here.has_removed(one) || there.has_removed(one);
-        joined.live.iter().filter(is_orphan).map(|version| version.dot).collect()
-    }
-
-    #[inline]
-    pub(crate) fn note_orphans(&mut self, address: CellAddress<'_>, orphans: &[Dot]) {
-        if !orphans.is_empty() {
-            self.orphans.push((address.into(), orphans.into()));
-        }
+        let is_applied = |dot| self.state.is_applied(dot);
+        let held = Held { cell: old, is_applied, horizon: self.state.horizon };
+        let orphan =
+            |one: &Version<'_>| Orphan { address: address.into(), dot: one.dot, is_named: false };
+        self.orphans.extend(new.live.iter().filter(|one| held.has_removed(one)).map(orphan));
     }
 }
