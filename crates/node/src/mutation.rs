@@ -208,8 +208,8 @@ pub enum Mutation {
     TimeTrusted,
     /// Any owner writes a bounded counter, and any acknowledgement counts.
     BoundedWithoutPrimary,
-    /// Of the siblings of an account, only the newest counts.
-    AccountLastWriterWins,
+    /// Of the siblings of an account, only one counts.
+    AccountSiblingsIgnored,
     /// A datacenter counts the gifts that it sees in the giver's account.
     GiftReadFromGiver,
     /// A giver tells its total before the gift is acknowledged.
@@ -299,7 +299,7 @@ impl Mutation {
     /// The wrong rules of bounded counters.
     pub const OF_BOUNDED: [Self; 10] = [
         Self::BoundedWithoutPrimary,
-        Self::AccountLastWriterWins,
+        Self::AccountSiblingsIgnored,
         Self::GiftReadFromGiver,
         Self::GiftToldEarly,
         Self::EmptyGiftNotWritten,

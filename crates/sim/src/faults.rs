@@ -12,7 +12,7 @@ use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::{STARTUP, World};
 
-/// The faults that are enabled by default; `members`, `date` and `kill` are opt-in.
+/// The faults that are enabled by default; `members`, `date`, `kill` and `split` are opt-in.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
     "full", "flush",
@@ -29,6 +29,9 @@ const DATE_OFF_MS_MAX: i64 = 24 * 3_600_000;
 pub(crate) enum Fault {
     /// Directed links are cut.
     Cut { ways: Vec<(usize, usize)>, span_ms: u64 },
+    /// A primary is cut off from its own datacenter only, and that from all others: they see its
+    /// last writes, and its successor does not.
+    Split { datacenter: usize, span_ms: u64, ways: RefCell<Vec<(usize, usize)>> },
     /// Everything sent over some directed links takes longer.
     Slow { ways: Vec<(usize, usize)>, by_ms: i64, span_ms: u64 },
     /// Messages from one node to another are held back, and arrive together when the fault ends.
@@ -76,6 +79,11 @@ impl Fault {
         };
         match setup.faults[rng.usize(0..setup.faults.len())] {
             "cut" => Self::Cut { ways: draw_cut(rng, setup), span_ms: span(rng) },
+            "split" => Self::Split {
+                datacenter: rng.usize(..setup.datacenters.len()),
+                span_ms: rng.u64(1_000..4_000),
+                ways: RefCell::default(),
+            },
             "slow" => {
                 let (from, is_one, only) = (node(rng), rng.bool(), node(rng));
                 let others = (0..count).filter(|to| *to != from && (!is_one || *to == only));
@@ -129,6 +137,7 @@ impl Fault {
     pub(crate) const fn span_ms(&self) -> u64 {
         match *self {
             Self::Cut { span_ms, .. }
+            | Self::Split { span_ms, .. }
             | Self::Slow { span_ms, .. }
             | Self::Clog { span_ms, .. }
             | Self::Crash { span_ms, .. }
@@ -148,6 +157,10 @@ impl Fault {
     pub(crate) fn inject(&self, world: &mut World<'_>) {
         match *self {
             Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.cut(from, to)),
+            Self::Split { datacenter, ref ways, .. } => {
+                ways.replace(links_of_split(world, datacenter));
+                ways.borrow().iter().for_each(|&(from, to)| world.cut(from, to));
+            }
             Self::Slow { ref ways, by_ms, .. } => {
                 ways.iter().for_each(|way| world.network.slow(*way, by_ms));
             }
@@ -207,6 +220,9 @@ impl Fault {
     pub(crate) fn end(&self, world: &mut World<'_>) {
         match *self {
             Self::Cut { ref ways, .. } => ways.iter().for_each(|&(from, to)| world.heal(from, to)),
+            Self::Split { ref ways, .. } => {
+                ways.take().into_iter().for_each(|(from, to)| world.heal(from, to));
+            }
             Self::Slow { ref ways, by_ms, .. } => {
                 ways.iter().for_each(|way| world.network.slow(*way, -by_ms));
             }
@@ -284,6 +300,17 @@ fn draw_cut(rng: &mut Rng, setup: &Setup) -> Vec<(usize, usize)> {
         }
     };
     if rng.u8(0..3) == 0 { ways } else { both_ways(ways) }
+}
+
+/// The links that separate the rest of a datacenter from its primary and from all other nodes.
+fn links_of_split(world: &World<'_>, datacenter: usize) -> Vec<(usize, usize)> {
+    let is_primary = |at: &usize| {
+        let machine = &world.machines[*at];
+        let now = machine.clock.monotonic(world.now);
+        machine.process.as_ref().is_some_and(|node| node.primary_of(now, 0) == Some(node.id()))
+    };
+    let rest: Vec<usize> = world.setup.nodes_of(datacenter).filter(|at| !is_primary(at)).collect();
+    both_ways(links_out_of(&rest, world.setup))
 }
 
 /// The links from some nodes to all others.

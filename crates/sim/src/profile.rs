@@ -20,7 +20,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -36,6 +36,7 @@ impl Profile {
         Self { name: "applications", draw: applications },
         Self { name: "sessions", draw: sessions },
         Self { name: "stock", draw: stock },
+        Self { name: "sellout", draw: sellout },
         Self { name: "editors", draw: editors },
         Self { name: "truncated", draw: truncated },
     ];
@@ -352,7 +353,7 @@ fn stock(rng: &mut Rng) -> Setup {
     let datacenters = [vec![3, 3], vec![3, 3], vec![4, 3], vec![3, 3, 3], vec![1, 2, 1], vec![3]];
     let datacenters = pick(rng, &datacenters).clone();
     let mut faults = setup.faults.clone();
-    faults.extend(swarm(rng, &["cut", "kill", "pause", "full"]));
+    faults.extend(swarm(rng, &["cut", "kill", "pause", "full", "split"]));
     if datacenters[0] > 1 && rng.u8(0..4) == 0 {
         faults.push("members");
     }
@@ -365,6 +366,29 @@ fn stock(rng: &mut Rng) -> Setup {
         timeout_ms: 300_000,
         faults,
         ..setup
+    }
+}
+
+/// A rush on the stock, while primaries are cut off from their own datacenter and not from others.
+fn sellout(rng: &mut Rng) -> Setup {
+    Setup {
+        workload: Workload::Stock,
+        datacenters: vec![3, 3],
+        replication: 3,
+        shards: 1,
+        clients: 64,
+        duration_ms: 8_000,
+        ask_every_ms: 5,
+        fault_every_ms: Some(2_000),
+        faults: vec!["split"],
+        near: Delay::between(1, *pick(rng, &[2, 30])),
+        far: Delay::between(5, *pick(rng, &[10, 100])),
+        notice_ms: *pick(rng, &[700, 3_000]),
+        skew_ms: *pick(rng, &[0, 2_000]),
+        request_timeout_ms: *pick(rng, &[200, 400]),
+        flush: FlushPolicy::Always,
+        coordination: CoordinationConfig { has_primaries: true, ..CoordinationConfig::default() },
+        ..Setup::default()
     }
 }
 

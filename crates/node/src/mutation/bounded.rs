@@ -31,11 +31,12 @@ impl Flaw {
         own: &str,
     ) -> Result<(), TypeError> {
         for generation in &mut counter.generations {
-            if self.is(Mutation::AccountLastWriterWins) {
-                let last = |cell: &Cell<'_>| {
-                    Account::of(&cell.winner().copied().map(Cell::from).unwrap_or_default())
+            if self.is(Mutation::AccountSiblingsIgnored) {
+                // Not the newest: leases make that the successor's, unless clocks are far off.
+                let first = |cell: &Cell<'_>| {
+                    Account::of(&cell.live.first().copied().map(Cell::from).unwrap_or_default())
                 };
-                let account = cells.read(&generation.id.account_column(own), last)??;
+                let account = cells.read(&generation.id.account_column(own), first)??;
                 generation.accounts.insert(own.to_owned(), account);
             }
             if self.is(Mutation::GiftReadFromGiver) {

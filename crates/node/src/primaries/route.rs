@@ -47,6 +47,9 @@ impl Primaries {
             // The receiver refuses it unless it is, or can reach, that datacenter's primary.
             return if cx.is_reachable(beside) { Route::ViaProxy(beside) } else { Route::Near };
         }
+        if cx.is_mutated(Mutation::BoundedWithoutPrimary) && call.operation.on_bounded().is_some() {
+            return Route::Near;
+        }
         let is_atomic = matches!(call.operation, Operation::Atomic { spans_all: true, .. });
         if self.leads(cx.now, shard) {
             return match cx.serves(shard) {
@@ -131,9 +134,6 @@ pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
         return false;
     }
     if cx.is_mutated(Mutation::AnsweredWithoutPrimary) || cx.is_mutated(Mutation::PrimaryBypassed) {
-        return false;
-    }
-    if operation.on_bounded().is_some() && cx.is_mutated(Mutation::BoundedWithoutPrimary) {
         return false;
     }
     let owners = cx.topology.owners(shard);

@@ -227,6 +227,28 @@ fn a_script_whose_node_was_deposed_meanwhile_does_not_report_its_take() {
     assert_eq!(careless, Outcome::Value(b"1".to_vec()));
 }
 
+/// A lost primary's take turns up after its successor has given the same rights away.
+fn value_in_debt(mutation: Option<Mutation>) -> Outcome {
+    let mut net = start(&[3, 3], 11);
+    net.run(10_000);
+    net.mutate(mutation);
+    net.ask(id(1), add(10));
+    net.run(1_000);
+    (2..=6).for_each(|other| net.drop_between(id(1), id(other)));
+    assert!(matches!(net.ask(id(1), take(5)), Outcome::Failed(_)));
+    net.run(10_000);
+    assert_eq!(net.ask(id(4), take(10)), TAKEN);
+    net.stop_dropping();
+    net.run(20_000);
+    net.ask(id(2), ordered(BoundedOperation::Get))
+}
+
+#[test]
+fn a_debt_does_not_make_the_value_negative() {
+    assert_eq!(value_in_debt(None), Outcome::Integer(0));
+    assert_eq!(value_in_debt(Some(Mutation::BoundedValueIsNet)), Outcome::Integer(-5));
+}
+
 /// Deletes a counter while the other datacenter is cut off; returns whether its accounts were kept
 /// until that one knew.
 fn keeps_accounts(mutation: Option<Mutation>) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! - The takes that succeeded never exceed what was added, and no value is below zero.
 //! - In the end every unit is sold, is left, or went with a call whose end is unknown.
-//! - One datacenter can then take all that is left.
+//! - One datacenter can then take all that is left, and no more.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,10 @@ use fastrand::Rng;
 use crate::setup::Setup;
 
 /// A new item goes on sale after so many jobs.
-const JOBS_PER_ITEM: usize = 40;
+const JOBS_PER_ITEM: usize = 20;
+
+/// So many items are on sale at a time, so that each is still in demand after a failover.
+const ON_SALE_COUNT: usize = 24;
 
 /// One job on the item with a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub(super) enum StockJob {
     Count(usize),
     /// Takes what was counted.
     Drain(usize, i64),
+    /// Asks for one more.
+    Overdraw(usize),
 }
 
 /// The books of every item.
@@ -46,15 +51,17 @@ struct Books {
     may_be_deleted: bool,
     /// The value at the end, until it is taken.
     left: Option<i64>,
+    is_closed: bool,
 }
 
 impl StockJob {
     pub(super) fn draw(rng: &mut Rng, number: usize) -> Self {
         if number.is_multiple_of(JOBS_PER_ITEM) {
-            return Self::Add(number / JOBS_PER_ITEM, rng.i64(5..60));
+            return Self::Add(number / JOBS_PER_ITEM, rng.i64(10..60));
         }
-        let (item, count) =
-            ((number / JOBS_PER_ITEM).saturating_sub(rng.usize(0..4)), rng.i64(1..5));
+        let item = (number / JOBS_PER_ITEM).saturating_sub(rng.usize(..ON_SALE_COUNT));
+        // A large order needs the rights of the other datacenters.
+        let count = if rng.u8(..5) == 0 { rng.i64(10..40) } else { rng.i64(1..6) };
         match rng.u8(..24) {
             0 => Self::Add(item, count),
             1 if item % 4 == 3 => Self::Delete(item),
@@ -72,6 +79,7 @@ impl StockJob {
             Self::Take(item, count) | Self::Drain(item, count) => {
                 format!("BOUNDED.TAKE item{item} {count}")
             }
+            Self::Overdraw(item) => format!("BOUNDED.TAKE item{item} 1"),
             Self::TakeLocal(item, count) => format!("BOUNDED.TAKE item{item} {count} LOCAL"),
             Self::TakeInScript(item, count) => {
                 format!("EVAL return(redis.call('BOUNDED.TAKE',KEYS[1],{count})) 1 item{item}")
@@ -89,6 +97,7 @@ impl StockJob {
             | Self::TakeLocal(item, count)
             | Self::TakeInScript(item, count)
             | Self::Drain(item, count) => (item, count),
+            Self::Overdraw(item) => (item, 1),
             Self::Add(item, _)
             | Self::Get(item)
             | Self::Balance(item)
@@ -121,9 +130,10 @@ impl Stock {
         match job {
             StockJob::Add(_, count) => books.added += count,
             StockJob::Count(_) => books.left = Some(number),
-            // An earlier attempt with an unknown end may have taken them.
             StockJob::Drain(..) if number == 1 => books.left = Some(0),
+            // An earlier attempt with an unknown end may have taken them.
             StockJob::Drain(..) => books.left = None,
+            StockJob::Overdraw(_) => books.is_closed = true,
             _ => {}
         }
         let Books { offered, added, taken, in_doubt, .. } = *books;
@@ -132,6 +142,8 @@ impl Stock {
             "is below zero"
         } else if taken > offered {
             "is oversold"
+        } else if number > 0 && books.is_closed {
+            "had more than it showed"
         } else if is_counted && taken + number > offered {
             "has gained units"
         } else if is_counted && taken + in_doubt + number < added && !books.may_be_deleted {
@@ -149,7 +161,8 @@ impl Stock {
         let is_all_in_reach = setup.datacenters.len() < 3 || setup.fault_every_ms.is_none();
         self.items.iter().filter_map(move |(item, books)| match books.left {
             None => Some(StockJob::Count(*item)),
-            Some(left) => (left > 0 && is_all_in_reach).then_some(StockJob::Drain(*item, left)),
+            Some(0) => (!books.is_closed).then_some(StockJob::Overdraw(*item)),
+            Some(left) => is_all_in_reach.then_some(StockJob::Drain(*item, left)),
         })
     }
 }

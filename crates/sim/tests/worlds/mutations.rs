@@ -114,6 +114,23 @@ fn a_logout_that_is_undone_is_caught() {
 }
 
 #[test]
+fn wrong_rules_of_bounded_counters_are_caught() {
+    use node::Mutation as M;
+    for mutation in M::OF_BOUNDED {
+        let known = match mutation {
+            M::GiftReadFromGiver | M::GiftToldEarly => 1,
+            M::GenerationReused => 11,
+            M::DebtIgnored => 57,
+            M::EmptyGiftNotWritten => 149,
+            // These need a rare order of arrival or minutes of time; the node's tests stage them.
+            M::BoundedValueIsNet | M::AccountsSweptEarly => continue,
+            _ => 0,
+        };
+        check_caught_in("sellout", Mutation::Node(mutation), known, 1_000);
+    }
+}
+
+#[test]
 fn time_mutations_are_caught() {
     for mutation in node::Mutation::OF_TIME {
         check_caught_in("clocks", Mutation::Node(mutation), 0, 400);

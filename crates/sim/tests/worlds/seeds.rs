@@ -88,6 +88,16 @@ fn sessions() {
 }
 
 #[test]
+fn stock() {
+    check("stock", 12, 40);
+}
+
+#[test]
+fn sellout() {
+    check("sellout", 6, 40);
+}
+
+#[test]
 fn applications() {
     check("applications", 40, 40);
 }
