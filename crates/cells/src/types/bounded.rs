@@ -79,7 +79,8 @@ impl GenerationId {
     /// The column of a datacenter's account.
     #[must_use]
     pub fn account_column(self, datacenter: &str) -> Vec<u8> {
-        [&column(Family::Account, &[], self.birth), datacenter.as_bytes()].concat()
+        let birth = [self.birth.actor.bits(), self.birth.counter].map(u64::to_be_bytes);
+        [&[Family::Account as u8], birth.as_flattened(), datacenter.as_bytes()].concat()
     }
 
     fn write(
@@ -129,7 +130,10 @@ impl Generation {
     }
 
     fn account(&mut self, datacenter: &str) -> &mut Account {
-        self.accounts.entry(datacenter.to_owned()).or_default()
+        if !self.accounts.contains_key(datacenter) {
+            self.accounts.insert(datacenter.to_owned(), Account::default());
+        }
+        self.accounts.get_mut(datacenter).expect("it was just inserted")
     }
 }
 

@@ -12,8 +12,8 @@ use crate::context::Context;
 pub(crate) struct Datacenters {
     /// This node's datacenter.
     pub(crate) own: String,
-    /// Those that have members.
-    present: BTreeSet<String>,
+    /// The others that have members.
+    others: BTreeSet<String>,
     /// Those in reach, each with the owner to send calls to.
     pub(crate) in_reach: BTreeMap<String, NodeId>,
 }
@@ -24,8 +24,14 @@ impl Datacenters {
         let name = |node| view.get(node).map(|member| member.datacenter.as_str());
         let own = name(me).unwrap_or_default().to_owned();
         let members = view.members().filter(|member| !member.state.is_out());
-        let present: BTreeSet<&str> = members.map(|member| member.datacenter.as_str()).collect();
-        let mut in_reach = BTreeMap::from([(own.clone(), me)]);
+        let mut others = BTreeSet::new();
+        for name in members.map(|member| &member.datacenter) {
+            if *name != own && !others.contains(name) {
+                others.insert(name.clone());
+            }
+        }
+        let mut in_reach = BTreeMap::new();
+        in_reach.insert(own.clone(), me);
         for owner in cx.topology.owners(shard).iter().filter(|owner| !owner.is_local) {
             let liveness = cx.liveness(owner.node);
             let is_usable = cx.is_reachable(owner.node) && liveness != Liveness::Down;
@@ -35,16 +41,16 @@ impl Datacenters {
                 in_reach.insert(name.to_owned(), owner.node);
             }
         }
-        Self { own, present: present.into_iter().map(str::to_owned).collect(), in_reach }
+        Self { own, others, in_reach }
     }
 
     /// The datacenters that have members.
     pub(crate) fn present(&self) -> impl Iterator<Item = &String> {
-        self.present.iter()
+        self.others.iter().chain([&self.own])
     }
 
     pub(crate) fn is_present(&self, name: &str) -> bool {
-        self.present.contains(name)
+        name == self.own || self.others.contains(name)
     }
 
     pub(crate) fn is_in_reach(&self, name: &str) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::bounded::{BoundedInfo, BoundedOperation, GenerationId, Holding};
-use api::{Call, CallError, CallOrder, Outcome};
+use api::{Call, CallError, CallOrder, Level, Outcome};
 use cells::types::Draft;
 use cells::types::bounded::{Account, Bounded, Generation, receive};
 use cells::types::key::{self, Kind};
@@ -43,11 +43,15 @@ pub(super) fn accounting(
     if call.operation.is_write() && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
         let (sets, is_alone) = (cx.write_sets(shard), cx.topology.is_sole_owner(shard));
         let is_ordered = call.order == CallOrder::Primary && (cx.has_primaries() || is_alone);
-        if !is_ordered || !implies_local_quorum(call.write, sets) {
+        // A sole owner meets every level that it accepts.
+        let is_strong =
+            is_alone && call.write != Level::Any || implies_local_quorum(call.write, sets);
+        if !is_ordered || !is_strong {
             return Err(CallError::BoundedUnordered);
         }
-        let strict = Requirement::across(call.write, sets);
-        if !strict.can_be_met(|node| cx.is_reachable(node)) {
+        if let Some(strict) = (!is_alone).then(|| Requirement::across(call.write, sets))
+            && !strict.can_be_met(|node| cx.is_reachable(node))
+        {
             return Err(strict.missed(|node| cx.is_reachable(node)));
         }
         if kind == ReplicaKind::Fallback || !(is_alone || primaries.leads(cx.now, shard)) {
@@ -88,8 +92,10 @@ pub(super) fn run(
         }
         BoundedOperation::Take { amount, .. } => {
             if counter.take(cells, (own, *amount), draft)? {
-                let (rights, share) = rights_and_share(&counter, datacenters);
-                *is_uneven = rights < share.div_ceil(4);
+                *is_uneven = datacenters.in_reach.len() > 1 && {
+                    let (rights, share) = rights_and_share(&counter, datacenters);
+                    rights < share.div_ceil(4)
+                };
                 return Ok(integer(true));
             }
             let is_elsewhere = counter.exists() && value(&counter) >= *amount;
