@@ -28,7 +28,7 @@ fn tables() -> String {
         let shown = shown.collect::<Vec<_>>().join("<br>");
         let [both, left, right] = [&race.both, &race.left, &race.right].map(|all| cell(&race, all));
         let rows = rows.entry(topic).or_default();
-        writeln!(rows, "| {rule} | {both} | {left} | {right} | {shown} |").unwrap();
+        writeln!(rows, "| {rule} | {both} | {left} | {right} | {shown} |").expect("a string grows");
     }
     let head =
         "| rule | before | one side | the other, later | afterwards |\n|---|---|---|---|---|";
