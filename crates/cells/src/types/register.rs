@@ -213,7 +213,8 @@ fn is_touch(payload: &[u8]) -> bool {
 }
 
 /// Whether an operation ends the values that it supersedes, and does not just change an expiry.
-fn ends_values(body: &Body<'_>) -> bool {
+#[must_use]
+pub fn ends_values(body: &Body<'_>) -> bool {
     match body {
         Body::Remove => true,
         Body::Insert(insert) => !is_touch(insert.payload),
@@ -263,18 +264,24 @@ impl<F: Fn(Dot) -> bool> Held<'_, '_, F> {
     }
 }
 
-/// Returns the touches that an operation shows to be orphans, before it is applied: those whose
-/// origin it removes or overwrites, or itself if it touches a value that is gone.
+/// Returns the original write of a touch; `None` for any other version.
+#[must_use]
+pub fn origin_of(touch: &Version<'_>) -> Option<Dot> {
+    Sibling::of_touch(touch).map(|touch| touch.origin.1)
+}
+
+/// Returns the origins whose touches an operation shows to be orphans, before it is applied: those
+/// that it removes or overwrites, or its own if it touches a value that is gone.
 pub fn orphans(held: &Held<'_, '_, impl Fn(Dot) -> bool>, op: &Op<'_>) -> Dots {
     if ends_values(&op.body) {
         let touches = held.cell.live.iter().filter_map(Sibling::of_touch);
         let is_left = |touch: &Sibling<'_>| {
             op.removed.contains(&touch.origin.1) && !op.removed.contains(&touch.dot)
         };
-        return touches.filter(is_left).map(|touch| touch.dot).collect();
+        return touches.filter(is_left).map(|touch| touch.origin.1).collect();
     }
     let Body::Insert(insert) = op.body else { return Dots::new() };
     let (expiry, payload) = (insert.expiry, insert.payload);
     let arriving = Version { dot: op.dot, time: op.time, expiry, payload };
-    held.has_removed(&arriving).then_some(op.dot).into_iter().collect()
+    origin_of(&arriving).filter(|_| held.has_removed(&arriving)).into_iter().collect()
 }

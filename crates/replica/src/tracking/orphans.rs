@@ -4,18 +4,19 @@
 
 use causality::{Clock, Counters, Dot, Dots};
 use cells::types::register::{self, Held};
-use cells::{Body, Cell, CellAddress, Change, Family, Keyspace, Op, OwnedCellAddress, Version};
+use cells::{Body, Cell, CellAddress, Change, Family, Keyspace, Op, OwnedCellAddress};
 use storage::Store;
 
 use crate::error::ReplicaError;
 use crate::replica::Replica;
 
-/// A touch that seems to be an orphan.
+/// A value whose touches seem to be orphans. It is not one touch, since the next operation of the
+/// same batch may replace that with another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Orphan {
     address: OwnedCellAddress,
-    dot: Dot,
-    /// An operation has named its origin. Otherwise its value was merely absent when it arrived.
+    origin: Dot,
+    /// An operation has named the origin. Otherwise it was merely absent when a touch arrived.
     is_named: bool,
 }
 
@@ -59,7 +60,10 @@ impl Replica {
         let row = self.read_row(store, address)?;
         let (cell, mut removed) = (self.decode_row(&row)?, Dots::new());
         for version in &cell.live {
-            let Some(orphan) = found.iter().rfind(|one| one.dot == version.dot) else { continue };
+            let origin = register::origin_of(version);
+            let Some(orphan) = found.iter().rfind(|one| Some(one.origin) == origin) else {
+                continue;
+            };
             let is_orphan = orphan.is_named
                 || match self.absence(store, address)? {
                     // Of two concurrent expiries the later one holds.
@@ -120,7 +124,8 @@ impl Replica {
         if found.is_empty() || self.has_losses() || op.removed.iter().any(is_lost) {
             return Vec::new();
         }
-        let orphan = |dot| Orphan { address: op.cell.into(), dot, is_named: dot != op.dot };
+        let is_named = register::ends_values(&op.body);
+        let orphan = |origin| Orphan { address: op.cell.into(), origin, is_named };
         found.into_iter().map(orphan).collect()
     }
 
@@ -131,8 +136,9 @@ impl Replica {
         }
         let is_applied = |dot| self.state.is_applied(dot);
         let held = Held { cell: old, is_applied, horizon: self.state.horizon };
-        let orphan =
-            |one: &Version<'_>| Orphan { address: address.into(), dot: one.dot, is_named: false };
-        self.orphans.extend(new.live.iter().filter(|one| held.has_removed(one)).map(orphan));
+        let origins =
+            new.live.iter().filter(|one| held.has_removed(one)).filter_map(register::origin_of);
+        let orphan = |origin| Orphan { address: address.into(), origin, is_named: false };
+        self.orphans.extend(origins.map(orphan));
     }
 }

@@ -88,6 +88,13 @@ fn sessions() {
 }
 
 #[test]
+fn an_orphan_that_is_renewed_in_the_same_batch_is_removed() {
+    for seed in [7_700_059, 7_700_532, 7_700_830, 7_701_116] {
+        pass("sessions", seed);
+    }
+}
+
+#[test]
 fn stock() {
     check("stock", 12, 40);
 }
