@@ -208,8 +208,17 @@ pub const fn is_register(family: Option<Family>) -> bool {
     matches!(family, Some(Family::Register | Family::MapField))
 }
 
+/// A quick test: an operation reveals no orphans unless it or the cell has a touch.
+#[inline]
+#[must_use]
+pub fn involves_touch(cell: &Cell<'_>, body: &Body<'_>) -> bool {
+    matches!(body, Body::Insert(insert) if is_touch(insert.payload))
+        || cell.live.iter().any(|version| is_touch(version.payload))
+}
+
+#[inline]
 fn is_touch(payload: &[u8]) -> bool {
-    payload.first().is_some_and(|tag| *tag != WRITE)
+    matches!(payload.first(), Some(TOUCH..=TOUCH_MAX))
 }
 
 /// Whether an operation ends the values that it supersedes, and does not just change an expiry.

@@ -111,10 +111,11 @@ impl Replica {
         })
     }
 
-    /// Returns the orphans that an operation reveals in the cell that it is about to change.
-    pub(crate) fn orphans_by(&self, cell: &Cell<'_>, op: &Op<'_>) -> Vec<Orphan> {
+    /// Notes the orphans that an operation reveals in the cell that it is about to change.
+    #[inline(never)]
+    pub(crate) fn note_orphans(&mut self, cell: &Cell<'_>, op: &Op<'_>) {
         if !register::is_register(op.cell.family()) {
-            return Vec::new();
+            return;
         }
         let is_applied = |dot| self.is_applied(dot);
         let found = register::orphans(&Held { cell, is_applied, horizon: self.horizon() }, op);
@@ -122,11 +123,11 @@ impl Replica {
         // repeat a touch as a removal, or follow one that did, and so proves no deletion.
         let is_lost = |dot: &Dot| !is_applied(*dot) && !self.may_arrive(*dot);
         if found.is_empty() || self.has_losses() || op.removed.iter().any(is_lost) {
-            return Vec::new();
+            return;
         }
         let is_named = register::ends_values(&op.body);
         let orphan = |origin| Orphan { address: op.cell.into(), origin, is_named };
-        found.into_iter().map(orphan).collect()
+        self.orphans.extend(found.into_iter().map(orphan));
     }
 
     /// Notes the orphans among the versions that a snapshot adds to a cell.

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use causality::{Dot, Dots, Millis};
+use cells::types::register;
 use cells::{Body, Cell, CellAddress, Facts, KeyAddress, Op, apply};
 use storage::{Row, Store};
 
@@ -201,9 +202,17 @@ impl Replica {
     }
 
     /// Computes a cell's new row, if it changes.
-    fn change_row<'a>(&self, cell: Cow<'_, Cell<'a>>, op: &Op<'a>, row: &mut Vec<u8>) -> Change {
+    fn change_row<'a>(
+        &mut self,
+        cell: Cow<'_, Cell<'a>>,
+        op: &Op<'a>,
+        row: &mut Vec<u8>,
+    ) -> Change {
         if let Some(overwrite) = self.try_overwrite_row(&cell, op, row) {
             return Change::Overwrite(overwrite);
+        }
+        if register::involves_touch(&cell, &op.body) {
+            self.note_orphans(&cell, op);
         }
         self.edit_row(cell.into_owned(), op, row).map_or(Change::Nothing, Change::Edit)
     }
@@ -222,20 +231,17 @@ impl Replica {
             cell: op.cell,
             is_clearable: op.cell.family().is_none_or(cells::Family::is_clearable),
         };
-        let orphans = self.orphans_by(&cell, op);
         let mut effect = apply(&mut cell, op, &facts);
         self.mutate_effect(&mut cell, &mut effect);
         let is_same = effect.dropped.is_empty()
             && effect.inserted.is_none()
             && cell.gone.len() == gone_count
             && !op.removed.iter().any(|dot| cell.gone.contains(dot));
-        if is_same && orphans.is_empty() {
+        if is_same {
             return None;
         }
         encode_cell(&cell, row);
-        let mut edit = Edit::of_effect(op.cell, before, &cell, &effect);
-        edit.orphans = orphans;
-        Some(edit)
+        Some(Edit::of_effect(op.cell, before, &cell, &effect))
     }
 
     /// Rejects malformed operations: input from peers is untrusted.

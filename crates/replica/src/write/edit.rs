@@ -22,7 +22,6 @@ use crate::index::scores::written_score;
 use crate::index::totals::bytes_of;
 use crate::replica::Replica;
 use crate::tracking::conflicts::NewConflicts;
-use crate::tracking::orphans::Orphan;
 
 /// An inserted or dropped version; the expiry is for the index.
 type DotAndExpiry = (Dot, Option<Millis>);
@@ -35,7 +34,6 @@ pub(crate) struct Edit {
     pub(crate) before: CellSummary,
     pub(crate) after: CellSummary,
     conflicts: NewConflicts,
-    pub(crate) orphans: Vec<Orphan>,
 }
 
 /// The address and content of the row being written.
@@ -95,7 +93,6 @@ impl Edit {
             before,
             after: CellSummary::of(address, cell),
             conflicts: NewConflicts::of(address, cell, effect),
-            orphans: Vec::new(),
         }
     }
 
@@ -110,7 +107,6 @@ impl Edit {
             before: CellSummary::of(address, old),
             after: CellSummary::of(address, new),
             conflicts: NewConflicts::default(),
-            orphans: Vec::new(),
         }
     }
 
@@ -200,7 +196,6 @@ impl Replica {
         self.sum_edit(address, key_hash, edit);
         self.totals.note_bytes(address.key, edit.before.bytes, edit.after.bytes);
         self.conflict_log.note(&edit.conflicts);
-        self.orphans.extend_from_slice(&edit.orphans);
         if edit.before.live != edit.after.live {
             self.count_cell(store, address, group, edit.after)?;
         }

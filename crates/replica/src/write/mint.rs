@@ -125,7 +125,7 @@ impl Replica {
         let mut row = std::mem::take(&mut self.scratch.before);
         let done = self.cell_before(store, cell, &mut row).and_then(|before| {
             supersede_expired(&before, now, removed);
-            if register::is_register(cell.family()) {
+            if !removed.is_empty() && register::is_register(cell.family()) {
                 register::name_origins(&before, &body, removed);
             }
             self.mint_over(store, now, cell, (removed, body), &before)
