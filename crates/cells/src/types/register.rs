@@ -15,6 +15,7 @@
 //! ancestor: actor 8 B | counter 8 B | until 8 B (all ones: never)             big-endian; n <= 2
 //! ```
 
+use causality::format::COUNTER_MAX;
 use causality::{Actor, Dot, Dots, HybridTime, Millis};
 use codec::{DecodeError, Reader};
 use smallvec::SmallVec;
@@ -67,6 +68,10 @@ impl<'a> Sibling<'a> {
                 let mut number = || reader.array().map(u64::from_be_bytes);
                 let time = HybridTime::from_bits(number()?);
                 let origin = (time, Dot::new(Actor::from_bits(number()?), number()?));
+                // Removals name the origin, and a row cannot hold such a dot.
+                if !(1..=COUNTER_MAX).contains(&origin.1.counter) {
+                    return Err(DecodeError::Inconsistent("origin of a touch"));
+                }
                 (origin, reader.take(usize::from(tag - TOUCH) * ANCESTOR_SIZE)?)
             }
             _ => return Err(DecodeError::Unknown("register payload")),

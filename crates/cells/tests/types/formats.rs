@@ -32,6 +32,17 @@ fn registers() {
 }
 
 #[test]
+fn a_touch_whose_origin_is_no_dot_is_malformed() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(0, |v, d| string::set(v, b"v", None, d)).unwrap();
+    for byte in [0, 0xff] {
+        let stored = cluster.replicas[0].cells.get_mut(&vec![3]).unwrap();
+        stored.live[0].3 = [&[1][..], &[byte; 24]].concat();
+        assert!(string::get(&mut cluster.replicas[0].view()).is_err());
+    }
+}
+
+#[test]
 fn counters_and_their_floors() {
     let mut cluster = Cluster::new(1);
     cluster.run(0, |v, d| string::increment(v, -3, d)).unwrap();

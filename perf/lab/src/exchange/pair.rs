@@ -198,8 +198,8 @@ impl Side {
     fn write(&mut self, number: u64, value: u64, removed: Dots) -> Dot {
         let key = format!("{number:0KEY_SIZE$}");
         let key = KeyAddress { keyspace: Keyspace(1), key: key.as_bytes() };
-        let mut payload = vec![7; VALUE_SIZE];
-        payload[..8].copy_from_slice(&value.to_le_bytes());
+        let mut payload = cells::types::register::write_payload(&value.to_le_bytes());
+        payload.resize(VALUE_SIZE, 7);
         let column = Family::Register.column(&[]);
         let change = Change { column, removed, insert: Some((payload, None)) };
         self.replica.mint(&mut self.store, NOW, key, change).expect("it is minted").dot
