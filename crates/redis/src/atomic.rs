@@ -5,15 +5,17 @@
 //! single Redis. Where every shard has a primary of its own, all keys must be in one shard.
 
 pub(crate) mod batches;
-mod catalog;
+pub(crate) mod catalog;
 mod command;
-mod execution;
+pub(crate) mod execution;
 mod format;
-mod loading;
-mod running_script;
-mod script_forwarding;
-mod script_store;
-mod scripts;
+pub(crate) mod loading;
+pub(crate) mod running_script;
+pub(crate) mod script_forwarding;
+pub(crate) mod script_store;
+pub(crate) mod scripts;
+mod starting;
+pub(crate) mod world;
 
 use std::rc::Rc;
 
@@ -21,24 +23,16 @@ use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome};
 use codec::Coded;
 
 use crate::command::{Command, Flag, Group};
-use crate::continuation::{Caller, Next, Then};
-use crate::families::blocking::Blocking;
-use crate::families::monitoring;
+use crate::continuation::{Caller, Pending, Then};
+use crate::monitors;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::session::transaction::Commands;
 use crate::slot::{common_shard, shard_of};
-use crate::{Pending, Step, table};
+use crate::step::Step;
 use batches::batch_command;
-pub(crate) use catalog::Libraries;
-pub use execution::{Execution, World};
 use format::{ForwardedCommand, MonitoredReply};
-pub(crate) use loading::{Loading, Policy, Source};
-pub use running_script::RunningScript;
-pub use script_forwarding::script_operation;
-pub(crate) use script_forwarding::send_script;
-pub(crate) use script_store::{FUNCTIONS, SCRIPTS};
-pub(crate) use scripts::{Manage, Management, RunOptions, ScriptCommand, ScriptRef, Scripts};
+use script_store::SCRIPTS;
 
 /// Commands that touch no data and may run on any node as part of a transaction.
 const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
@@ -73,26 +67,10 @@ pub(crate) fn forward_if_needed(step: Step, request: &Request<'_, '_>) -> Step {
     if is_batching { step } else { batch_command(step, request.view.shard_count) }
 }
 
-/// Forwards each attempt of a blocking move to the primary; `None` if it cannot run atomically.
-pub(crate) fn attempts(request: &Request<'_, '_>, key: &[u8], blocking: &Blocking) -> Option<Step> {
+/// The call that runs the request as a unit; `None` if it cannot run atomically.
+pub(crate) fn unit(request: &Request<'_, '_>, key: &[u8]) -> Option<Call> {
     let forwarded = forwardable(request, || shard_of_request(request))?;
-    let call = call_of(&request.caller(), key.to_vec(), &forwarded, true);
-    let then = after_attempt(call.clone(), blocking.clone());
-    Some(Step::Calls { calls: vec![call], pending: pending(request, then) })
-}
-
-fn after_attempt(call: Call, blocking: Blocking) -> Then {
-    Then::next(move |outcomes, writer| {
-        let [Outcome::Value(reply)] = outcomes else { return Err(unexpected_outcome()) };
-        if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
-            writer.raw(reply);
-            blocking.wake_next((call.keyspace, call.key));
-            return Ok(Next::Answered);
-        }
-        let keys = vec![(call.keyspace, call.key.clone())];
-        let again = Next::Call(vec![call.clone()], after_attempt(call, blocking.clone()));
-        Ok(blocking.wait(keys, || again))
-    })
+    Some(call_of(&request.caller(), key.to_vec(), &forwarded, true))
 }
 
 /// Forwards a whole transaction to the primary; `None` if it cannot run atomically.
@@ -105,7 +83,7 @@ pub(crate) fn transaction(
     let mut rows = Vec::with_capacity(commands.len());
     for command in commands {
         let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
-        let found = table::find(&args).ok()?;
+        let found = request.table.find(&args).ok()?;
         let is_script = found.group == Group::Scripting;
         if !found.touches_data() && !is_script && !ANYWHERE.contains(&found.name) {
             return None;
@@ -216,7 +194,7 @@ fn call_of(caller: &Caller, key: Vec<u8>, forwarded: &ForwardedCommand, is_write
 }
 
 /// A pending command whose calls are internal and skip the permission check.
-fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
+pub(crate) fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
     Pending { then, caller: Caller { permissions: None, ..request.caller() } }
 }
 
@@ -229,7 +207,7 @@ fn relay_reply(request: &Request<'_, '_>, forwarded: &ForwardedCommand) -> Then 
         };
         match hub.and_then(|hub| Some((hub, MonitoredReply::from_bytes(reply).ok()?))) {
             Some((hub, (lines, reply))) => {
-                lines.iter().for_each(|line| monitoring::show(&hub, line));
+                lines.iter().for_each(|line| monitors::show(&hub, line));
                 writer.raw(&reply);
             }
             None => writer.raw(reply),

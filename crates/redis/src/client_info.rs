@@ -3,11 +3,28 @@
 use std::cell::{Cell, RefCell};
 
 use causality::Instant;
+use cells::Keyspace;
 use resp::Protocol;
 
 use crate::command::Command;
 use crate::memory::Account;
-use crate::session::ClientId;
+
+/// Identifies a connection to this node; never reused while the node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClientId(pub u64);
+codec::coded_struct!(ClientId { 0 });
+
+/// A database number, as in `SELECT`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Database(pub(crate) u32);
+codec::coded_struct!(Database { 0 });
+
+impl Database {
+    /// Returns the keyspace. Keyspace 0 is reserved for the system.
+    pub(crate) const fn keyspace(self) -> Keyspace {
+        Keyspace(self.0 + 1)
+    }
+}
 
 /// Written only by the connection's own session. The session also keeps its own copy of the user
 /// name, because every command reads it.
@@ -56,5 +73,13 @@ impl ClientInfo {
 
     pub(crate) fn is_user(&self, name: &[u8]) -> bool {
         self.user.borrow().as_ref().is_some_and(|user| user.as_bytes() == name)
+    }
+}
+
+/// Returns the protocol version as in `HELLO`.
+pub(crate) const fn protocol_number(protocol: Protocol) -> i64 {
+    match protocol {
+        Protocol::Resp2 => 2,
+        Protocol::Resp3 => 3,
     }
 }

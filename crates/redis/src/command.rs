@@ -1,20 +1,18 @@
-//! One row of the command table: a command's metadata and handler.
+//! What is known of a command without running it: its name, flags, categories and keys.
 //!
 //! Names, numbers and texts match Redis, because clients rely on `COMMAND`. Invariant: a handler
 //! takes its keys from the positions that its row declares.
 
-use crate::Step;
 use crate::args::{is_keyword, keyword};
 use crate::keyspec::{Keys, Specs};
-use crate::refusal::Refusal;
-use crate::request::Request;
 
-/// A command's handler, called after the arity check.
-pub(crate) type Run = fn(&mut Request<'_, '_>) -> Result<Step, Refusal>;
+/// Where the table keeps a command's handler.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HandlerIndex(pub(crate) usize);
 
 /// A command or a subcommand.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Command {
+pub(crate) struct Command<H: 'static = HandlerIndex> {
     /// The container of a subcommand.
     pub(crate) container: Option<&'static str>,
     /// Its name in lowercase.
@@ -33,8 +31,8 @@ pub(crate) struct Command {
     pub(crate) since: &'static str,
     pub(crate) summary: &'static str,
     /// `None` for a container that needs a subcommand.
-    pub(crate) run: Option<Run>,
-    pub(crate) subcommands: &'static [Command],
+    pub(crate) handler: Option<H>,
+    pub(crate) subcommands: &'static [Self],
 }
 
 /// Groups as `COMMAND DOCS` names them.
@@ -107,64 +105,7 @@ pub(crate) enum Category {
     Bounded,
 }
 
-/// Starts a row. Its group and container are filled in by [`crate::table`].
-pub(crate) const fn row(
-    name: &'static str,
-    arity: i32,
-    since: &'static str,
-    summary: &'static str,
-) -> Command {
-    Command {
-        container: None,
-        name,
-        arity,
-        group: Group::Generic,
-        flags: &[],
-        categories: &[],
-        keys: [None; 3],
-        tips: &[],
-        since,
-        summary,
-        run: None,
-        subcommands: &[],
-    }
-}
-
 impl Command {
-    pub(crate) const fn run(self, run: Run) -> Self {
-        Self { run: Some(run), ..self }
-    }
-
-    pub(crate) const fn flags(self, flags: &'static [Flag]) -> Self {
-        Self { flags, ..self }
-    }
-
-    pub(crate) const fn categories(self, categories: &'static [Category]) -> Self {
-        Self { categories, ..self }
-    }
-
-    pub(crate) const fn tips(self, tips: &'static [&'static str]) -> Self {
-        Self { tips, ..self }
-    }
-
-    pub(crate) const fn key(self, access: &'static [&'static str]) -> Self {
-        self.keys(Keys::one(1, access))
-    }
-
-    /// Adds a key specification.
-    pub(crate) const fn keys(mut self, keys: Keys) -> Self {
-        let mut free = 0;
-        while self.keys[free].is_some() {
-            free += 1;
-        }
-        self.keys[free] = Some(keys);
-        self
-    }
-
-    pub(crate) const fn subcommands(self, subcommands: &'static [Self]) -> Self {
-        Self { subcommands, ..self }
-    }
-
     /// Returns the name with its container's: `client|setname`.
     pub(crate) fn full_name(&self) -> String {
         match self.container {
@@ -213,7 +154,7 @@ impl Command {
             Category::Fast => has(Flag::Fast),
             Category::Slow => !has(Flag::Fast),
             // A container does not get its group's category; its subcommands do.
-            other => self.group.name_and_category().1 == Some(other) && self.run.is_some(),
+            other => self.group.name_and_category().1 == Some(other) && self.handler.is_some(),
         };
         follows || self.categories.contains(&category)
     }
@@ -328,24 +269,3 @@ impl Category {
         Self::ALL[self as usize].0
     }
 }
-
-/// Flags of commands that only read.
-pub(crate) const READ: &[Flag] = &[Flag::Readonly];
-/// Flags of fast commands that only read.
-pub(crate) const READ_FAST: &[Flag] = &[Flag::Readonly, Flag::Fast];
-/// Flags of commands that write and may need memory.
-pub(crate) const GROW: &[Flag] = &[Flag::Write, Flag::DenyOom];
-/// Flags of fast commands that write and may need memory.
-pub(crate) const GROW_FAST: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::Fast];
-/// Flags of commands that write and need no memory.
-pub(crate) const WRITE: &[Flag] = &[Flag::Write];
-/// Flags of fast commands that write and need no memory.
-pub(crate) const WRITE_FAST: &[Flag] = &[Flag::Write, Flag::Fast];
-/// Flags of commands that touch no data.
-pub(crate) const ANYTIME: &[Flag] = &[Flag::Loading, Flag::Stale];
-/// Flags of fast commands that touch no data.
-pub(crate) const ANYTIME_FAST: &[Flag] = &[Flag::Loading, Flag::Stale, Flag::Fast];
-/// Flags of commands that touch no data and that scripts may not call.
-pub(crate) const ANYTIME_NO_SCRIPT: &[Flag] = &[Flag::NoScript, Flag::Loading, Flag::Stale];
-/// Flags of administrative commands.
-pub(crate) const ADMIN: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::Loading, Flag::Stale];

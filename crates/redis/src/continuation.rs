@@ -13,14 +13,14 @@ use causality::{Instant, Millis};
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
-use crate::Step;
 use crate::command::{Command, Flag};
 use crate::command_timer::CommandRow;
 use crate::hub::{BlockedKey, UnblockReason};
 use crate::memory::Charge;
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, check_failures, unexpected_outcome};
-use crate::users::Permissions;
+use crate::step::Step;
 
 /// Writes the reply from a round's outcomes, or returns the next round.
 type Continue = Box<dyn FnOnce(&[Outcome], &mut Writer<'_>) -> Result<Next, Refusal>>;
@@ -368,7 +368,7 @@ impl Pending {
         let shown = self.caller.permissions.as_ref().map(|one| one.hide_keys(outcomes));
         let outcomes = shown.as_deref().unwrap_or(outcomes);
         let step = self.then.run(outcomes, writer).and_then(|next| self.caller.start(next));
-        step.unwrap_or_else(|refusal| refusal.answer(command, writer))
+        step.unwrap_or_else(|refusal| Step::refused(&refusal, command, writer))
     }
 }
 

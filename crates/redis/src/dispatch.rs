@@ -5,13 +5,23 @@ use std::rc::Rc;
 use resp::Writer;
 
 use crate::args::is_keyword;
+use crate::atomic::script_forwarding::send_script;
+use crate::clock::Now;
+use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
-use crate::families::{monitoring, pubsub, tracking, transactions};
+use crate::families::{handler, pubsub, table, tracking, transactions};
+use crate::permissions::Permissions;
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
 use crate::request::Request;
-use crate::session::ReplyMode;
-use crate::users::Permissions;
-use crate::{ClusterView, Now, Session, Step, atomic, table};
+use crate::row::Handler;
+use crate::session::{ReplyMode, Session};
+use crate::step::Step;
+use crate::table::resolve;
+use crate::{atomic, monitors};
+
+/// A command with no more arguments and bytes is not charged: the bound on open calls covers it.
+const SMALL_COUNT_MAX: usize = 16;
+const SMALL_SIZE_MAX: usize = 1024;
 
 /// Starts a command: writes its reply, or returns the step that it needs.
 ///
@@ -25,7 +35,7 @@ pub fn begin(
     view: &ClusterView,
     writer: &mut Writer<'_>,
 ) -> Step {
-    let named = args.first().and_then(|name| table::command(name));
+    let named = args.first().and_then(|name| table().command(name));
     begin_named(session, named, args, now, view, writer)
 }
 
@@ -43,7 +53,7 @@ pub(crate) fn begin_named(
         // The parser skips empty commands, and clients expect no reply to them.
         return Step::Reply;
     }
-    let found = table::resolve(named, args);
+    let found = resolve(named, args);
     if session.reply_mode == ReplyMode::On {
         return start(session, found, args, now, view, writer);
     }
@@ -91,13 +101,14 @@ fn start(
         Ok(permissions) => permissions,
         Err(refusal) => {
             session.transaction.mark_failed();
-            return refusal.answer(command, writer);
+            return Step::refused(&refusal, command, writer);
         }
     };
     if !session.is_atomic {
-        monitoring::feed_monitors(session, args, now);
+        monitors::feed_monitors(session, args, now);
     }
-    run_or_queue(&mut Request { session, command, args, now, view, writer, permissions })
+    let table = table();
+    run_or_queue(&mut Request { session, command, args, now, view, table, writer, permissions })
 }
 
 /// Runs or queues a command that has passed the permission check.
@@ -109,7 +120,7 @@ pub(crate) fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
             return transactions::queue(request);
         }
         tracking::track_reads(request);
-        request.run().map(|step| atomic::forward_if_needed(step, request))
+        run(request).map(|step| atomic::forward_if_needed(step, request))
     });
     request.session.end_caching_override();
     step.unwrap_or_else(|mut refusal| {
@@ -123,8 +134,34 @@ pub(crate) fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
                  'exec' command",
             );
         }
-        refusal.answer(command, request.writer)
+        Step::refused(&refusal, command, request.writer)
     })
+}
+
+/// Checks the arity, charges the memory that the command will take, and calls the handler.
+pub(crate) fn run(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (command, args) = (request.command, request.args);
+    let handler = handler(command, args.len()).ok_or(Refusal::Arity)?;
+    let run = |request: &mut Request<'_, '_>| match handler {
+        Handler::Run(run) => run(request),
+        Handler::ScriptUnlessBusy(_, run)
+            if request.session.hub.busy(request.now.instant).is_some() =>
+        {
+            run(request)
+        }
+        Handler::Script(command) | Handler::ScriptUnlessBusy(command, _) => {
+            send_script(request, *command)
+        }
+    };
+    let is_small = args.len() <= SMALL_COUNT_MAX
+        && args.iter().map(|arg| arg.len()).sum::<usize>() <= SMALL_SIZE_MAX;
+    // Queued and forwarded commands were charged when they arrived from their client.
+    if is_small || request.session.is_batching || request.session.is_atomic {
+        return run(request);
+    }
+    let mut charge = request.session.account().charge();
+    charge.resize(command.memory_size(args))?;
+    Ok(run(request)?.holding(charge))
 }
 
 /// Checks that no script blocks the command, and that the user may run it. For a restricted user,
@@ -140,7 +177,8 @@ fn admit(
         return Err(Refusal::text(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }));
     }
     match session.active_user() {
-        Some(user) => Permissions::authorize(session, user, command, args, now)
+        Some(user) => session
+            .authorize(user, command, args, now)
             .map_err(|denial| denial.refusal(session.user().unwrap_or_default())),
         None if command.is_allowed_without_auth() || is_node_admission(command, args) => Ok(None),
         None => Err(Refusal::text("NOAUTH Authentication required.")),

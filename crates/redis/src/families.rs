@@ -5,7 +5,7 @@
 mod acl;
 mod bitfield;
 mod bits;
-pub(crate) mod blocking;
+mod blocking;
 mod bounded;
 mod client;
 mod cluster;
@@ -26,7 +26,7 @@ mod keyspace;
 mod lcs;
 mod lists;
 mod matching;
-pub(crate) mod monitoring;
+mod monitoring;
 mod objects;
 pub(crate) mod pubsub;
 mod scan_positions;
@@ -45,10 +45,22 @@ pub(crate) mod transactions;
 mod wait;
 pub(crate) mod zsets;
 
-use crate::command::{Command, Group};
+use std::sync::LazyLock;
+
+use crate::command::{Command, Group, HandlerIndex};
+use crate::row::{Handler, Row};
+use crate::table::Table;
+
+/// The table of all commands, and their handlers.
+static ALL: LazyLock<(Table, Vec<Handler>)> = LazyLock::new(|| {
+    let mut handlers = Vec::new();
+    let rows = FAMILIES.iter().flat_map(|(group, rows)| rows.iter().map(|row| (row, *group)));
+    let commands = rows.map(|(row, group)| command_of(row, group, None, &mut handlers)).collect();
+    (Table::new(commands), handlers)
+});
 
 /// The rows of all families, with their groups.
-pub(crate) const FAMILIES: &[(Group, &[Command])] = &[
+const FAMILIES: &[(Group, &[Row])] = &[
     (Group::String, strings::COMMANDS),
     (Group::String, string_edits::COMMANDS),
     (Group::String, lcs::COMMANDS),
@@ -99,3 +111,42 @@ pub(crate) const FAMILIES: &[(Group, &[Command])] = &[
     (Group::Cluster, cluster::COMMANDS),
     (Group::Starling, starling::COMMANDS),
 ];
+
+#[inline]
+pub(crate) fn table() -> &'static Table {
+    &ALL.0
+}
+
+/// Returns a command's handler, if it has one and takes `count` arguments.
+#[inline]
+pub(crate) fn handler(command: &Command, count: usize) -> Option<&'static Handler> {
+    command.handler.filter(|_| command.takes(count)).map(|HandlerIndex(index)| &ALL.1[index])
+}
+
+/// Fills in the group and the container of a row and its subcommands, and takes their handlers.
+fn command_of(
+    row: &Row,
+    group: Group,
+    container: Option<&'static str>,
+    handlers: &mut Vec<Handler>,
+) -> Command {
+    let Row { name, arity, flags, categories, keys, tips, since, summary, .. } = *row;
+    let handler = row.handler.map(|_| HandlerIndex(handlers.len()));
+    handlers.extend(row.handler);
+    let inner = row.subcommands.iter().map(|one| command_of(one, group, Some(name), handlers));
+    let subcommands = Vec::leak(inner.collect());
+    Command {
+        container,
+        name,
+        arity,
+        group,
+        flags,
+        categories,
+        keys,
+        tips,
+        since,
+        summary,
+        handler,
+        subcommands,
+    }
+}

@@ -5,12 +5,13 @@
 //! driver takes after every command.
 
 mod blocking;
-mod channels;
+pub(crate) mod channels;
 pub(crate) mod client_list;
 pub(crate) mod command_stats;
 mod cursors;
 mod delivery;
 mod events;
+mod measuring;
 mod settings;
 pub(crate) mod tracking;
 mod usage;
@@ -23,15 +24,14 @@ use std::rc::Rc;
 use api::KeyspaceConsistency;
 use causality::{Instant, Millis, NodeId};
 
-use crate::atomic::Scripts;
-use crate::client_info::ClientInfo;
+use crate::atomic::scripts::Scripts;
+use crate::client_info::{ClientId, ClientInfo};
 use crate::memory::MemoryBudget;
-use crate::session::ClientId;
 use crate::work::Work;
 pub(crate) use channels::{Channels, Name};
 pub use channels::{Kind, Message, Publication, Push};
 use command_stats::{Statistics, Thresholds};
-pub(crate) use cursors::{Cursors, cursor_of, cursors_of};
+pub(crate) use cursors::{Cursors, cursors_of};
 pub use events::{EventClasses, KeyEvent, events_of};
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;

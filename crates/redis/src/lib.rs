@@ -15,6 +15,7 @@
 //! This crate has no access to nodes, peers, sockets or clocks. A command is defined by its row in
 //! the table, which dispatch, `COMMAND` and the documentation all read.
 
+mod access;
 mod args;
 mod atomic;
 mod client_info;
@@ -31,10 +32,13 @@ mod glob;
 mod hub;
 mod keyspec;
 mod memory;
+mod monitors;
+mod permissions;
 mod point_commands;
 mod refusal;
 mod reply;
 mod request;
+mod row;
 mod session;
 mod slot;
 mod step;
@@ -43,7 +47,11 @@ mod users;
 mod whole_value;
 mod work;
 
-pub use atomic::{Execution, RunningScript, World, script_operation};
+pub use atomic::execution::Execution;
+pub use atomic::running_script::RunningScript;
+pub use atomic::script_forwarding::script_operation;
+pub use atomic::world::World;
+pub use client_info::ClientId;
 pub use clock::Now;
 pub use cluster_view::{ClusterNode, ClusterView, Liveness, SlotRange};
 pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
@@ -58,8 +66,8 @@ pub use hub::{
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 pub use point_commands::{Classified, PointCommand, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
+pub use session::Session;
 pub use session::login::finish_login;
-pub use session::{ClientId, Session};
 pub use step::{Query, Secret, Step, UsersChange};
 pub use users::{AccessRequest, DEFAULT_USER, Denial, Guard, RuleError, User, Users};
 pub use work::{Share, Work};

@@ -10,12 +10,15 @@ use cells::types::Item;
 use cells::{KeyAddress, Keyspace};
 use resp::Writer;
 
+use crate::clock::Now;
+use crate::cluster_view::ClusterView;
 use crate::command::Command;
 use crate::command_timer::CommandRow;
-use crate::dispatch::begin_named;
+use crate::dispatch::{begin_named, run};
+use crate::families::table;
 use crate::request::Request;
 use crate::session::{ReplyMode, Session};
-use crate::{ClusterView, Now, Step, table};
+use crate::step::Step;
 
 /// A command that is a point operation, and that its user may run.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +46,8 @@ pub fn prefetch_target<'a>(
 ) -> (KeyAddress<'a>, Item<'a>, bool) {
     // The argument count is not known yet, so each one is tried.
     let words = [name, key, next, &[]];
-    let operation = table::command(name)
+    let operation = table()
+        .command(name)
         .and_then(|command| (2..=4).find_map(|count| operation_of(command, &words[..count])));
     let (item, is_write) =
         operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
@@ -73,7 +77,7 @@ impl Session {
     #[must_use]
     #[inline]
     pub fn classify<'a>(&self, args: &[&'a [u8]]) -> Classified<'a> {
-        let named = args.first().and_then(|name| table::command(name));
+        let named = args.first().and_then(|name| table().command(name));
         let point = named.and_then(|command| self.point_command(command, args));
         point.map_or(Classified::Other(named.map(CommandRow)), Classified::Point)
     }
@@ -119,9 +123,18 @@ impl Session {
         };
         self.note(command, now.instant);
         writer.set_protocol(self.protocol());
-        let step =
-            Request { session: self, command, args, now, view, writer, permissions: None }.run();
-        step.unwrap_or_else(|refusal| refusal.answer(command, writer))
+        let (table, permissions) = (table(), None);
+        let step = run(&mut Request {
+            session: self,
+            command,
+            args,
+            now,
+            view,
+            table,
+            writer,
+            permissions,
+        });
+        step.unwrap_or_else(|refusal| Step::refused(&refusal, command, writer))
     }
 
     /// Whether no session or hub state requires the full dispatch path.

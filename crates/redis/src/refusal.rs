@@ -6,8 +6,6 @@ use std::fmt::Display;
 use api::{CallError, TextError};
 use resp::Writer;
 
-use crate::Step;
-use crate::command::Command;
 use crate::memory::OverBudget;
 
 /// The error with which a command is answered.
@@ -48,10 +46,10 @@ impl Refusal {
         Self::owned([before.as_bytes(), quoted, after.as_bytes()].concat())
     }
 
-    /// Ends a command with this error.
-    pub(crate) fn answer(&self, command: &Command, writer: &mut Writer<'_>) -> Step {
-        self.write(&command.full_name(), writer);
-        Step::Reply
+    /// Redis's error for a subcommand with invalid arguments.
+    pub(crate) fn subcommand_syntax(container: &str, name: &[u8]) -> Self {
+        let before = "ERR unknown subcommand or wrong number of arguments for '";
+        Self::quoting(before, name, &format!("'. Try {} HELP.", container.to_ascii_uppercase()))
     }
 
     /// Writes the error reply of the command `name`.

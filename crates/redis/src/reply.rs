@@ -9,8 +9,7 @@ use resp::{Protocol, Writer};
 
 use crate::clock::Now;
 use crate::expiry::TimeFormat;
-use crate::refusal::Refusal;
-use crate::refusal::write_failure;
+use crate::refusal::{Refusal, write_failure};
 
 /// How the outcomes of a command's calls become its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,15 +6,14 @@ use api::{Operation, Outcome};
 use resp::Writer;
 
 use crate::clock::Now;
+use crate::cluster_view::ClusterView;
 use crate::command::Command;
 use crate::continuation::{Caller, Next, Operations, Then};
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
-use crate::users::Permissions;
-use crate::{ClusterView, Session, Step};
-
-/// A command with no more arguments and bytes is not charged: the bound on open calls covers it.
-const SMALL_COUNT_MAX: usize = 16;
-const SMALL_SIZE_MAX: usize = 1024;
+use crate::session::Session;
+use crate::step::Step;
+use crate::table::Table;
 
 /// One command with its arguments, session and reply writer.
 pub(crate) struct Request<'t, 'w> {
@@ -24,27 +23,13 @@ pub(crate) struct Request<'t, 'w> {
     pub(crate) args: &'t [&'t [u8]],
     pub(crate) now: Now,
     pub(crate) view: &'t ClusterView,
+    pub(crate) table: &'static Table,
     pub(crate) writer: &'t mut Writer<'w>,
     /// The user's permissions; `None` if unrestricted.
     pub(crate) permissions: Option<Rc<Permissions>>,
 }
 
 impl<'t> Request<'t, '_> {
-    /// Checks the arity, charges the memory that the command will take, and calls the handler.
-    pub(crate) fn run(&mut self) -> Result<Step, Refusal> {
-        let run = self.command.run.filter(|_| self.command.takes(self.args.len()));
-        let run = run.ok_or(Refusal::Arity)?;
-        let is_small = self.args.len() <= SMALL_COUNT_MAX
-            && self.args.iter().map(|arg| arg.len()).sum::<usize>() <= SMALL_SIZE_MAX;
-        // Queued and forwarded commands were charged when they arrived from their client.
-        if is_small || self.session.is_batching || self.session.is_atomic {
-            return run(self);
-        }
-        let mut charge = self.session.account().charge();
-        charge.resize(self.command.memory_size(self.args))?;
-        Ok(run(self)?.holding(charge))
-    }
-
     /// Runs one operation, and replies in a common shape or continues.
     pub(crate) fn call(
         &self,
@@ -134,9 +119,10 @@ impl<'t> Request<'t, '_> {
 
     /// Redis's error for a subcommand with invalid arguments.
     pub(crate) fn subcommand_syntax(&self) -> Refusal {
-        let container = self.command.container.unwrap_or(self.command.name).to_ascii_uppercase();
-        let before = "ERR unknown subcommand or wrong number of arguments for '";
-        Refusal::quoting(before, self.args[1], &format!("'. Try {container} HELP."))
+        Refusal::subcommand_syntax(
+            self.command.container.unwrap_or(self.command.name),
+            self.args[1],
+        )
     }
 
     /// Answers `OK`.

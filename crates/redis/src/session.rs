@@ -13,24 +13,18 @@ use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
-use crate::atomic::ScriptCommand;
-use crate::client_info::ClientInfo;
+use crate::atomic::scripts::ScriptCommand;
+use crate::client_info::{ClientId, ClientInfo, Database};
+use crate::clock::Now;
 use crate::command::Command;
 use crate::command_timer::CommandTimer;
-use crate::continuation::Blocked;
-use crate::families::monitoring::ScriptLines;
-use crate::hub::{ClientHub, Push};
+use crate::hub::ClientHub;
 use crate::memory::Account;
+use crate::permissions::{Denials, Permissions};
 use crate::session::login::Login;
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
-use crate::table;
-use crate::users::{Guard, User};
-
-/// Identifies a connection to this node; never reused while the node runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ClientId(pub u64);
-codec::coded_struct!(ClientId { 0 });
+use crate::users::{Denial, Guard, User};
 
 /// The `CLIENT REPLY` mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +35,13 @@ pub(crate) enum ReplyMode {
     SkipNext,
     /// Skip the reply of the current command.
     Skip,
+}
+
+/// The `MONITOR` lines of a forwarded command's scripts. They travel back with its reply.
+#[derive(Debug, Default)]
+pub(crate) struct ScriptLines {
+    pub(crate) lines: Vec<Vec<u8>>,
+    pub(crate) size: usize,
 }
 
 /// The state of one connection between two commands.
@@ -78,18 +79,6 @@ pub struct Session {
     pub(crate) login: Option<Login>,
     /// Seeds commands with random results.
     rng: fastrand::Rng,
-}
-
-/// A database number, as in `SELECT`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Database(pub(crate) u32);
-codec::coded_struct!(Database { 0 });
-
-impl Database {
-    /// Returns the keyspace. Keyspace 0 is reserved for the system.
-    pub(crate) const fn keyspace(self) -> Keyspace {
-        Keyspace(self.0 + 1)
-    }
 }
 
 impl Session {
@@ -148,20 +137,6 @@ impl Session {
 
     pub(crate) fn account(&self) -> Ref<'_, Account> {
         self.info.account.borrow()
-    }
-
-    /// Returns until when `CLIENT PAUSE` delays a command, if it does.
-    #[must_use]
-    pub fn paused_until(&self, args: &[&[u8]], now: Instant) -> Option<Instant> {
-        // Avoids the table lookup when there is no pause.
-        if !self.hub.has_pause() {
-            return None;
-        }
-        let command = table::find(args).ok()?;
-        if command.full_name() == "client|unpause" {
-            return None;
-        }
-        self.hub.paused(self.transaction.would_write(command), now)
     }
 
     /// Whether the client is in RESP2 subscriber mode.
@@ -250,16 +225,32 @@ impl Session {
         self.guard.active(self.user()?)
     }
 
-    /// Returns whether the user is still permitted to receive a push message.
-    #[must_use]
-    pub fn may_receive(&self, push: &Push) -> bool {
-        self.active_user().is_some_and(|user| user.may_receive(push))
+    /// Checks a command, and logs a denial. For a restricted user, returns the permissions against
+    /// which the command's calls must be checked too.
+    pub(crate) fn authorize(
+        &self,
+        user: Rc<User>,
+        command: &Command,
+        args: &[&[u8]],
+        now: Now,
+    ) -> Result<Option<Rc<Permissions>>, Denial> {
+        if user.is_unrestricted() {
+            return Ok(None);
+        }
+        let permissions = Permissions { user, denials: self.denials(now) };
+        let checked = permissions.user.check(command, args, self.database().0);
+        checked.inspect_err(|denial| permissions.log(denial))?;
+        Ok(Some(Rc::new(permissions)))
     }
 
-    /// Returns whether the user is still permitted to run its blocked command.
-    #[must_use]
-    pub fn may_resume(&self, blocked: &Blocked) -> bool {
-        self.active_user().is_some_and(|user| user.may_resume(blocked, self.database().0))
+    pub(crate) fn denials(&self, now: Now) -> Denials {
+        Denials {
+            guard: Rc::clone(&self.guard),
+            info: Rc::clone(&self.info),
+            hub: Rc::clone(&self.hub),
+            is_in_transaction: self.transaction.is_open(),
+            now,
+        }
     }
 
     /// Implements `RESET`. The library name and version are kept, as in Redis.

@@ -7,8 +7,10 @@ use api::{Call, Token};
 use cells::Keyspace;
 use resp::Writer;
 
+use crate::command::Command;
 use crate::continuation::{Blocked, Pending};
 use crate::memory::Charge;
+use crate::refusal::Refusal;
 
 /// What the driver must do next for a command.
 #[derive(Debug)]
@@ -33,6 +35,12 @@ pub enum Step {
 }
 
 impl Step {
+    /// Ends a command with an error.
+    pub(crate) fn refused(refusal: &Refusal, command: &Command, writer: &mut Writer<'_>) -> Self {
+        refusal.write(&command.full_name(), writer);
+        Self::Reply
+    }
+
     /// Marks the step so that the eventual reply is discarded.
     pub(crate) const fn silence(&mut self) {
         match self {

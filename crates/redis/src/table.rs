@@ -1,26 +1,7 @@
 //! The command table: lookup by name, and the errors for unknown and unsupported commands.
 
-use std::sync::LazyLock;
-
-use crate::command::{Command, Group};
-use crate::families::FAMILIES;
+use crate::command::Command;
 use crate::refusal::Refusal;
-
-/// Every command, by name.
-static TABLE: LazyLock<Vec<Command>> = LazyLock::new(|| {
-    let rows =
-        FAMILIES.iter().flat_map(|(group, rows)| rows.iter().map(|row| in_group(row, *group)));
-    let mut table: Vec<_> = rows.collect();
-    table.sort_unstable_by_key(|command| command.name);
-    table
-});
-
-/// A hash table over [`bucket_of`]. Most buckets hold at most one command.
-static BUCKETS: LazyLock<Vec<Vec<&'static Command>>> = LazyLock::new(|| {
-    let mut buckets = vec![Vec::new(); BUCKETS_COUNT];
-    TABLE.iter().for_each(|command| buckets[bucket_of(command.name.as_bytes())].push(command));
-    buckets
-});
 
 const BUCKETS_COUNT: usize = 1 << 10;
 
@@ -31,20 +12,50 @@ const ABSENT: &str = include_str!("absent.txt");
 /// How many bytes of an unknown command's name, and of its arguments, an error quotes.
 const QUOTED_SIZE_MAX: usize = 128;
 
-/// Returns every command, in the order of their names.
-pub(crate) fn commands() -> &'static [Command] {
-    &TABLE
+/// The commands. It is built from the families, and handed to those of them that look at it.
+pub(crate) struct Table {
+    /// In the order of their names.
+    commands: &'static [Command],
+    /// A hash table over [`bucket_of`]. Most buckets hold at most one command.
+    buckets: Vec<Vec<&'static Command>>,
 }
 
-/// Returns every command, each followed by its subcommands.
-pub(crate) fn rows() -> impl Iterator<Item = &'static Command> {
-    TABLE.iter().flat_map(Command::with_subcommands)
-}
+impl Table {
+    pub(crate) fn new(mut commands: Vec<Command>) -> Self {
+        commands.sort_unstable_by_key(|command| command.name);
+        let (commands, mut buckets) = (&*commands.leak(), vec![Vec::new(); BUCKETS_COUNT]);
+        commands.iter().for_each(|one| buckets[bucket_of(one.name.as_bytes())].push(one));
+        Self { commands, buckets }
+    }
 
-/// Finds a command by its name, ignoring case.
-pub(crate) fn command(name: &[u8]) -> Option<&'static Command> {
-    let mut bucket = BUCKETS[bucket_of(name)].iter().copied();
-    bucket.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+    /// Returns every command, in the order of their names.
+    pub(crate) const fn commands(&self) -> &'static [Command] {
+        self.commands
+    }
+
+    /// Returns every command, each followed by its subcommands.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &'static Command> + use<> {
+        self.commands.iter().flat_map(Command::with_subcommands)
+    }
+
+    /// Finds a command by its name, ignoring case.
+    pub(crate) fn command(&self, name: &[u8]) -> Option<&'static Command> {
+        let mut bucket = self.buckets[bucket_of(name)].iter().copied();
+        bucket.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
+    }
+
+    /// Finds a command by its full name: `get`, `client|setname`.
+    pub(crate) fn by_full_name(&self, name: &[u8]) -> Option<&'static Command> {
+        match name.iter().position(|&byte| byte == b'|') {
+            Some(at) => subcommand(self.command(name.get(..at)?)?, name.get(at + 1..)?),
+            None => self.command(name),
+        }
+    }
+
+    /// Finds the command or subcommand for an argument list.
+    pub(crate) fn find(&self, args: &[&[u8]]) -> Result<&'static Command, Refusal> {
+        resolve(args.first().and_then(|name| self.command(name)), args)
+    }
 }
 
 /// A cheap case-insensitive hash of a name's length and three of its letters.
@@ -56,25 +67,12 @@ fn bucket_of(name: &[u8]) -> usize {
 }
 
 /// Finds a subcommand by its name, ignoring case.
-pub(crate) fn subcommand(container: &Command, name: &[u8]) -> Option<&'static Command> {
+fn subcommand(container: &Command, name: &[u8]) -> Option<&'static Command> {
     let mut all = container.subcommands.iter();
     all.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// Finds a command by its full name: `get`, `client|setname`.
-pub(crate) fn by_full_name(name: &[u8]) -> Option<&'static Command> {
-    match name.iter().position(|&byte| byte == b'|') {
-        Some(at) => subcommand(command(name.get(..at)?)?, name.get(at + 1..)?),
-        None => command(name),
-    }
-}
-
-/// Finds the command or subcommand for an argument list.
-pub(crate) fn find(args: &[&[u8]]) -> Result<&'static Command, Refusal> {
-    resolve(args.first().and_then(|name| command(name)), args)
-}
-
-/// Like [`find`], with the result of [`command`] for the name.
+/// Like [`Table::find`], with the result of [`Table::command`] for the name.
 pub(crate) fn resolve(
     named: Option<&'static Command>,
     args: &[&[u8]],
@@ -87,13 +85,6 @@ pub(crate) fn resolve(
         }
         _ => Ok(found),
     }
-}
-
-/// Fills in the group of a row and of its subcommands, and the subcommands' container.
-fn in_group(row: &Command, group: Group) -> Command {
-    let subcommand = |one: &Command| Command { group, container: Some(row.name), ..*one };
-    let subcommands = Vec::leak(row.subcommands.iter().map(subcommand).collect());
-    Command { group, subcommands, ..*row }
 }
 
 fn absent() -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -7,7 +7,6 @@
 
 mod checks;
 mod log;
-mod permissions;
 mod rules;
 mod user;
 
@@ -17,9 +16,7 @@ use std::rc::Rc;
 
 pub use checks::{AccessRequest, Denial};
 pub(crate) use log::{Entry, Log};
-pub(crate) use permissions::{Denials, Permissions};
 pub use rules::RuleError;
-pub(crate) use rules::names_of_commands;
 pub use user::User;
 
 /// The user of unauthenticated connections.

@@ -8,11 +8,11 @@ use api::{Batch, Call, CallError, Check, Operation, Outcome, Part};
 use resp::{Protocol, Writer};
 
 use crate::client_info::ClientInfo;
-use crate::continuation::{Caller, Next, Then};
+use crate::continuation::{Caller, Next, Pending, Then};
 use crate::refusal::Refusal;
 use crate::reply::{bound_reply, unexpected_outcome};
 use crate::slot::{common_shard, shard_of};
-use crate::{Pending, Step};
+use crate::step::Step;
 
 /// A command of a transaction whose handler has run.
 pub(crate) enum Planned {
@@ -200,7 +200,7 @@ impl BatchedTransaction {
             let protocol = writer.protocol();
             let start = self.replies.len();
             let mut own = Writer::new(&mut self.replies, protocol);
-            let step = crate::finish(pending, outcomes, &mut own);
+            let step = crate::continuation::finish(pending, outcomes, &mut own);
             if let Some((calls, pending)) = step.into_calls(&mut own) {
                 return Ok(self.rounds(calls, pending));
             }
@@ -259,7 +259,7 @@ impl BatchedTransaction {
     ) -> Result<(), Refusal> {
         let start = self.replies.len();
         let mut own = Writer::new(&mut self.replies, protocol);
-        let Step::Reply = crate::finish(pending, outcomes, &mut own) else {
+        let Step::Reply = crate::continuation::finish(pending, outcomes, &mut own) else {
             return Err(unexpected_outcome());
         };
         bound_reply(&mut self.replies, start, start);

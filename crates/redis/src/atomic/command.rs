@@ -5,8 +5,9 @@ use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
 use resp::Writer;
 use smallvec::SmallVec;
 
-use super::execution::World;
-use crate::{Pending, Step, finish};
+use super::world::World;
+use crate::continuation::{Pending, finish};
+use crate::step::Step;
 
 /// A command that has calls left to run.
 #[derive(Debug)]

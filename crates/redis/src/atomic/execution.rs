@@ -14,34 +14,26 @@ use super::key_shards;
 use super::running_script::RunningScript;
 use super::script_store::ScriptStore;
 use super::scripts::ForwardedLibrary;
-use crate::client_info::ClientInfo;
+use super::world::World;
+use crate::client_info::{ClientId, ClientInfo};
+use crate::clock::Now;
+use crate::cluster_view::ClusterView;
 use crate::command::Flag;
-use crate::families::monitoring::ScriptLines;
+use crate::dispatch::begin;
+use crate::families::table;
+use crate::hub::tracking::Origin;
 use crate::hub::{BusyScript, ClientHub, EventClasses};
 use crate::keyspec::Keys;
 use crate::refusal::write_failure;
 use crate::reply::bound_reply;
-use crate::session::{ClientId, Session};
+use crate::session::{ScriptLines, Session};
 use crate::slot::shard_of;
 use crate::users::Guard;
 use crate::whole_value::checked_batch;
-use crate::{ClusterView, Now, Origin, begin, table};
 
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
 const PRIMARIES_SPLIT: &str =
     "TRYAGAIN the keys got different primaries while the command was under way; nothing was run";
-
-/// The services of the executing node.
-pub trait World {
-    /// Executes a call synchronously.
-    fn call(&mut self, call: Call) -> Outcome;
-
-    /// Whether execution should yield. True once per share of work.
-    fn should_yield(&mut self) -> bool;
-
-    /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
-    fn log(&mut self, level: u8, text: &[u8]);
-}
 
 /// A forwarded command, transaction or script in progress.
 #[derive(Debug)]
@@ -114,7 +106,7 @@ impl Execution {
         let is_in_shard = |key: &[u8]| shard_of(key, shard_count) == shard;
         let fits = |words: &Vec<Vec<u8>>| {
             let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            table::find(&args).is_ok_and(|command| {
+            table().find(&args).is_ok_and(|command| {
                 let is_lone_script = command.name.starts_with("eval") && self.queued.len() == 1;
                 (is_lone_script || key_shards(command, &args, shard_count).is_some())
                     && command.keys_in(&args).all(is_in_shard)
@@ -196,7 +188,7 @@ impl Execution {
             return writer.error(NOT_FINISHED);
         }
         // Writes still run, so that oversized replies do not leave a transaction half done.
-        let is_read = || table::find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly));
+        let is_read = || table().find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly));
         if self.reply_start > ANSWER_SIZE_MAX && is_read() {
             return write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
         }

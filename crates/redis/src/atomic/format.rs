@@ -5,10 +5,10 @@ use codec::coded_struct;
 use resp::Protocol;
 
 use super::scripts::ForwardedLibrary;
-use crate::Origin;
 use crate::args::owned;
+use crate::client_info::Database;
+use crate::hub::tracking::Origin;
 use crate::request::Request;
-use crate::session::Database;
 use crate::session::tracking::Caching;
 use crate::session::transaction::Commands;
 

@@ -8,21 +8,25 @@ use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
 use super::command::RunningCommand;
-use super::execution::World;
 use super::loading::{Loader, Loading, Sequel};
 use super::script_store::ScriptStore;
 use super::scripts::{RunOptions, ScriptRef};
+use super::world::World;
 use crate::args::is_keyword;
+use crate::client_info::Database;
+use crate::clock::Now;
+use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
 use crate::dispatch::run_or_queue;
-use crate::families::monitoring;
+use crate::families::table;
 use crate::keyspec::stream_options;
+use crate::monitors;
+use crate::permissions::Permissions;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::session::{Database, Session};
+use crate::session::Session;
 use crate::slot::shard_of;
-use crate::users::{Denial, Permissions, User};
-use crate::{ClusterView, Now, table};
+use crate::users::{Denial, User};
 
 /// A script checks whether to yield once per this many commands.
 const CALLS_COUNT: u32 = 4;
@@ -173,21 +177,29 @@ impl RunningScript {
         now: Now,
         view: &ClusterView,
         writer: &mut Writer<'_>,
-    ) -> (crate::Step, bool) {
+    ) -> (crate::step::Step, bool) {
         let args: &SmallVec<[&[u8]; 8]> = &words.iter().map(Vec::as_slice).collect();
         let (command, permissions) = match self.admit(session, args, now, view) {
             Ok(admitted) => admitted,
             Err(refusal) => {
                 refusal.write("", writer);
-                return (crate::Step::Reply, false);
+                return (crate::step::Step::Reply, false);
             }
         };
-        monitoring::note_script_command(session, args, now);
+        monitors::note_script_command(session, args, now);
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());
         session.note(command, now.instant);
-        let step =
-            run_or_queue(&mut Request { session, command, args, now, view, writer, permissions });
+        let step = run_or_queue(&mut Request {
+            session,
+            command,
+            args,
+            now,
+            view,
+            table: table(),
+            writer,
+            permissions,
+        });
         session.set_protocol(client_protocol);
         (step, command.flags.contains(&Flag::Write))
     }
@@ -210,9 +222,9 @@ impl RunningScript {
         now: Now,
         view: &ClusterView,
     ) -> Result<(&'static Command, Option<Rc<Permissions>>), Refusal> {
-        let command = table::find(args).map_err(|_| {
+        let command = table().find(args).map_err(|_| {
             // An unknown subcommand of a known container is assumed to be administrative.
-            let is_known = table::command(args[0]).is_some();
+            let is_known = table().command(args[0]).is_some();
             Refusal::text(if is_known {
                 NOT_ALLOWED
             } else {
@@ -220,7 +232,7 @@ impl RunningScript {
             })
         })?;
         let has = |flag| command.flags.contains(&flag);
-        if !command.takes(args.len()) || command.run.is_none() {
+        if !command.takes(args.len()) || command.handler.is_none() {
             let text = "ERR Wrong number of args calling Redis command from script";
             return Err(Refusal::text(text));
         }
@@ -233,8 +245,7 @@ impl RunningScript {
             return Err(Refusal::quoting("ERR ", args[0], after));
         }
         let user = session.active_user().ok_or_else(|| Denial::Command(command.full_name()));
-        let permissions =
-            user.and_then(|user| Permissions::authorize(session, user, command, args, now));
+        let permissions = user.and_then(|user| session.authorize(user, command, args, now));
         let permissions = permissions.map_err(|denial| {
             let what = match denial {
                 Denial::Command(_) | Denial::Database(_) => "run this command or subcommand",
@@ -280,7 +291,7 @@ impl RunningScript {
 /// Answers `redis.acl_check_cmd`.
 fn may_run(session: &Session, words: &[Vec<u8>]) -> Vec<u8> {
     let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-    let Ok(command) = table::find(&args) else {
+    let Ok(command) = table().find(&args) else {
         return b"-ERR Invalid command passed to redis.acl_check_cmd()\r\n".to_vec();
     };
     let is_allowed = |user: Rc<User>| user.check(command, &args, session.database().0).is_ok();

@@ -10,32 +10,15 @@ use lua::Sha;
 use super::catalog::{self, NO_FUNCTION};
 use super::format::ForwardedCommand;
 use super::script_store::{self, FUNCTIONS, SCRIPTS};
-use super::scripts::{NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef};
+use super::scripts::{NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef, arguments};
 use super::{call_of, pending, relay_reply, send, spans_all, with_monitoring};
-use crate::Step;
-use crate::args::KeysAndRest;
+use crate::client_info::Database;
 use crate::continuation::{Next, Then};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::session::Database;
 use crate::slot::shard_of;
+use crate::step::Step;
 use crate::users::DEFAULT_USER;
-
-/// Splits a script's arguments into `KEYS` and `ARGV` by `numkeys`.
-pub(super) fn arguments<'a>(
-    words: &'a [&'a [u8]],
-    by: ScriptRef,
-) -> Result<KeysAndRest<'a>, Refusal> {
-    let [_, _, count, rest @ ..] = words else { return Err(Refusal::Arity) };
-    let count = resp::parse_integer(count).ok_or(match by {
-        ScriptRef::Function => Refusal::text("ERR Bad number of keys provided"),
-        _ => Refusal::NotAnInteger,
-    })?;
-    let count = usize::try_from(count)
-        .map_err(|_| Refusal::text("ERR Number of keys can't be negative"))?;
-    let most = "ERR Number of keys can't be greater than number of args";
-    rest.split_at_checked(count).ok_or(Refusal::text(most))
-}
 
 /// Forwards a scripting command. On the executing node, stores it in the session to be run.
 pub(crate) fn send_script(

@@ -19,7 +19,7 @@ use cells::Keyspace;
 use codec::{Coded, coded_struct};
 use lua::Sha;
 
-use super::execution::World;
+use super::world::World;
 use crate::refusal::Refusal;
 
 pub(crate) const SCRIPTS: &[u8] = b"scripts";

@@ -7,12 +7,13 @@ use causality::Millis;
 use resp::Writer;
 
 use crate::args::{integer_in, is_keyword, parse_count};
-use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Category, Command, row};
+use crate::command::{Category, Command};
 use crate::families::command_info::HELP;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::users::{Entry, User, is_name, names_of_commands};
-use crate::{Query, Step, UsersChange, table};
+use crate::row::{ADMIN, ANYTIME_NO_SCRIPT, Row, row};
+use crate::step::{Query, Step, UsersChange};
+use crate::users::{Entry, User, is_name};
 
 /// The default and maximum bits of `ACL GENPASS`.
 const BITS: usize = 256;
@@ -20,11 +21,11 @@ const BITS_MAX: usize = 4096;
 /// The default count of `ACL LOG`.
 const ENTRIES_COUNT: u64 = 10;
 
-const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Command {
+const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Row {
     row(name, arity, "6.0.0", summary).flags(ADMIN)
 }
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("acl", -2, "6.0.0", "A container for access control commands").subcommands(&[
         subcommand("cat", -2, "List the categories of commands, or the commands of one")
             .flags(ANYTIME_NO_SCRIPT)
@@ -100,7 +101,7 @@ fn setuser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     for word in &words {
         // Password rules are applied by the driver, which hashes them.
         let is_password = word.starts_with(['>', '<']);
-        let applied = if is_password { Ok(()) } else { user.apply(word) };
+        let applied = if is_password { Ok(()) } else { user.apply_rule(word, request.table) };
         applied.map_err(|error| {
             Refusal::owned(format!("ERR Error in ACL SETUSER modifier '{word}': {error}"))
         })?;
@@ -113,7 +114,7 @@ fn deluser(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let names = request.args_after_name();
     let names = names.iter().map(|name| text(name).map(str::to_owned));
     let names = names.collect::<Result<Vec<_>, _>>()?;
-    if names.iter().any(|name| name == crate::DEFAULT_USER) {
+    if names.iter().any(|name| name == crate::users::DEFAULT_USER) {
         return Err(Refusal::text("ERR The 'default' user cannot be removed"));
     }
     Ok(Step::Query(Query::ChangeUsers(UsersChange::Remove(names))))
@@ -124,7 +125,9 @@ fn cat(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         [] => Category::ALL.map(|(name, _)| name.to_owned()).into(),
         [name] => {
             let unknown = || Refusal::quoting("ERR Unknown category '", name, "'");
-            names_of_commands(Category::find(name).ok_or_else(unknown)?)
+            let category = Category::find(name).ok_or_else(unknown)?;
+            let runnable = request.table.rows().filter(|command| command.handler.is_some());
+            runnable.filter(|command| command.is_in(category)).map(Command::full_name).collect()
         }
         _ => return Err(Refusal::Arity),
     };
@@ -153,7 +156,7 @@ fn dryrun(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let user =
         user.ok_or_else(|| Refusal::quoting("ERR User '", name.as_bytes(), "' not found"))?;
     let unknown = || Refusal::quoting("ERR Command '", args[0], "' not found");
-    let command = table::find(args).map_err(|_| unknown())?;
+    let command = request.table.find(args).map_err(|_| unknown())?;
     if !command.takes(args.len()) {
         let text = format!("ERR wrong number of arguments for '{}' command", command.full_name());
         return Err(Refusal::owned(text));

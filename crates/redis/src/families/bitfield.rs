@@ -4,13 +4,13 @@ use api::{BitOverflow, Field, FieldStep, Operation, Outcome, Sign, StringOperati
 use resp::Writer;
 
 use super::bits::parse_offset;
-use crate::Step;
 use crate::args::{integer_in, keyword, lowercase, next_arg, next_args, parse_integer};
-use crate::command::{Command, GROW, READ_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{GROW, READ_FAST, Row, row};
+use crate::step::Step;
 
 const OVERFLOWS: [(&str, BitOverflow); 3] =
     [("wrap", BitOverflow::Wrap), ("sat", BitOverflow::Saturate), ("fail", BitOverflow::Fail)];
@@ -20,7 +20,7 @@ const INVALID_TYPE: Refusal = Refusal::text(
      i64 is.",
 );
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("bitfield", -2, "3.2.0", "Perform arbitrary bitfield integer operations on strings")
         .flags(GROW)
         .key(&["RW", "access", "update"])

@@ -2,19 +2,19 @@
 
 use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
 
-use crate::Step;
 use crate::args::{integer_in, keyword, parse_integer};
-use crate::command::{Command, GROW, READ, READ_FAST, row};
 use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, integer, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, READ, READ_FAST, Row, row};
+use crate::step::Step;
 
 /// The exclusive limit of bit offsets: a string has at most 512 MiB.
 const BITS_COUNT_MAX: u64 = 1 << 32;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("setbit", 4, "2.2.0", "Sets or clears the bit at offset in the string value stored at key")
         .flags(GROW)
         .key(&["RW", "access", "update"])

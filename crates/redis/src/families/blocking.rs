@@ -12,10 +12,9 @@ use api::{CallError, ListEnd, ListOperation, Operation, Order, Outcome, ZsetOper
 use causality::{Instant, Millis};
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
 use crate::atomic::needs_only_primary;
-use crate::command::{Command, Flag, row};
+use crate::command::Flag;
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};
 use crate::hub::{BlockedKey, ClientHub, Wakes};
@@ -23,6 +22,8 @@ use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{Row, row};
+use crate::step::Step;
 
 const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
 const POP_FAST: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast];
@@ -38,7 +39,7 @@ const PROBED_COUNT_MAX: usize = 1_024;
 /// The keys of the commands that take keys and then a timeout.
 const KEYS_BEFORE_TIMEOUT: Keys = Keys { first: 1, span: Span::AllButLast, access: POP_ACCESS };
 
-pub(crate) const LIST_COMMANDS: &[Command] = &[
+pub(crate) const LIST_COMMANDS: &[Row] = &[
     row("blpop", -3, "2.0.0", "Take the first element of a list, or wait for one")
         .flags(POP)
         .keys(KEYS_BEFORE_TIMEOUT)
@@ -63,7 +64,7 @@ pub(crate) const LIST_COMMANDS: &[Command] = &[
         .run(brpoplpush),
 ];
 
-pub(crate) const ZSET_COMMANDS: &[Command] = &[
+pub(crate) const ZSET_COMMANDS: &[Row] = &[
     row("bzpopmin", -3, "5.0.0", "Take the member with the lowest score, or wait for one")
         .flags(POP_FAST)
         .keys(KEYS_BEFORE_TIMEOUT)

@@ -4,16 +4,16 @@ use api::Outcome;
 use api::bounded::{BoundedInfo, BoundedOperation, Reach};
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, GROW_FAST, READ_FAST, WRITE, row};
 use crate::continuation::Then;
 use crate::expiry::TimeFormat;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW_FAST, READ_FAST, Row, WRITE, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("bounded.add", -3, "0.1.0", "Add units to a bounded counter")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])

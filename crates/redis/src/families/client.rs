@@ -3,31 +3,31 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crate::Step;
 use crate::args::{
     integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_name,
     parse_timeout_ms,
 };
-use crate::client_info::ClientInfo;
-use crate::command::{ADMIN, ANYTIME_NO_SCRIPT, Command, row};
+use crate::client_info::{ClientId, ClientInfo};
 use crate::families::command_info::HELP;
 use crate::families::tracking;
 use crate::hub::client_list::client_line;
 use crate::hub::{ClientAction, ClientHub, Pause, UnblockReason};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::session::{ClientId, ReplyMode};
+use crate::row::{ADMIN, ANYTIME_NO_SCRIPT, Row, row};
+use crate::session::ReplyMode;
+use crate::step::Step;
 
 const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(ANYTIME_NO_SCRIPT)
 }
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("client", -2, "2.4.0", "A container for client connection commands").subcommands(&[
         subcommand("caching", 3, "6.0.0", "Set whether the keys of the next command are tracked")
             .run(tracking::caching),

@@ -8,13 +8,14 @@ use causality::NodeId;
 use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
-use crate::Step;
 use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRange};
-use crate::command::{ANYTIME_FAST, Category, Command, Flag, row};
+use crate::command::{Category, Flag};
 use crate::families::command_info::HELP;
 use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::row::{ANYTIME_FAST, Row, row};
+use crate::step::Step;
 
 const STALE: &[Flag] = &[Flag::Stale];
 
@@ -23,11 +24,11 @@ const fn subcommand(
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(STALE)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("cluster", -2, "3.0.0", "A container for cluster commands").subcommands(&[
         subcommand(
             "countkeysinslot",

@@ -10,8 +10,6 @@ use std::rc::Rc;
 use api::{Operation, Outcome, Paged};
 use resp::DoubleText;
 
-use crate::Step;
-use crate::command::{Command, READ, row};
 use crate::continuation::{Next, Then};
 use crate::families::keyspace::{ScanOptions, parse_cursor};
 use crate::families::matching::{Filter, MATCHING_WORK};
@@ -19,13 +17,15 @@ use crate::hub::{ClientHub, cursors_of};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{READ, Row, row};
+use crate::step::Step;
 
 /// The minimum page size: small collections are returned whole, as in Redis.
 const PAGE_COUNT_MIN: u64 = 128;
 /// The maximum page size, also used when searching for a cursor's element.
 const PAGE_COUNT_MAX: u64 = 8192;
 
-pub(super) const fn scan_row(name: &'static str, summary: &'static str) -> Command {
+pub(super) const fn scan_row(name: &'static str, summary: &'static str) -> Row {
     row(name, -3, "2.8.0", summary)
         .flags(READ)
         .key(&["RO", "access"])

@@ -3,29 +3,31 @@
 use resp::Writer;
 
 use crate::args::{is_keyword, lowercase, parse_name};
-use crate::command::{ANYTIME, Category, Command, row};
+use crate::command::{Category, Command};
+use crate::glob;
 use crate::keyspec::{Keys, Span, legacy};
 use crate::refusal::Refusal;
 use crate::reply::integer;
 use crate::request::Request;
-use crate::{Step, glob, table};
+use crate::row::{ANYTIME, Row, row};
+use crate::step::Step;
 
 const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(ANYTIME).categories(&[Category::Connection])
 }
 
 /// The `HELP` subcommand of every container.
-pub(crate) const HELP: Command =
+pub(crate) const HELP: Row =
     row("help", 2, "5.0.0", "Show helpful text about the different subcommands")
         .flags(ANYTIME)
         .run(help);
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("command", -1, "2.8.13", "Get array of Redis command details")
         .flags(ANYTIME)
         .categories(&[Category::Connection])
@@ -60,8 +62,8 @@ pub(crate) const COMMANDS: &[Command] =
         ])];
 
 fn info_all(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.array(table::commands().len());
-    table::commands().iter().for_each(|command| write_details(command, request.writer));
+    request.writer.array(request.table.commands().len());
+    request.table.commands().iter().for_each(|command| write_details(command, request.writer));
     Ok(Step::Reply)
 }
 
@@ -72,7 +74,7 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     request.writer.array(names.len());
     for name in names {
-        match table::by_full_name(name) {
+        match request.table.by_full_name(name) {
             Some(command) => write_details(command, request.writer),
             None => request.writer.null(),
         }
@@ -149,15 +151,15 @@ fn write_search(kind: &str, fields: &[(&str, i64)], writer: &mut Writer<'_>) {
 }
 
 fn count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.count(table::commands().len());
+    request.writer.count(request.table.commands().len());
     Ok(Step::Reply)
 }
 
 fn docs(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let names = request.command_names()?;
     let commands: Vec<_> = match names {
-        [] => table::commands().iter().collect(),
-        names => names.iter().filter_map(|name| table::by_full_name(name)).collect(),
+        [] => request.table.commands().iter().collect(),
+        names => names.iter().filter_map(|name| request.table.by_full_name(name)).collect(),
     };
     request.writer.map(commands.len());
     commands.iter().for_each(|command| write_document(command, request.writer));
@@ -177,7 +179,7 @@ fn write_document(command: &Command, writer: &mut Writer<'_>) {
 }
 
 fn list(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let mut rows: Vec<_> = table::rows().collect();
+    let mut rows: Vec<_> = request.table.rows().collect();
     match request.args_after_name() {
         [] => {}
         [word, kind, value] if is_keyword(word, "filterby") => {
@@ -225,7 +227,8 @@ type Access<'t> = (&'t [u8], &'static [&'static str]);
 /// The keys of the command given to `COMMAND GETKEYS`.
 fn keys_of_command<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Refusal> {
     let args = request.args_after_name();
-    let command = table::find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;
+    let command =
+        request.table.find(args).map_err(|_| Refusal::text("ERR Invalid command specified"))?;
     if command.key_specs().next().is_none() {
         return Err(Refusal::text("ERR The command has no key arguments"));
     }
@@ -242,7 +245,8 @@ fn keys_of_command<'t>(request: &Request<'t, '_>) -> Result<Vec<Access<'t>>, Ref
 
 fn help(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let container = request.command.container.expect("the row of HELP lies within a container");
-    let subcommands = table::command(container.as_bytes()).map_or(&[][..], |all| all.subcommands);
+    let subcommands =
+        request.table.command(container.as_bytes()).map_or(&[][..], |all| all.subcommands);
     let name = container.to_ascii_uppercase();
     request.writer.array(1 + 2 * subcommands.len());
     request.writer.simple(format!("{name} <subcommand> [<arg> ...]. Subcommands are:"));

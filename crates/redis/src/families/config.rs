@@ -3,23 +3,24 @@
 use api::KEYSPACE_COUNT;
 
 use crate::args::{is_keyword, parse_name};
-use crate::command::{ADMIN, Command, row};
 use crate::families::command_info::HELP;
+use crate::glob;
 use crate::hub::{SetError, Settings};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::{Step, glob};
+use crate::row::{ADMIN, Row, row};
+use crate::step::Step;
 
 const fn subcommand(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(ADMIN)
 }
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("config", -2, "2.0.0", "A container for server configuration commands").subcommands(&[
         subcommand("get", -3, "2.0.0", "Get the values of configuration parameters").run(get),
         subcommand("resetstat", 2, "2.0.0", "Reset the stats returned by INFO")

@@ -6,19 +6,20 @@
 use resp::Protocol;
 
 use crate::args::{lowercase, next_arg, next_args, parse_integer};
-use crate::command::{ANYTIME_FAST, Command, Flag, row};
+use crate::command::Flag;
 use crate::families::client::check_name;
 use crate::families::copies::parse_database;
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::row::{ANYTIME_FAST, Row, row};
 use crate::session::login::{Greeting, Login, WRONG};
+use crate::step::{Query, Secret, Step};
 use crate::users::DEFAULT_USER;
-use crate::{Query, Secret, Step};
 
 const HANDSHAKE: &[Flag] =
     &[Flag::NoScript, Flag::Loading, Flag::Stale, Flag::Fast, Flag::NoAuth, Flag::AllowBusy];
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("ping", -1, "1.0.0", "Ping the server")
         .flags(&[Flag::Fast])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])

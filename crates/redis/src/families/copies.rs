@@ -7,23 +7,22 @@
 use api::{CallError, KEYSPACE_COUNT, Operation, Outcome};
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{lowercase, next_arg, parse_integer};
-use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
+use crate::client_info::Database;
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::check_failures;
-use crate::reply::unexpected_outcome;
+use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
-use crate::session::Database;
+use crate::row::{GROW, Row, WRITE, WRITE_FAST, row};
 use crate::slot::shard_of;
+use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue, checked_batch};
 
 /// The limit on attempts when concurrent writes change the source.
 const TRIES_MAX: u32 = 8;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("copy", -3, "6.2.0", "Copy a key")
         .flags(GROW)
         .key(&["RO", "access"])

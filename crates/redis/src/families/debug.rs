@@ -7,19 +7,20 @@ use api::CallError;
 use resp::{Aggregate, Writer};
 
 use crate::args::{is_keyword, parse_float};
-use crate::command::{ADMIN, Command, row};
 use crate::continuation::{Next, Then, Wait};
+use crate::dump;
 use crate::families::blocking::millis_of;
 use crate::families::objects::encoding_of;
 use crate::hub::command_stats;
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::row::{ADMIN, Row, row};
+use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue, WholeValue};
-use crate::{Step, dump};
 
 const SLEEP_SECONDS_MAX: f64 = 3600.0;
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("debug", -2, "1.0.0", "A container for debugging commands").flags(ADMIN).run(debug)];
 
 /// Subcommands that are accepted and ignored.

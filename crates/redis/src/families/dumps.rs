@@ -10,17 +10,18 @@
 use api::Outcome;
 
 use crate::args::{lowercase, next_arg, parse_unsigned};
-use crate::command::{Category, Command, GROW, READ, row};
+use crate::command::Category;
 use crate::continuation::{Next, Then};
+use crate::dump;
 use crate::expiry::TimeFormat;
 use crate::refusal::Refusal;
-use crate::reply::check_failures;
-use crate::reply::unexpected_outcome;
+use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, READ, Row, row};
+use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue, checked_batch};
-use crate::{Step, dump};
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row(
         "dump",
         2,

@@ -3,14 +3,14 @@
 use api::{FieldAction, Lifetime, Outcome, SetCondition};
 use causality::Millis;
 
-use crate::Step;
 use crate::args::{Conditions, integer_in, is_keyword, owned, parse_unsigned};
-use crate::command::{Command, GROW_FAST, READ_FAST, Run, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::expiry::{TimeFormat, Unit};
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW_FAST, READ_FAST, Row, Run, WRITE_FAST, row};
+use crate::step::Step;
 
 /// The latest field expiry that Redis accepts.
 const EXPIRY_MAX: Millis = Millis((1 << 46) - 1);
@@ -18,15 +18,15 @@ const EXPIRY_MAX: Millis = Millis((1 << 46) - 1);
 const NO_FIELDS: Refusal =
     Refusal::text("ERR Mandatory argument FIELDS is missing or not at the right position");
 
-const fn writing(name: &'static str, arity: i32, summary: &'static str, run: Run) -> Command {
+const fn writing(name: &'static str, arity: i32, summary: &'static str, run: Run) -> Row {
     row(name, arity, "7.4.0", summary).flags(WRITE_FAST).key(&["RW", "update"]).run(run)
 }
 
-const fn reading(name: &'static str, summary: &'static str, run: Run) -> Command {
+const fn reading(name: &'static str, summary: &'static str, run: Run) -> Row {
     row(name, -5, "7.4.0", summary).flags(READ_FAST).key(&["RO", "access"]).run(run)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     writing("hexpire", -6, "Let fields expire in seconds", |request| {
         expire(request, TimeFormat::SECONDS)
     }),

@@ -3,66 +3,65 @@
 use lua::Library;
 use resp::Writer;
 
-use super::scripts::{reading_row, run, running_row};
+use super::scripts::{reading_row, running_row};
 use crate::args::is_keyword;
-use crate::atomic::{
-    FUNCTIONS, Libraries, Loading, Manage, Management, Policy, ScriptCommand, ScriptRef, Source,
-    send_script,
-};
-use crate::command::{Command, Flag, row};
+use crate::atomic::catalog::Libraries;
+use crate::atomic::loading::{Loading, Policy, Source};
+use crate::atomic::script_store::FUNCTIONS;
+use crate::atomic::scripts::{Management, ScriptCommand, ScriptRef};
+use crate::command::Flag;
 use crate::families::command_info::HELP;
-use crate::refusal::Refusal;
+use crate::refusal::{BUSY_SCRIPT, Refusal};
 use crate::request::Request;
-use crate::{Query, Step, dump, glob};
+use crate::row::{Row, row};
+use crate::step::{Query, Step};
+use crate::{dump, glob};
 
-const fn subcommand(name: &'static str, arity: i32, about: &'static str) -> Command {
+const fn subcommand(name: &'static str, arity: i32, about: &'static str) -> Row {
     row(name, arity, "7.0.0", about).flags(&[Flag::NoScript])
 }
 
 /// A row of the subcommands that change libraries.
-const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Command {
+const fn writing_row(name: &'static str, arity: i32, about: &'static str) -> Row {
     subcommand(name, arity, about)
         .flags(&[Flag::Write, Flag::NoScript])
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     running_row("fcall", "7.0.0", "Invoke a function")
-        .run(|request| run(request, ScriptRef::Function, false)),
+        .script(ScriptCommand::writing(ScriptRef::Function)),
     reading_row("fcall_ro", "Invoke a read-only function")
-        .run(|request| run(request, ScriptRef::Function, true)),
+        .script(ScriptCommand::reading(ScriptRef::Function)),
     row("function", -2, "7.0.0", "A container for function commands").subcommands(&[
         writing_row("delete", 3, "Delete a function by name")
-            .run(|request| manage(request, delete)),
+            .script(ScriptCommand::Manage(FUNCTIONS, delete)),
         subcommand("dump", 2, "Dump all functions into a serialized binary payload")
-            .run(|request| manage(request, dump)),
-        writing_row("flush", -2, "Deleting all functions").run(flush),
+            .script(ScriptCommand::Manage(FUNCTIONS, dump)),
+        writing_row("flush", -2, "Deleting all functions")
+            .script(ScriptCommand::Manage(FUNCTIONS, flush)),
         HELP,
         subcommand("kill", 2, "Kill the function currently in execution.")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .run(|_| Ok(Step::Query(Query::KillScript { is_function: true }))),
         subcommand("list", -2, "List information about all the functions")
-            .run(|request| manage(request, list)),
+            .script(ScriptCommand::Manage(FUNCTIONS, list)),
         writing_row(
             "load",
             -3,
             "Create a function with the given arguments (name, code, description)",
         )
         .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-        .run(|request| send_script(request, ScriptCommand::Load(FUNCTIONS, load))),
+        .script(ScriptCommand::Load(FUNCTIONS, load)),
         writing_row("restore", -3, "Restore all the functions on the given payload")
             .flags(&[Flag::Write, Flag::DenyOom, Flag::NoScript])
-            .run(|request| send_script(request, ScriptCommand::Load(FUNCTIONS, restore))),
+            .script(ScriptCommand::Load(FUNCTIONS, restore)),
         subcommand("stats", 2, "Return information about the function currently running")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
-            .run(statistics),
+            .script_unless_busy(ScriptCommand::Manage(FUNCTIONS, statistics), busy_statistics),
     ]),
 ];
-
-fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
-    send_script(request, ScriptCommand::Manage(FUNCTIONS, manage))
-}
 
 fn delete(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     let name = String::from_utf8_lossy(call.args[2]);
@@ -74,20 +73,18 @@ fn delete(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    match request.args {
+fn flush(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    match call.args {
         [_, _] => {}
         [_, _, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         [_, _, _] => {
             return Err(Refusal::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
         }
-        _ => return Err(request.subcommand_syntax()),
+        _ => return Err(Refusal::subcommand_syntax("function", call.args[1])),
     }
-    manage(request, |mut call| {
-        call.store.clear_libraries()?;
-        call.writer.ok();
-        Ok(())
-    })
+    call.store.clear_libraries()?;
+    call.writer.ok();
+    Ok(())
 }
 
 fn load(args: &[&[u8]]) -> Result<Loading, Refusal> {
@@ -171,19 +168,19 @@ fn restore(args: &[&[u8]]) -> Result<Loading, Refusal> {
     Ok(Loading::libraries(codes, policy, Source::Restore))
 }
 
+fn statistics(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    let libraries = call.scripts.catalog.current(&mut call.store)?;
+    call.writer.map(2);
+    call.writer.field("running_script").null();
+    write_engines(libraries, call.writer);
+    Ok(())
+}
+
 /// While a function blocks all clients, this node answers from its own state.
-fn statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let Some((script, since)) = request.session.hub.busy(request.now.instant) else {
-        return manage(request, |mut call| {
-            let libraries = call.scripts.catalog.current(&mut call.store)?;
-            call.writer.map(2);
-            call.writer.field("running_script").null();
-            write_engines(libraries, call.writer);
-            Ok(())
-        });
-    };
+fn busy_statistics(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (script, since) = request.session.hub.busy(request.now.instant).expect("a script is busy");
     if !script.is_function {
-        return Err(Refusal::text(crate::BUSY_SCRIPT));
+        return Err(Refusal::text(BUSY_SCRIPT));
     }
     let writer = &mut *request.writer;
     writer.map(2);

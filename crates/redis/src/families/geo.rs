@@ -7,16 +7,16 @@ mod shape;
 use api::{Comparison, Counted, Operation, Outcome, Score, ScoreRule, ZsetOperation};
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{Conditions, is_keyword, keyword, owned, parse_float};
-use crate::command::{Command, GROW, READ, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, READ, Row, row};
+use crate::step::Step;
 use hash::{Cell, LATITUDE_MAX, LONGITUDE_MAX, Point, STEP_MAX};
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row(
         "geoadd",
         -5,

@@ -4,26 +4,26 @@ use api::{Amount, Operation, Outcome, Paged, Pick};
 use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
-use crate::Step;
 use crate::args::{
     distinct, is_keyword, owned, pairs, parse_amount, parse_amount_of_pairs, parse_float,
     parse_integer,
 };
-use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
 use crate::request::Request;
+use crate::row::{GROW_FAST, READ, READ_FAST, Row, WRITE_FAST, row};
+use crate::step::Step;
 
 /// A row of the commands that return a whole hash.
-const fn reading_all(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn reading_all(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, 2, since, summary)
         .flags(READ)
         .key(&["RO", "access"])
         .tips(&["nondeterministic_output_order"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("hset", -4, "2.0.0", "Set the string value of a hash field")
         .flags(GROW_FAST)
         .key(&["RW", "update"])

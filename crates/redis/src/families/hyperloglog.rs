@@ -3,16 +3,16 @@
 use api::{Operation, Outcome};
 use cells::types::sketch::Sketch;
 
-use crate::Step;
 use crate::args::owned;
-use crate::command::{Command, GROW, GROW_FAST, READ, row};
 use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, GROW_FAST, READ, Row, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("pfadd", -2, "2.8.9", "Adds the specified elements to the specified HyperLogLog")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])

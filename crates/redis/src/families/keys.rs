@@ -2,32 +2,32 @@
 
 use api::Operation;
 
-use crate::Step;
 use crate::args::{Conditions, distinct_slices, parse_integer};
-use crate::command::{Command, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::on_each;
 use crate::expiry::TimeFormat;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
+use crate::row::{READ_FAST, Row, WRITE, WRITE_FAST, row};
+use crate::step::Step;
 
 /// A row of the commands that take any number of keys and return a sum.
-const fn summing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn summing(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -2, since, summary).tips(&["request_policy:multi_shard", "response_policy:agg_sum"])
 }
 
 /// A row of the commands that set an expiry.
-const fn expiring(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn expiring(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -3, since, summary).flags(WRITE_FAST).key(&["RW", "update"])
 }
 
 /// A row of the commands that return an expiry.
-const fn reading(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn reading(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, 2, since, summary).flags(READ_FAST).key(&["RO", "access"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     summing("del", "1.0.0", "Delete a key")
         .flags(WRITE)
         .keys(Keys::rest(1, &["RM", "delete"]))

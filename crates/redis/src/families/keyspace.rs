@@ -12,15 +12,16 @@ use cells::types::AnswerSize;
 use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{is_keyword, parse_integer, parse_unsigned};
-use crate::command::{Category, Command, READ, READ_FAST, WRITE, row};
+use crate::command::Category;
 use crate::continuation::{Next, Then};
 use crate::families::matching::Filter;
 use crate::families::scan_positions::{ROUND_SHARDS_MAX, ScanPosition, on_shard, page, take_round};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{READ, READ_FAST, Row, WRITE, row};
+use crate::step::Step;
 
 /// The page size for commands that read all keys.
 const PAGE_COUNT_MAX: u32 = 1024;
@@ -30,7 +31,7 @@ const REPLY_KEYS_MAX: usize = 1 << 20;
 /// A `SCAN` that has found keys of so many bytes replies, whatever its `COUNT`.
 const SCAN_SIZE_MAX: usize = 16 << 20;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("scan", -2, "2.8.0", "Incrementally iterate the keys space")
         .flags(READ)
         .tips(&["nondeterministic_output", "request_policy:special"])
@@ -46,7 +47,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         .run(random_key),
 ];
 
-pub(crate) const SERVER_COMMANDS: &[Command] = &[
+pub(crate) const SERVER_COMMANDS: &[Row] = &[
     row("dbsize", 1, "1.0.0", "Return the number of keys in the selected database")
         .flags(READ_FAST)
         .categories(&[Category::Keyspace])

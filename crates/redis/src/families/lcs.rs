@@ -5,20 +5,20 @@ use std::rc::Rc;
 use api::{CallError, Operation, Outcome};
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{lowercase, next_arg, parse_integer};
-use crate::command::{Command, READ, row};
 use crate::continuation::{Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{READ, Row, row};
+use crate::step::Step;
 use crate::work::Work;
 
 /// The most pairs of bytes that are compared, which bounds the memory of the length table.
 const PAIRS_COUNT_MAX: usize = 16 * 1024 * 1024;
 
-pub(crate) const COMMANDS: &[Command] = &[row("lcs", -3, "7.0.0", "Find longest common substring")
+pub(crate) const COMMANDS: &[Row] = &[row("lcs", -3, "7.0.0", "Find longest common substring")
     .flags(READ)
     .key(&["RO", "access"])
     .keys(Keys::one(2, &["RO", "access"]))

@@ -4,17 +4,17 @@ pub(crate) mod moves;
 
 use api::{ListEnd, ListOperation, ListSide, Operation, Outcome, PushRule};
 
-use crate::Step;
 use crate::args::{
     is_keyword, keyword, owned, parse_count, parse_integer, parse_limit, parse_symmetric,
 };
-use crate::command::{Command, GROW, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, GROW_FAST, READ, READ_FAST, Row, WRITE, WRITE_FAST, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("lpush", -3, "1.0.0", "Prepend one or multiple elements to a list")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])

@@ -5,16 +5,13 @@
 use std::rc::Rc;
 
 use crate::args::{integer_in, is_keyword};
-use crate::clock::Now;
-use crate::command::{ADMIN, Command, row};
-use crate::command_timer::has_secret;
+use crate::command::Command;
 use crate::continuation::Then;
 use crate::families::command_info::HELP;
-use crate::hub::{ClientAction, ClientHub, Push};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::session::Session;
-use crate::{Step, table};
+use crate::row::{ADMIN, Row, row};
+use crate::step::Step;
 
 /// The default count of `SLOWLOG GET`.
 const SLOW_COUNT_USUAL: usize = 10;
@@ -24,11 +21,11 @@ const fn subcommand(
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(ADMIN)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("monitor", 1, "1.0.0", "Listen for all requests in real time").flags(ADMIN).run(monitor),
     row("slowlog", -2, "2.2.12", "A container for slow log commands").subcommands(&[
         subcommand("get", -2, "2.2.12", "Get the slow log's entries").run(slow_entries),
@@ -58,62 +55,6 @@ fn monitor(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         writer.ok();
     };
     request.run_round(Vec::new(), Then::act(act))
-}
-
-/// Reports a command to `MONITOR` clients, unless it holds passwords.
-pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
-    let is_monitor = || args.first().is_some_and(|name| is_keyword(name, "monitor"));
-    if !(session.hub.monitors.borrow().is_empty() || has_secret(args) || is_monitor()) {
-        show(&session.hub, &monitor_line(session, &session.info.peer, args, now));
-    }
-}
-
-/// The `MONITOR` lines of a forwarded command's scripts. They travel back with its reply.
-#[derive(Debug, Default)]
-pub(crate) struct ScriptLines {
-    pub(crate) lines: Vec<Vec<u8>>,
-    size: usize,
-}
-
-/// Notes a command of a script for the monitors of its client's node, up to a megabyte of them.
-pub(crate) fn note_script_command(session: &mut Session, args: &[&[u8]], now: Now) {
-    const SIZE_MAX: usize = 1024 * 1024;
-    let Some(mut noted) = session.script_lines.take() else { return };
-    if noted.size <= SIZE_MAX && !has_secret(args) {
-        noted.size += args.iter().map(|arg| arg.len() + 16).sum::<usize>();
-        let shown: &[&[u8]] = if noted.size <= SIZE_MAX { args } else { &[b"..."] };
-        noted.lines.push(monitor_line(session, "lua", shown, now));
-    }
-    session.script_lines = Some(noted);
-}
-
-/// Sends a line to the monitors of a node.
-pub(crate) fn show(hub: &ClientHub, line: &[u8]) {
-    let line = Rc::<[u8]>::from(line);
-    for client in hub.monitors.borrow().iter() {
-        hub.work.spend_step(line.len(), 0);
-        hub.add_action(ClientAction::Push(*client, Push::Command(Rc::clone(&line))));
-    }
-}
-
-fn monitor_line(session: &Session, peer: &str, args: &[&[u8]], now: Now) -> Vec<u8> {
-    let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
-    let database = session.database().0;
-    let mut line = format!("{seconds}.{micros:06} [{database} {peer}]").into_bytes();
-    for arg in args {
-        line.extend_from_slice(b" \"");
-        for &byte in *arg {
-            match byte {
-                b'"' | b'\\' => line.extend_from_slice(&[b'\\', byte]),
-                b'\n' => line.extend_from_slice(b"\\n"),
-                b'\r' => line.extend_from_slice(b"\\r"),
-                b' '..=b'~' => line.push(byte),
-                other => line.extend_from_slice(format!("\\x{other:02x}").as_bytes()),
-            }
-        }
-        line.push(b'"');
-    }
-    line
 }
 
 fn slow_entries(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -228,7 +169,7 @@ fn histogram(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let statistics = request.session.hub.statistics.borrow();
     let mut commands = statistics.measured();
     if !names.is_empty() {
-        let found = names.iter().filter_map(|name| table::by_full_name(name));
+        let found = names.iter().filter_map(|name| request.table.by_full_name(name));
         // A container's name includes its subcommands.
         let found = found.flat_map(Command::with_subcommands);
         let measured = |command| Some((command, statistics.measured_of(command)?));

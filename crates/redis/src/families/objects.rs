@@ -13,9 +13,7 @@ use api::{
 };
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, READ, row};
 use crate::continuation::{Next, Then};
 use crate::families::command_info::HELP;
 use crate::hub::ClientHub;
@@ -23,6 +21,8 @@ use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{integer, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{READ, Row, row};
+use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
 /// Redis's size limit for the `embstr` encoding.
@@ -35,14 +35,14 @@ const SHARED_COUNT: i64 = i32::MAX as i64;
 const SAMPLES_COUNT: u64 = 32;
 const SAMPLES_COUNT_MAX: u64 = 1024;
 
-const fn object_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn object_row(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, 3, since, summary)
         .flags(READ)
         .keys(Keys::one(2, &["RO"]))
         .tips(&["nondeterministic_output"])
 }
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("object", -2, "2.2.3", "A container for object introspection").subcommands(&[
         object_row("encoding", "2.2.3", "Inspect the internal encoding of a Redis object")
             .run(encoding),
@@ -54,7 +54,7 @@ pub(crate) const COMMANDS: &[Command] =
         HELP,
     ])];
 
-pub(crate) const SERVER_COMMANDS: &[Command] =
+pub(crate) const SERVER_COMMANDS: &[Row] =
     &[row("memory", -2, "4.0.0", "A container for memory diagnostics").subcommands(&[
         row("malloc-stats", 2, "4.0.0", "Report that allocator statistics are unavailable")
             .run(allocator_statistics),

@@ -8,14 +8,16 @@ use std::rc::Rc;
 use resp::Writer;
 
 use crate::args::parse_pattern;
-use crate::command::{Command, Flag, row};
+use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::families::command_info::HELP;
 use crate::families::matching::Filter;
 use crate::hub::{Channels, Kind, Name, Publication};
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::{Session, Step};
+use crate::row::{Row, row};
+use crate::session::Session;
+use crate::step::Step;
 
 const SUBSCRIBING: &[Flag] = &[Flag::PubSub, Flag::NoScript, Flag::Loading, Flag::Stale];
 const PUBLISHING: &[Flag] = &[Flag::PubSub, Flag::Loading, Flag::Stale, Flag::Fast];
@@ -29,11 +31,11 @@ const fn subcommand(
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(INSPECTING)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("subscribe", -2, "2.0.0", "Listen for messages published to the given channels")
         .flags(SUBSCRIBING)
         .run(|request| add_subscriptions(request, Kind::Channel)),

@@ -7,15 +7,16 @@ use std::rc::Rc;
 use lua::{Script, Sha};
 
 use crate::args::is_keyword;
-use crate::atomic::{
-    Loading, Manage, Management, RunOptions, SCRIPTS, ScriptCommand, ScriptRef, send_script,
-};
-use crate::command::{Command, Flag, row};
+use crate::atomic::loading::Loading;
+use crate::atomic::script_store::SCRIPTS;
+use crate::atomic::scripts::{Management, ScriptCommand, ScriptRef};
+use crate::command::Flag;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::{Query, Step};
+use crate::row::{Row, row};
+use crate::step::{Query, Step};
 
 /// There is no write flag: whether a script writes is not known in advance.
 const RUNNING: &[Flag] = &[Flag::NoScript, Flag::Stale];
@@ -25,11 +26,11 @@ pub(super) const fn running_row(
     name: &'static str,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, -3, since, summary).flags(RUNNING).keys(Keys::counted(2, &["RW", "access", "update"]))
 }
 
-pub(super) const fn reading_row(name: &'static str, summary: &'static str) -> Command {
+pub(super) const fn reading_row(name: &'static str, summary: &'static str) -> Row {
     row(name, -3, "7.0.0", summary).flags(READING).keys(Keys::counted(2, &["RO", "access"]))
 }
 
@@ -38,27 +39,27 @@ const fn subcommand(
     arity: i32,
     since: &'static str,
     about: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, about).flags(&[Flag::NoScript])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     running_row("eval", "2.6.0", "Execute a Lua script server side")
-        .run(|request| run(request, ScriptRef::Text, false)),
+        .script(ScriptCommand::writing(ScriptRef::Text)),
     reading_row("eval_ro", "Execute a read-only Lua script server side")
-        .run(|request| run(request, ScriptRef::Text, true)),
+        .script(ScriptCommand::reading(ScriptRef::Text)),
     running_row("evalsha", "2.6.0", "Execute a Lua script server side")
-        .run(|request| run(request, ScriptRef::Sha, false)),
+        .script(ScriptCommand::writing(ScriptRef::Sha)),
     reading_row("evalsha_ro", "Execute a read-only Lua script server side")
-        .run(|request| run(request, ScriptRef::Sha, true)),
+        .script(ScriptCommand::reading(ScriptRef::Sha)),
     row("script", -2, "2.6.0", "A container for Lua scripts management commands").subcommands(&[
         subcommand("debug", 3, "3.2.0", "Set the debug mode for executed scripts.").run(debug),
         subcommand("exists", -3, "2.6.0", "Check existence of scripts in the script cache.")
             .tips(&["request_policy:all_shards", "response_policy:agg_logical_and"])
-            .run(|request| manage(request, exists)),
+            .script(ScriptCommand::Manage(SCRIPTS, exists)),
         subcommand("flush", -2, "2.6.0", "Remove all the scripts from the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-            .run(flush),
+            .script(ScriptCommand::Manage(SCRIPTS, flush)),
         HELP,
         subcommand("kill", 2, "2.6.0", "Kill the script currently in execution.")
             .flags(&[Flag::NoScript, Flag::AllowBusy])
@@ -66,21 +67,9 @@ pub(crate) const COMMANDS: &[Command] = &[
             .run(|_| Ok(Step::Query(Query::KillScript { is_function: false }))),
         subcommand("load", 3, "2.6.0", "Load the specified Lua script into the script cache.")
             .tips(&["request_policy:all_nodes", "response_policy:all_succeeded"])
-            .run(|request| send_script(request, ScriptCommand::Load(SCRIPTS, load))),
+            .script(ScriptCommand::Load(SCRIPTS, load)),
     ]),
 ];
-
-pub(super) fn run(
-    request: &mut Request<'_, '_>,
-    by: ScriptRef,
-    is_readonly: bool,
-) -> Result<Step, Refusal> {
-    send_script(request, ScriptCommand::Run(RunOptions { is_readonly, by }))
-}
-
-fn manage(request: &mut Request<'_, '_>, manage: Manage) -> Result<Step, Refusal> {
-    send_script(request, ScriptCommand::Manage(SCRIPTS, manage))
-}
 
 fn load(args: &[&[u8]]) -> Result<Loading, Refusal> {
     let script = Script::new(Sha::of(args[2]), args[2].to_vec()).map_err(Refusal::generic)?;
@@ -95,18 +84,16 @@ fn exists(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn flush(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    match request.args {
+fn flush(mut call: Management<'_, '_>) -> Result<(), Refusal> {
+    match call.args {
         [_, _] => {}
         [_, _, word] if is_keyword(word, "async") || is_keyword(word, "sync") => {}
         _ => return Err(Refusal::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
-    manage(request, |mut call| {
-        call.store.clear_scripts()?;
-        call.scripts.interpreter.forget_scripts();
-        call.writer.ok();
-        Ok(())
-    })
+    call.store.clear_scripts()?;
+    call.scripts.interpreter.forget_scripts();
+    call.writer.ok();
+    Ok(())
 }
 
 /// Refuses to enable debugging, because a debugger would block all writes.

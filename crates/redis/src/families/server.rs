@@ -2,17 +2,18 @@
 //!
 //! Fields that have no real value here are omitted. Most statistics are in the node's metrics.
 
-use crate::Step;
 use crate::args::is_keyword;
 use crate::cluster_view::NodeName;
-use crate::command::{ANYTIME, ANYTIME_FAST, Category, Command, Flag, row};
+use crate::command::{Category, Flag};
 use crate::hub::command_stats::CommandStats;
 use crate::hub::{ExpirySample, Kind};
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::row::{ANYTIME, ANYTIME_FAST, Row, row};
 use crate::session::login::REDIS_VERSION;
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("info", -1, "1.0.0", "Get information and statistics about the server")
         .flags(ANYTIME)
         .categories(&[Category::Dangerous])

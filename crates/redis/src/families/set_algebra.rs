@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use api::{CallError, Operation, Outcome};
 
-use crate::Step;
 use crate::args::{counted_keys, is_keyword, parse_limit};
-use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, READ, Row, row};
+use crate::step::Step;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Algebra {
@@ -21,7 +21,7 @@ pub(crate) enum Algebra {
 }
 
 /// A row of the commands that return a set.
-const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -2, since, summary)
         .flags(READ)
         .keys(Keys::rest(1, &["RO", "access"]))
@@ -29,14 +29,14 @@ const fn answering(name: &'static str, since: &'static str, summary: &'static st
 }
 
 /// A row of the commands that store a set.
-const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -3, since, summary)
         .flags(GROW)
         .key(&["OW", "update"])
         .keys(Keys::rest(2, &["RO", "access"]))
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     answering("sinter", "1.0.0", "Intersect multiple sets")
         .run(|request| answer(request, Algebra::Intersection)),
     answering("sunion", "1.0.0", "Add multiple sets")

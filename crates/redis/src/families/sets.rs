@@ -4,16 +4,16 @@ use api::{Amount, Operation, Outcome, Paged, Pick};
 use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
-use crate::Step;
 use crate::args::{distinct, owned, parse_amount, parse_count};
-use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW_FAST, READ, READ_FAST, Row, WRITE_FAST, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("sadd", -3, "1.0.0", "Add one or more members to a set")
         .flags(GROW_FAST)
         .key(&["RW", "insert"])

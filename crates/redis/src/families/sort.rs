@@ -9,16 +9,17 @@ use api::{CallError, KeyType, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{
     lowercase, next_arg, next_args, parse_float, parse_float_leniently, parse_integer,
 };
-use crate::command::{Category, Command, Flag, row};
+use crate::command::{Category, Flag};
 use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{Row, row};
+use crate::step::Step;
 use crate::whole_value::KeyRef;
 
 /// The most keys that one round reads.
@@ -30,11 +31,11 @@ const LOOKUP_SIZE: usize = 64;
 const CATEGORIES: &[Category] =
     &[Category::Set, Category::SortedSet, Category::List, Category::Dangerous];
 
-const fn sort_row(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn sort_row(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -2, since, summary).categories(CATEGORIES).key(&["RO", "access"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     sort_row("sort", "1.0.0", "Sort the elements in a list, set or sorted set")
         .flags(&[Flag::Write, Flag::DenyOom])
         .keys(Keys { first: 2, span: Span::AfterKeyword("store"), access: &["OW", "update"] })

@@ -6,19 +6,20 @@ use api::{
 use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{ANYTIME_FAST, Command, Flag, READ, WRITE, row};
+use crate::command::Flag;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
-use crate::{Query, Step};
+use crate::row::{ANYTIME_FAST, READ, Row, WRITE, row};
+use crate::step::{Query, Step};
 
-const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Command {
+const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Row {
     row(name, arity, "0.1.0", summary)
 }
 
-pub(crate) const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Row] =
     &[row("starling", -2, "0.1.0", "A container for Starling-specific commands").subcommands(&[
         subcommand(
             "await",

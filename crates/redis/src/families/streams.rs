@@ -8,13 +8,13 @@ pub(crate) mod reading;
 use api::Outcome;
 use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
 
-use crate::Step;
 use crate::args::{is_keyword, owned, parse_integer, parse_unsigned};
-use crate::command::{Command, GROW_FAST, READ, READ_FAST, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW_FAST, READ, READ_FAST, Row, WRITE, WRITE_FAST, row};
+use crate::step::Step;
 use format::{of_stream, parse_id, parse_ids, parse_range, write_entries, write_id};
 
 /// The default `LIMIT` of an approximate trim, in steps, as in Redis.
@@ -22,7 +22,7 @@ const STEPS_COUNT: u64 = 100;
 /// The step when `stream-node-max-entries` is 0.
 const STEP: u64 = 100;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("xadd", -5, "5.0.0", "Append an entry to a stream")
         .flags(GROW_FAST)
         .key(&["RW", "update"])

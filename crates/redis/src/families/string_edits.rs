@@ -2,19 +2,19 @@
 
 use api::{Lifetime, Operation, SetCondition, StringOperation};
 
-use crate::Step;
 use crate::args::{is_keyword, pairs, parse_float, parse_integer, parse_unsigned};
-use crate::command::{Command, GROW, GROW_FAST, READ, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
+use crate::row::{GROW, GROW_FAST, READ, Row, WRITE_FAST, row};
+use crate::step::Step;
 
 /// The longest string that Redis accepts.
 const STRING_SIZE_MAX: u64 = 512 * 1024 * 1024;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("getset", 3, "1.0.0", "Set the string value of a key and return its old value")
         .flags(GROW_FAST)
         .key(&["RW", "access", "update"])

@@ -2,17 +2,17 @@
 
 use api::{Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation};
 
-use crate::Step;
 use crate::args::{Conditions, Pair, integer_in, is_keyword, next_arg, pairs, parse_integer};
-use crate::command::{Command, GROW, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
 use crate::request::Request;
+use crate::row::{GROW, GROW_FAST, READ_FAST, Row, WRITE_FAST, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("get", 2, "1.0.0", "Get the value of a key")
         .flags(READ_FAST)
         .key(&["RO", "access"])

@@ -2,15 +2,15 @@
 
 use api::{CallError, Operation, Outcome, SealedContext, Splice, TextOperation};
 
-use crate::Step;
 use crate::args::{is_keyword, parse_count};
-use crate::command::{Command, GROW, READ, READ_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, READ, READ_FAST, Row, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("text.edit", -5, "0.1.0", "Delete and insert characters of a text")
         .flags(GROW)
         .key(&["RW", "update"])

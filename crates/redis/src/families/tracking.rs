@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::Step;
 use crate::args::{is_keyword, lowercase, parse_integer, parse_pattern};
+use crate::client_info::ClientId;
 use crate::command::{Flag, Group};
 use crate::hub::tracking::{Mode, Options};
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::session::Session;
 use crate::session::tracking::Caching;
-use crate::session::{ClientId, Session};
+use crate::step::Step;
 
 /// Tracks the keys of a read command before it runs.
 pub(crate) fn track_reads(request: &mut Request<'_, '_>) {

@@ -10,14 +10,16 @@ use std::collections::BTreeSet;
 use api::{Check, Operation, Outcome};
 
 use crate::args::owned;
+use crate::atomic;
 use crate::atomic::batches::{BatchedTransaction, Planned, Selected};
-use crate::command::{Command, Flag, row};
+use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{bound_reply, unexpected_outcome};
 use crate::request::Request;
-use crate::{Step, atomic};
+use crate::row::{Row, row};
+use crate::step::Step;
 
 /// The most keys that one connection may watch.
 const WATCHED_MAX: usize = 1 << 12;
@@ -48,11 +50,11 @@ const fn transaction_row(
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary).flags(FLAGS)
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     transaction_row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
     transaction_row("exec", 1, "1.2.0", "Execute all commands issued after MULTI")
         .flags(&[Flag::NoScript, Flag::Loading, Flag::Stale])
@@ -76,7 +78,7 @@ pub(crate) fn is_immediate(command: &Command) -> bool {
 }
 
 pub(crate) fn queue(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    if !request.command.takes(request.args.len()) || request.command.run.is_none() {
+    if !request.command.takes(request.args.len()) || request.command.handler.is_none() {
         return Err(Refusal::Arity);
     }
     if request.command.flags.contains(&Flag::NoMulti) {

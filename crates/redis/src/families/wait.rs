@@ -7,26 +7,27 @@ use std::rc::Rc;
 
 use resp::Writer;
 
-use crate::Step;
 use crate::args::{parse_integer, parse_timeout_ms, parse_unsigned};
-use crate::command::{Category, Command, Flag, row};
+use crate::command::{Category, Flag};
 use crate::continuation::{AcksWanted, Next, Wait};
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::row::{Row, row};
+use crate::step::Step;
 
 const fn wait_row(
     name: &'static str,
     arity: i32,
     since: &'static str,
     summary: &'static str,
-) -> Command {
+) -> Row {
     row(name, arity, since, summary)
         .flags(&[Flag::NoScript])
         .categories(&[Category::Connection])
         .tips(&["request_policy:all_shards", "response_policy:agg_min"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     wait_row("wait", 3, "3.0.0", "Wait until other owners have what this connection has written")
         .run(wait),
     wait_row(

@@ -8,15 +8,15 @@ use api::{Counted, Operation, Order, Outcome, Paged, Score, ScoreRule, ZsetOpera
 use resp::Writer;
 
 use super::collection_scans::{scan, scan_row};
-use crate::Step;
 use crate::args::{Conditions, distinct, is_keyword, owned, parse_float};
-use crate::command::{Command, GROW_FAST, READ_FAST, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome, write_pairs};
 use crate::request::Request;
+use crate::row::{GROW_FAST, READ_FAST, Row, WRITE_FAST, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row(
         "zadd",
         -4,

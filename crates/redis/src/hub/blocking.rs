@@ -9,7 +9,7 @@ use causality::{Instant, Millis, NodeId};
 
 use super::waiters::Wake;
 use super::{BlockedKey, ClientAction, ClientHub, KeyHash, ReadyKey, UnblockReason, Wakes};
-use crate::session::ClientId;
+use crate::client_info::ClientId;
 
 /// The time between two keys that the blocked clients of a node look at unasked.
 const KEY_INTERVAL_MS: u64 = 10;

@@ -9,8 +9,8 @@ use std::rc::Rc;
 
 use resp::Writer;
 
+use crate::client_info::ClientId;
 use crate::memory::{Account, Charge, OverBudget};
-use crate::session::ClientId;
 
 /// A payload of this size or more is sent from its one copy, instead of being copied for each
 /// subscriber.

@@ -4,10 +4,9 @@ use std::cell::RefCell;
 
 use causality::Instant;
 
-use crate::client_info::ClientInfo;
+use crate::client_info::{ClientInfo, protocol_number};
 use crate::command::Command;
 use crate::hub::{ClientHub, Kind};
-use crate::session::login::protocol_number;
 
 /// Not tracked per connection, but client libraries expect these fields.
 const UNTRACKED: &str = "qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0";

@@ -235,10 +235,9 @@ const fn shown_count(count: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::table;
 
     fn command(name: &str) -> &'static Command {
-        table::command(name.as_bytes()).unwrap()
+        crate::families::table().command(name.as_bytes()).unwrap()
     }
 
     #[test]

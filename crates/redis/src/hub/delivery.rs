@@ -10,8 +10,8 @@ use std::rc::{Rc, Weak};
 
 use super::channels::{Message, Name};
 use super::{ClientAction, ClientHub, Kind, Publication, Push};
+use crate::client_info::ClientId;
 use crate::glob;
-use crate::session::ClientId;
 use crate::work::Work;
 
 /// The work that channels may take in one turn, and the patterns of all users together.

@@ -13,7 +13,7 @@ use api::{
 use cells::Keyspace;
 
 use super::channels::{Kind, Publication};
-use crate::session::Database;
+use crate::client_info::Database;
 
 /// The class characters in display order. Those that `A` includes come first.
 const CLASSES: &str = "g$lshzxetdnKEm";

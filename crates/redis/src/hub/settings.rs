@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::EventClasses;
+use super::events::EventClasses;
 use crate::reply::integer;
 
 /// The parameters, one per line.

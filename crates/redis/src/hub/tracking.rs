@@ -12,9 +12,8 @@ use cells::Keyspace;
 use resp::Protocol;
 
 use super::{ClientAction, ClientHub, Kind, Push};
-use crate::client_info::ClientInfo;
+use crate::client_info::{ClientId, ClientInfo};
 use crate::memory::Charge;
-use crate::session::ClientId;
 use crate::users::Guard;
 use crate::work::Work;
 

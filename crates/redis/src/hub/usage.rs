@@ -7,8 +7,6 @@ use std::cell::Cell;
 use api::EvictionPolicy;
 use causality::Instant;
 
-use super::ClientHub;
-
 /// The memory limit and eviction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Eviction {
@@ -45,95 +43,7 @@ pub(crate) struct Usage {
     pub(crate) key_counts: [Cell<u64>; api::KEYSPACE_COUNT as usize],
     pub(crate) expiries: Cell<[ExpirySample; api::KEYSPACE_COUNT as usize]>,
     pub(crate) cpu: Cell<Option<CpuTime>>,
-    measured: Cell<Option<Instant>>,
+    pub(super) measured: Cell<Option<Instant>>,
     pub(crate) bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,
-}
-
-impl ClientHub {
-    /// Returns the eviction settings; `None` if eviction is off.
-    #[must_use]
-    pub fn eviction(&self) -> Option<Eviction> {
-        let settings = self.settings.borrow();
-        let bytes_max = u64::try_from(settings.number("maxmemory")).unwrap_or(u64::MAX);
-        let samples = usize::try_from(settings.number("maxmemory-samples")).unwrap_or(usize::MAX);
-        let leaving = match settings.get("maxmemory-policy")? {
-            "allkeys-random" => EvictionPolicy::Any,
-            "allkeys-lru" | "allkeys-lfu" => EvictionPolicy::Oldest(samples.min(SAMPLES_MAX)),
-            "noeviction" => return None,
-            _ => EvictionPolicy::Ending,
-        };
-        (bytes_max > 0).then_some(Eviction { bytes_max, leaving })
-    }
-
-    /// Records the node's key counts and data size.
-    pub fn set_usage(&self, key_count: impl Fn(cells::Keyspace) -> u64, bytes: u64) {
-        for (count, (keyspace, _)) in self.usage.key_counts.iter().zip(api::keyspaces()) {
-            count.set(key_count(keyspace));
-        }
-        self.usage.bytes.set(bytes);
-    }
-
-    /// Refreshes the statistics that only `INFO` needs, unless they are recent.
-    pub fn measure(
-        &self,
-        now: Instant,
-        cpu: impl FnOnce() -> Option<CpuTime>,
-        mut sample: impl FnMut(cells::Keyspace) -> ExpirySample,
-    ) {
-        if self.usage.measured.get().is_some_and(|then| now.since(then) < FRESH_MS) {
-            return;
-        }
-        let mut expiries = self.usage.expiries.get();
-        for (found, (keyspace, _)) in expiries.iter_mut().zip(api::keyspaces()) {
-            *found = sample(keyspace);
-        }
-        self.usage.expiries.set(expiries);
-        self.usage.cpu.set(cpu());
-        self.usage.measured.set(Some(now));
-    }
-
-    /// Counts an evicted key.
-    pub fn note_evicted(&self) {
-        self.usage.evicted_count.set(self.usage.evicted_count.get() + 1);
-    }
-}
-
-/// How long the statistics that only `INFO` needs are cached.
-const FRESH_MS: u64 = 500;
-
-/// The cap on `maxmemory-samples`.
-const SAMPLES_MAX: usize = 64;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_are_evicted_only_if_configured() {
-        let hub = ClientHub::default();
-        let set = |name, value| hub.set(name, value).expect("the parameter takes the value");
-        assert_eq!(hub.eviction(), None);
-        set("maxmemory", "1mb");
-        assert_eq!(hub.eviction(), None, "the policy is noeviction");
-        for (policy, leaving) in [
-            ("allkeys-lru", EvictionPolicy::Oldest(5)),
-            ("allkeys-random", EvictionPolicy::Any),
-            ("volatile-ttl", EvictionPolicy::Ending),
-            ("volatile-lfu", EvictionPolicy::Ending),
-        ] {
-            set("maxmemory-policy", policy);
-            assert_eq!(hub.eviction(), Some(Eviction { bytes_max: 1 << 20, leaving }));
-        }
-        set("maxmemory", "0");
-        assert_eq!(hub.eviction(), None);
-    }
-
-    /// Sizes are unsigned, and reading one of 64 bits used to panic.
-    #[test]
-    fn the_largest_memory_limit_can_be_read() {
-        let hub = ClientHub::default();
-        hub.set("maxmemory", &u64::MAX.to_string()).expect("Redis takes it too");
-        assert_eq!(hub.eviction(), None);
-    }
 }

@@ -13,8 +13,8 @@ use api::{Call, ListOperation, Operation, ZsetOperation};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 
-use super::cursor_of;
-use crate::session::ClientId;
+use super::cursors::cursor_of;
+use crate::client_info::ClientId;
 
 /// A key that a client is blocked on.
 pub type BlockedKey = (Keyspace, Vec<u8>);

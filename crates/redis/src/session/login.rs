@@ -2,10 +2,10 @@
 
 use resp::{Protocol, Writer};
 
+use crate::client_info::protocol_number;
 use crate::clock::Now;
 use crate::refusal::Refusal;
 use crate::session::Session;
-use crate::users::Denials;
 
 /// A login whose password is being checked.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub fn finish_login(session: &mut Session, is_accepted: bool, now: Now, writer: 
         return login.accept(session, writer);
     }
     let name = if login.greeting.is_some() { "hello" } else { "auth" };
-    Denials::of(session, now).note("auth", name.into(), login.user);
+    session.denials(now).note("auth", name.into(), login.user);
     WRONG.write(name, writer);
 }
 
@@ -69,14 +69,6 @@ fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
     writer.field("mode").bulk(b"cluster");
     writer.field("role").bulk(b"master");
     writer.field("modules").array(0);
-}
-
-/// Returns the protocol version as in `HELLO`.
-pub(crate) const fn protocol_number(protocol: Protocol) -> i64 {
-    match protocol {
-        Protocol::Resp2 => 2,
-        Protocol::Resp3 => 3,
-    }
 }
 
 /// The Redis version that is reported; clients choose features by it.

@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::command::Group;
 use crate::command::{Category, Flag};
+use crate::families::table;
 use crate::keyspec::Span;
 
 #[test]
 fn names_are_lowercase_and_unique() {
-    let names: BTreeSet<_> = rows().map(Command::full_name).collect();
-    assert_eq!(names.len(), rows().count());
-    for command in rows() {
+    let names: BTreeSet<_> = table().rows().map(Command::full_name).collect();
+    assert_eq!(names.len(), table().rows().count());
+    for command in table().rows() {
         assert_eq!(command.name, command.name.to_ascii_lowercase());
         assert!(!command.summary.is_empty());
     }
@@ -18,15 +20,15 @@ fn names_are_lowercase_and_unique() {
 
 #[test]
 fn every_row_is_found_by_its_name_in_any_case() {
-    for command in rows() {
+    for command in table().rows() {
         let name = command.full_name().to_uppercase();
-        let found = by_full_name(name.as_bytes()).map(Command::full_name);
+        let found = table().by_full_name(name.as_bytes()).map(Command::full_name);
         assert_eq!(found, Some(command.full_name()));
     }
     for odd in ["", "ge", "gett", "client|", "|", "client|nope", "get|x"] {
-        assert!(by_full_name(odd.as_bytes()).is_none(), "{odd}");
+        assert!(table().by_full_name(odd.as_bytes()).is_none(), "{odd}");
     }
-    assert!(command(&[b'a'; 64]).is_none());
+    assert!(table().command(&[b'a'; 64]).is_none());
 }
 
 #[test]
@@ -36,8 +38,8 @@ fn categories_are_listed_in_their_order() {
 
 #[test]
 fn every_row_has_a_handler_or_subcommands() {
-    for command in rows() {
-        assert!(command.run.is_some() || !command.subcommands.is_empty(), "{}", command.name);
+    for command in table().rows() {
+        assert!(command.handler.is_some() || !command.subcommands.is_empty(), "{}", command.name);
     }
 }
 
@@ -46,7 +48,7 @@ const OF_ALL_KEYS: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "random
 
 #[test]
 fn rows_are_consistent() {
-    for command in rows() {
+    for command in table().rows() {
         let name = command.full_name();
         let has = |flag| command.flags.contains(&flag);
         assert!(!(has(Flag::Write) && has(Flag::Readonly)), "{name}");
@@ -60,7 +62,7 @@ fn rows_are_consistent() {
                 | Group::Starling
                 | Group::Transactions
         );
-        if command.run.is_none() || command.name == "help" {
+        if command.handler.is_none() || command.name == "help" {
             // Container and help commands access no data.
             continue;
         }
@@ -97,13 +99,13 @@ fn unsupported_commands_are_not_in_the_table() {
     assert!(absent.is_sorted());
     assert!(absent.contains(&"module"));
     for name in absent {
-        assert!(command(name.as_bytes()).is_none(), "{name} is implemented: unlist it");
+        assert!(table().command(name.as_bytes()).is_none(), "{name} is implemented: unlist it");
     }
 }
 
 #[test]
 fn arity_is_exact_or_a_minimum() {
-    let takes = |name: &str, count| command(name.as_bytes()).expect("a row").takes(count);
+    let takes = |name: &str, count| table().command(name.as_bytes()).expect("a row").takes(count);
     assert_eq!([1, 2, 3].map(|count| takes("get", count)), [false, true, false]);
     assert_eq!([2, 3, 90].map(|count| takes("set", count)), [false, true, true]);
     assert_eq!([1, 2].map(|count| takes("ping", count)), [true, true]);
@@ -113,9 +115,11 @@ fn arity_is_exact_or_a_minimum() {
 #[test]
 fn every_command_is_documented() {
     let document = include_str!("../../../../docs/redis/commands.md");
-    let groups: BTreeSet<_> = commands().iter().map(|command| command.group.name()).collect();
+    let groups: BTreeSet<_> =
+        table().commands().iter().map(|command| command.group.name()).collect();
     let row = |group: &str| {
-        let of_group = rows().filter(|one| one.group.name() == group && one.run.is_some());
+        let of_group =
+            table().rows().filter(|one| one.group.name() == group && one.handler.is_some());
         let name = |one: &Command| one.full_name().to_uppercase().replace('|', " ");
         let names: Vec<_> = of_group.map(name).collect();
         format!("| {group} | {} |\n", names.join(", "))

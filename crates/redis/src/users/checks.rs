@@ -1,13 +1,15 @@
 //! Permission checks. Commands, keys, channels and databases, in this order.
 
-use super::User;
-use super::user::Databases;
+use api::{Call, Operation, ShardOperation};
+use cells::Keyspace;
+
+use super::user::{Databases, User};
 use crate::args::is_keyword;
 use crate::command::Command;
-use crate::continuation::Blocked;
 use crate::glob;
-use crate::hub::Push;
+use crate::hub::channels::Push;
 use crate::refusal::Refusal;
+use crate::table::Table;
 
 /// The object of a failed permission check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,26 +74,7 @@ impl User {
         }
     }
 
-    /// Checks a request from another API.
-    ///
-    /// # Errors
-    /// The command, database or key is denied.
-    ///
-    /// # Panics
-    /// The command is not in the table.
-    pub fn check_access(&self, access_request: AccessRequest<'_>) -> Result<(), Denial> {
-        let command = crate::table::by_full_name(access_request.command.as_bytes());
-        let command = command.expect("surfaces name commands that there are");
-        if !self.may_run(command) {
-            return Err(Denial::Command(command.full_name()));
-        }
-        self.check_database(access_request.database)?;
-        access_request.key.map_or(Ok(()), |key| {
-            self.check_key(key, !access_request.is_write, access_request.is_write)
-        })
-    }
-
-    pub(super) fn check_key(&self, key: &[u8], reads: bool, writes: bool) -> Result<(), Denial> {
+    pub(crate) fn check_key(&self, key: &[u8], reads: bool, writes: bool) -> Result<(), Denial> {
         let fits = self.keys.iter().any(|one| {
             (one.may_read || !reads)
                 && (one.may_write || !writes)
@@ -124,25 +107,15 @@ impl User {
     }
 
     /// Whether the user may still receive a push message that it subscribed to.
-    pub(crate) fn may_receive(&self, push: &Push) -> bool {
+    pub(crate) fn may_receive(&self, push: &Push, table: &Table) -> bool {
         match push {
             Push::Message { pattern: Some(pattern), .. } => self.may_use_pattern(pattern),
             Push::Message { message, pattern: None } => {
                 self.may_use_channel(&message.publication.channel)
             }
             Push::Invalidate(_) | Push::RedirectBroken(_) => true,
-            Push::Command(_) => {
-                crate::table::command(b"monitor").is_some_and(|it| self.may_run(it))
-            }
+            Push::Command(_) => table.command(b"monitor").is_some_and(|it| self.may_run(it)),
         }
-    }
-
-    /// Whether the user may still run a blocked command.
-    pub(crate) fn may_resume(&self, blocked: &Blocked, database: u32) -> bool {
-        let is_write = blocked.caller.command.flags.contains(&crate::command::Flag::Write);
-        self.may_run(blocked.caller.command)
-            && self.may_use_database(database)
-            && blocked.keys().iter().all(|(_, key)| self.check_key(key, true, is_write).is_ok())
     }
 
     fn check_databases(
@@ -167,8 +140,70 @@ impl User {
         if command.touches_data() { self.check_database(database) } else { Ok(()) }
     }
 
-    pub(super) fn check_database(&self, number: u32) -> Result<(), Denial> {
+    pub(crate) fn check_database(&self, number: u32) -> Result<(), Denial> {
         if self.may_use_database(number) { Ok(()) } else { Err(Denial::Database(number)) }
+    }
+}
+
+impl User {
+    /// Checks the keys and databases of a call.
+    ///
+    /// # Errors
+    /// A key or database is denied.
+    pub fn check_call(&self, call: &Call) -> Result<(), Denial> {
+        self.check_operation(call.keyspace, &call.key, &call.operation)
+    }
+
+    /// Whether the user may learn a key's name: one of its patterns matches it.
+    #[must_use]
+    pub fn may_name(&self, key: &[u8]) -> bool {
+        self.check_key(key, false, false).is_ok()
+    }
+
+    pub(crate) fn may_read(&self, keyspace: Keyspace, key: &[u8]) -> bool {
+        self.check_operation(keyspace, key, &Operation::Get).is_ok()
+    }
+
+    fn check_operation(
+        &self,
+        keyspace: Keyspace,
+        key: &[u8],
+        operation: &Operation,
+    ) -> Result<(), Denial> {
+        match operation {
+            Operation::OnShard { operation: ShardOperation::Clear { keyspaces }, .. } => {
+                keyspaces.iter().try_for_each(|keyspace| self.check_keyspace(*keyspace))
+            }
+            // The names that it lists pass `may_name`.
+            Operation::OnShard { .. } => self.check_keyspace(keyspace),
+            Operation::Batch(batch) => {
+                let mut checks = batch.checks.iter();
+                checks.try_for_each(|check| {
+                    self.check_keyspace(check.keyspace)?;
+                    self.check_key(&check.key, false, false)
+                })?;
+                let mut parts = batch.parts.iter();
+                parts.try_for_each(|part| {
+                    self.check_operation(part.keyspace, &part.key, &part.operation)
+                })
+            }
+            // The internal writes of a stream read need only read permission.
+            Operation::Stream(operation) if operation.awaited_clock().is_some() => {
+                self.check_operation(keyspace, key, &Operation::Get)
+            }
+            _ => {
+                self.check_keyspace(keyspace)?;
+                self.check_key(key, operation.reads_content(), operation.is_write())
+            }
+        }
+    }
+
+    fn check_keyspace(&self, keyspace: Keyspace) -> Result<(), Denial> {
+        // Keyspace 0 is reserved for the system.
+        match keyspace.0.checked_sub(1) {
+            Some(number) => self.check_database(number),
+            None => Err(Denial::Database(0)),
+        }
     }
 }
 

@@ -9,8 +9,8 @@ use std::fmt;
 use thiserror::Error;
 
 use super::user::{Commands, Databases, KeyPattern, Target, User, Verdict};
-use crate::command::{Category, Command};
-use crate::table;
+use crate::command::Category;
+use crate::table::Table;
 
 /// The limit on a user's key patterns, channel patterns and passwords, each counted separately.
 /// Command rules need no limit: there is at most one for each command and category.
@@ -56,10 +56,7 @@ pub enum RuleError {
 
 impl User {
     /// Applies one rule. Passwords must already be hashed, and prefixed with `#` or `!`.
-    ///
-    /// # Errors
-    /// The rule is invalid; the user is unchanged.
-    pub fn apply(&mut self, word: &str) -> Result<(), RuleError> {
+    pub(crate) fn apply_rule(&mut self, word: &str, table: &Table) -> Result<(), RuleError> {
         // Rules are stored separated by spaces, so they cannot contain any.
         let is_selector = word.starts_with('(');
         if !is_selector
@@ -89,21 +86,21 @@ impl User {
             "reset" => *self = Self::default(),
             // Payloads are always checked; there are never selectors.
             "sanitize-payload" | "skip-sanitize-payload" | "clearselectors" => {}
-            _ => self.apply_marked(word)?,
+            _ => self.apply_marked(word, table)?,
         }
         Ok(())
     }
 
     /// Applies a rule that is identified by its prefix.
-    fn apply_marked(&mut self, word: &str) -> Result<(), RuleError> {
+    fn apply_marked(&mut self, word: &str, table: &Table) -> Result<(), RuleError> {
         let mut symbols = word.chars();
         let mark = symbols.next().ok_or(RuleError::Syntax)?;
         let rest = symbols.as_str();
         match mark {
             '~' | '%' => self.add_key(word),
             '&' => self.add_channel(rest),
-            '+' => self.rule(Verdict::Allow, rest),
-            '-' => self.rule(Verdict::Deny, rest),
+            '+' => self.rule(Verdict::Allow, rest, table),
+            '-' => self.rule(Verdict::Deny, rest, table),
             '#' => self.add_password(rest),
             '!' => {
                 let at = self.passwords.iter().position(|one| one == rest);
@@ -161,7 +158,7 @@ impl User {
         Ok(())
     }
 
-    fn rule(&mut self, verdict: Verdict, name: &str) -> Result<(), RuleError> {
+    fn rule(&mut self, verdict: Verdict, name: &str, table: &Table) -> Result<(), RuleError> {
         let name = name.to_ascii_lowercase();
         let target = match name.strip_prefix('@') {
             Some("all") => {
@@ -172,7 +169,7 @@ impl User {
                 Target::Category(Category::find(category.as_bytes()).ok_or(RuleError::Unknown)?)
             }
             None => {
-                table::by_full_name(name.as_bytes()).ok_or(RuleError::Unknown)?;
+                table.by_full_name(name.as_bytes()).ok_or(RuleError::Unknown)?;
                 Target::Command(name)
             }
         };
@@ -227,16 +224,6 @@ impl User {
         });
         std::iter::once(first).chain(rules).collect::<Vec<_>>().join(" ")
     }
-
-    /// Parses the output of [`Self::rules`].
-    ///
-    /// # Errors
-    /// A rule is invalid, or from a newer release.
-    pub fn parse(text: &str) -> Result<Self, RuleError> {
-        let mut user = Self::default();
-        text.split(' ').filter(|word| !word.is_empty()).try_for_each(|word| user.apply(word))?;
-        Ok(user)
-    }
 }
 
 impl fmt::Display for KeyPattern {
@@ -269,12 +256,6 @@ fn is_stored_form(stored: &str) -> bool {
     let is_named = parts.next().is_some_and(|name| name == "pbkdf2-sha512");
     let is_ours = is_named && parts.all(|part| !part.is_empty() && part.bytes().all(is_digit));
     is_sha || is_ours
-}
-
-/// The names of all commands of a category, containers left out.
-pub(crate) fn names_of_commands(category: Category) -> Vec<String> {
-    let runnable = table::rows().filter(|command| command.run.is_some());
-    runnable.filter(|command| command.is_in(category)).map(Command::full_name).collect()
 }
 
 #[cfg(test)]

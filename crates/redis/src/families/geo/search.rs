@@ -6,17 +6,17 @@ use resp::Writer;
 use super::hash::{Cell, Point};
 use super::shape::Shape;
 use super::{parse_point, parse_unit, score_of, write_distance, write_point};
-use crate::Step;
 use crate::args::{lowercase, next_arg, next_args, parse_float, parse_integer};
-use crate::command::{Command, GROW, READ, row};
 use crate::continuation::{Next, Then};
 use crate::families::zsets::ranges::replace;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{GROW, READ, Row, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("geosearch", -7, "6.2.0", "Find the places inside a circle or box")
         .flags(READ)
         .key(&["RO", "access"])

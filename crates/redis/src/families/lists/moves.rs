@@ -1,23 +1,24 @@
 //! `LMPOP`, `LMOVE`, `RPOPLPUSH`: list commands on several keys.
 
-use api::{CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
+use api::{Call, CallError, ListEnd, ListOperation, Operation, Outcome, PushRule};
 use cells::Keyspace;
 use resp::Writer;
 
 use crate::args::keyword;
-use crate::command::{Command, GROW, WRITE, row};
+use crate::atomic;
 use crate::continuation::{Next, Then};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
-use crate::{Step, atomic};
+use crate::row::{GROW, Row, WRITE, row};
+use crate::step::Step;
 
 /// How many times a move tries to put back an element that it could not push.
 const PUT_BACK_TRIES: u32 = 3;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("lmpop", -4, "7.0.0", "Pop elements from a list")
         .flags(WRITE)
         .keys(Keys::counted(1, &["RW", "access", "delete"]))
@@ -72,13 +73,31 @@ pub(crate) fn start(
     blocking: Option<Blocking>,
 ) -> Result<Step, Refusal> {
     let ([source, target], _) = request.split_args();
-    if let Some(step) = blocking.as_ref().and_then(|one| atomic::attempts(request, source, one)) {
-        return Ok(step);
+    if let Some(blocking) = &blocking
+        && let Some(call) = atomic::unit(request, source)
+    {
+        let pending = atomic::pending(request, after_attempt(call.clone(), blocking.clone()));
+        return Ok(Step::Calls { calls: vec![call], pending });
     }
     let keyspace = request.session.keyspace();
     let (source, target) = (source.to_vec(), target.to_vec());
     let is_atomic = request.session.is_atomic;
     request.start(Move { keyspace, source, from, target, to, is_atomic, blocking }.check_lists())
+}
+
+/// Relays the reply of a blocking move that has run as a unit, or waits and sends it again.
+fn after_attempt(call: Call, blocking: Blocking) -> Then {
+    Then::next(move |outcomes, writer| {
+        let [Outcome::Value(reply)] = outcomes else { return Err(unexpected_outcome()) };
+        if !matches!(reply.as_slice(), b"*-1\r\n" | b"$-1\r\n" | b"_\r\n") {
+            writer.raw(reply);
+            blocking.wake_next((call.keyspace, call.key));
+            return Ok(Next::Answered);
+        }
+        let keys = vec![(call.keyspace, call.key.clone())];
+        let again = Next::Call(vec![call.clone()], after_attempt(call, blocking.clone()));
+        Ok(blocking.wait(keys, || again))
+    })
 }
 
 impl Move {

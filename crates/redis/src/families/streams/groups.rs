@@ -10,21 +10,21 @@ use resp::Writer;
 use super::format::{
     Missing, of_stream, parse_bound, parse_id, parse_ids, parse_range, write_entries, write_id,
 };
-use crate::Step;
 use crate::args::{integer_in, is_keyword, lowercase, parse_integer, parse_name};
-use crate::command::{Command, GROW, WRITE, WRITE_FAST, row};
 use crate::expiry::TimeFormat;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, Row, WRITE, WRITE_FAST, row};
+use crate::step::Step;
 
 /// The default and maximum `COUNT` of `XAUTOCLAIM`.
 const CLAIMED_COUNT: u64 = 100;
 const CLAIMED_COUNT_MAX: i64 = i64::MAX / 16;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("xgroup", -2, "5.0.0", "A container for consumer group commands").subcommands(&[
         row("create", -5, "5.0.0", "Create a consumer group")
             .flags(GROW)

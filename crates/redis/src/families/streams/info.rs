@@ -7,24 +7,24 @@ use api::streams::{
 use resp::Writer;
 
 use super::format::{Missing, of_stream, parse_range, write_entries, write_entry, write_id};
-use crate::Step;
 use crate::args::{is_keyword, parse_integer};
-use crate::command::{Command, READ, row};
 use crate::continuation::Then;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{READ, Row, row};
+use crate::step::Step;
 
 /// The default `COUNT` of `XINFO STREAM FULL`.
 const LISTED_COUNT: u64 = 10;
 
-const fn of_info(name: &'static str, arity: i32, summary: &'static str) -> Command {
+const fn of_info(name: &'static str, arity: i32, summary: &'static str) -> Row {
     row(name, arity, "5.0.0", summary).flags(READ).keys(Keys::one(2, &["RO", "access"]))
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("xinfo", -2, "5.0.0", "A container for stream introspection commands").subcommands(&[
         of_info("consumers", 4, "List the consumers of a group").run(consumers),
         of_info("groups", 3, "List the consumer groups of a stream").run(groups),

@@ -20,19 +20,20 @@ use resp::{Protocol, Writer};
 
 use super::format::{Missing, of_stream, parse_id, write_entries};
 use super::groups::{TOO_MANY_COPIES, consumer, copies_max};
-use crate::Step;
 use crate::args::{lowercase, next_arg, next_args, parse_integer, parse_timeout_ms};
-use crate::command::{Command, Flag, row};
+use crate::command::Flag;
 use crate::continuation::{Caller, Next, Then};
 use crate::families::blocking::Blocking;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
 use crate::request::Request;
+use crate::row::{Row, row};
+use crate::step::Step;
 
 /// The limit on entries per stream in one reply, regardless of `COUNT`.
 const LIMIT_MAX: u64 = 100_000;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("xread", -4, "5.0.0", "Get the entries of streams after given ids, or wait for some")
         .flags(&[Flag::Readonly, Flag::Blocking])
         .keys(Keys { first: 1, span: Span::Streams, access: &["RO", "access"] })

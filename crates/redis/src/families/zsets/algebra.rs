@@ -7,30 +7,31 @@ use api::{Operation, Outcome, Score, ZsetOperation};
 
 use super::ranges::replace;
 use super::{Shown, write_members};
-use crate::Step;
 use crate::args::{KeysAndRest, counted_keys, keyword, lowercase, next_arg, parse_float};
-use crate::command::{Command, Flag, GROW, READ, row};
+use crate::command::Flag;
 use crate::continuation::Then;
 use crate::families::set_algebra::{Algebra, parse_limit_option, read_inputs};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
+use crate::row::{GROW, READ, Row, row};
+use crate::step::Step;
 
 /// A row of the commands that return their result.
-const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -3, since, summary).flags(READ).keys(Keys::counted(1, &["RO", "access"]))
 }
 
 /// A row of the commands that store their result.
-const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn storing(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -4, since, summary)
         .flags(GROW)
         .key(&["OW", "update"])
         .keys(Keys::counted(2, &["RO", "access"]))
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     answering("zunion", "6.2.0", "Add multiple sorted sets")
         .run(|request| answer(request, Algebra::Union)),
     answering("zinter", "6.2.0", "Intersect multiple sorted sets")

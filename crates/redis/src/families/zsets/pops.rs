@@ -4,17 +4,17 @@ use api::{Amount, Operation, Order, Outcome, Pick, ZsetOperation};
 use resp::Writer;
 
 use super::{Shown, write_scored};
-use crate::Step;
 use crate::args::{is_keyword, parse_amount, parse_amount_of_pairs, parse_count};
-use crate::command::{Command, READ, WRITE, WRITE_FAST, row};
 use crate::continuation::Then;
 use crate::families::blocking::pop_zsets;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{READ, Row, WRITE, WRITE_FAST, row};
+use crate::step::Step;
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     row("zpopmin", -2, "5.0.0", "Remove and return members with the lowest scores in a sorted set")
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])

@@ -3,31 +3,32 @@
 use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
 
 use super::{Shown, write_scored};
-use crate::Step;
 use crate::args::{is_keyword, next_args, parse_float_leniently, parse_integer};
-use crate::command::{Command, Flag, GROW, READ, READ_FAST, WRITE, row};
+use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
+use crate::row::{GROW, READ, READ_FAST, Row, WRITE, row};
+use crate::step::Step;
 
 /// A row of the commands that return a range.
-const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, -4, since, summary).flags(READ).key(&["RO", "access"])
 }
 
 /// A row of the commands that count a range.
-const fn counting(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn counting(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, 4, since, summary).flags(READ_FAST).key(&["RO", "access"])
 }
 
 /// A row of the commands that remove a range.
-const fn removing(name: &'static str, since: &'static str, summary: &'static str) -> Command {
+const fn removing(name: &'static str, since: &'static str, summary: &'static str) -> Row {
     row(name, 4, since, summary).flags(WRITE).key(&["RW", "delete"])
 }
 
-pub(crate) const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Row] = &[
     answering("zrange", "1.2.0", "Return a range of members in a sorted set")
         .run(|request| answer(request, OPEN)),
     answering(

@@ -1,0 +1,134 @@
+//! Starts a scripting command on the node that executes it.
+
+use std::rc::Rc;
+
+use lua::{Callee, Flags, Job, Run, Script, Sha};
+use resp::Writer;
+
+use super::catalog::{Catalog, NO_FUNCTION};
+use super::loading::{Loader, Loading, Sequel};
+use super::running_script::RunningScript;
+use super::script_store::{FUNCTIONS, ScriptStore};
+use super::scripts::{
+    ForwardedLibrary, Management, NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef, arguments,
+};
+use super::world::World;
+use crate::args::owned;
+use crate::refusal::Refusal;
+use crate::session::Session;
+
+impl ScriptCommand {
+    /// Runs the subcommand, or starts the job.
+    pub(super) fn start(
+        self,
+        session: &mut Session,
+        (words, library): (&[&[u8]], Option<&ForwardedLibrary>),
+        world: &mut dyn World,
+        writer: &mut Writer<'_>,
+    ) -> Result<Option<RunningScript>, Refusal> {
+        let hub = Rc::clone(&session.hub);
+        let (scripts, mut store) = (&mut *hub.scripts.borrow_mut(), ScriptStore::new(world));
+        let (mut running, loading) = match self {
+            Self::Manage(_, manage) => {
+                return manage(Management { scripts, store, args: words, writer }).map(|()| None);
+            }
+            Self::Load(key, parse) => {
+                let by = if key == FUNCTIONS { ScriptRef::Function } else { ScriptRef::Text };
+                let options = RunOptions { is_readonly: true, by };
+                (RunningScript::new(session, String::new(), options), parse(words)?)
+            }
+            Self::Run(options) => {
+                let stored = session.only_shard.is_none().then_some(&mut store);
+                let found = match options.by {
+                    ScriptRef::Function => {
+                        find_function(&mut scripts.catalog, words[1], library, stored)
+                    }
+                    by => find_script(by, words[1], stored),
+                }?;
+                let (mut running, run) = prepare(session, options, &found, words)?;
+                let (Callee::Script(script), true) = (found.callee, found.is_new) else {
+                    running.begin(Job::Run(run), None);
+                    return Ok(Some(running));
+                };
+                (running, Loading::Evaluated(script, run))
+            }
+        };
+        let (user, catalog) = (session.user().unwrap_or_default(), &mut scripts.catalog);
+        let Sequel::Compile(job, loading) =
+            loading.start(Loader { user, catalog, store, writer })?
+        else {
+            return Ok(None);
+        };
+        running.begin(job, Some(loading));
+        Ok(Some(running))
+    }
+}
+
+/// The script or function that a command names.
+struct Found {
+    callee: Callee,
+    flags: Option<Flags>,
+    /// It is a script that this node should store.
+    is_new: bool,
+}
+
+/// `store` is `None` where it cannot be read; the command then brings what it needs.
+fn find_function(
+    catalog: &mut Catalog,
+    name: &[u8],
+    forwarded: Option<&ForwardedLibrary>,
+    store: Option<&mut ScriptStore<'_>>,
+) -> Result<Found, Refusal> {
+    let (library, index) = match store {
+        Some(store) => catalog.find(name, store)?,
+        None => catalog.find_forwarded(name, forwarded.ok_or(NO_FUNCTION)?)?,
+    };
+    let (name, flags) = (library.functions[index].name.clone(), library.functions[index].flags);
+    Ok(Found { callee: Callee::Function(library, name), flags: Some(flags), is_new: false })
+}
+
+fn find_script(
+    by: ScriptRef,
+    name: &[u8],
+    store: Option<&mut ScriptStore<'_>>,
+) -> Result<Found, Refusal> {
+    let sha = if by == ScriptRef::Sha { Sha::parse(name).ok_or(NO_SCRIPT)? } else { Sha::of(name) };
+    let stored = store.map(|store| store.script(sha.as_str().as_bytes())).transpose()?;
+    let is_new = stored == Some(None);
+    let body = stored.flatten().or_else(|| (by == ScriptRef::Text).then(|| name.to_vec()));
+    let script = Script::new(sha, body.ok_or(NO_SCRIPT)?).map_err(Refusal::generic)?;
+    Ok(Found { flags: script.flags(), callee: Callee::Script(Rc::new(script)), is_new })
+}
+
+/// Checks the flags and splits the arguments.
+fn prepare(
+    session: &mut Session,
+    RunOptions { is_readonly, by }: RunOptions,
+    Found { callee, flags, .. }: &Found,
+    words: &[&[u8]],
+) -> Result<(RunningScript, Run), Refusal> {
+    let (keys, arguments) = arguments(words, by)?;
+    if let Some(flags) = flags {
+        if flags.no_cluster && session.only_shard.is_some() {
+            let text = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
+            return Err(Refusal::text(text));
+        }
+        if is_readonly && !flags.no_writes {
+            let text = "ERR Can not execute a script with write flag using *_ro command.";
+            return Err(Refusal::text(text));
+        }
+    }
+    let name = match callee {
+        Callee::Script(script) => script.sha().as_str().to_owned(),
+        Callee::Function(_, name) => name.clone(),
+    };
+    let run = Run {
+        callee: callee.clone(),
+        keys: owned(keys),
+        arguments: owned(arguments),
+        protocol: session.protocol(),
+        seed: session.seed(),
+    };
+    let is_readonly = is_readonly || flags.is_some_and(|flags| flags.no_writes);
+    Ok((RunningScript::new(session, name, RunOptions { is_readonly, by }), run))
+}

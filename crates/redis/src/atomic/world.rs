@@ -1,0 +1,15 @@
+//! What an execution needs of the node that it runs on.
+
+use api::{Call, Outcome};
+
+/// The services of the executing node.
+pub trait World {
+    /// Executes a call synchronously.
+    fn call(&mut self, call: Call) -> Outcome;
+
+    /// Whether execution should yield. True once per share of work.
+    fn should_yield(&mut self) -> bool;
+
+    /// Writes a line into the node's log: 0 for debugging to 3 for warnings.
+    fn log(&mut self, level: u8, text: &[u8]);
+}

@@ -1,0 +1,58 @@
+//! The lines that `MONITOR` shows.
+
+use std::rc::Rc;
+
+use crate::args::is_keyword;
+use crate::clock::Now;
+use crate::command_timer::has_secret;
+use crate::hub::{ClientAction, ClientHub, Push};
+use crate::session::Session;
+
+/// Reports a command to `MONITOR` clients, unless it holds passwords.
+pub(crate) fn feed_monitors(session: &Session, args: &[&[u8]], now: Now) {
+    let is_monitor = || args.first().is_some_and(|name| is_keyword(name, "monitor"));
+    if !(session.hub.monitors.borrow().is_empty() || has_secret(args) || is_monitor()) {
+        show(&session.hub, &monitor_line(session, &session.info.peer, args, now));
+    }
+}
+
+/// Notes a command of a script for the monitors of its client's node, up to a megabyte of them.
+pub(crate) fn note_script_command(session: &mut Session, args: &[&[u8]], now: Now) {
+    const SIZE_MAX: usize = 1024 * 1024;
+    let Some(mut noted) = session.script_lines.take() else { return };
+    if noted.size <= SIZE_MAX && !has_secret(args) {
+        noted.size += args.iter().map(|arg| arg.len() + 16).sum::<usize>();
+        let shown: &[&[u8]] = if noted.size <= SIZE_MAX { args } else { &[b"..."] };
+        noted.lines.push(monitor_line(session, "lua", shown, now));
+    }
+    session.script_lines = Some(noted);
+}
+
+/// Sends a line to the monitors of a node.
+pub(crate) fn show(hub: &ClientHub, line: &[u8]) {
+    let line = Rc::<[u8]>::from(line);
+    for client in hub.monitors.borrow().iter() {
+        hub.work.spend_step(line.len(), 0);
+        hub.add_action(ClientAction::Push(*client, Push::Command(Rc::clone(&line))));
+    }
+}
+
+fn monitor_line(session: &Session, peer: &str, args: &[&[u8]], now: Now) -> Vec<u8> {
+    let (seconds, micros) = (now.date.0 / 1000, now.date.0 % 1000 * 1000);
+    let database = session.database().0;
+    let mut line = format!("{seconds}.{micros:06} [{database} {peer}]").into_bytes();
+    for arg in args {
+        line.extend_from_slice(b" \"");
+        for &byte in *arg {
+            match byte {
+                b'"' | b'\\' => line.extend_from_slice(&[b'\\', byte]),
+                b'\n' => line.extend_from_slice(b"\\n"),
+                b'\r' => line.extend_from_slice(b"\\r"),
+                b' '..=b'~' => line.push(byte),
+                other => line.extend_from_slice(format!("\\x{other:02x}").as_bytes()),
+            }
+        }
+        line.push(b'"');
+    }
+    line
+}
