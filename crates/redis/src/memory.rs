@@ -76,9 +76,15 @@ pub struct Charge {
     size: usize,
 }
 
+impl Default for MemoryLimits {
+    fn default() -> Self {
+        Self { client: 256 << 20, all: 512 << 20 }
+    }
+}
+
 impl Default for MemoryBudget {
     fn default() -> Self {
-        Self::new(MemoryLimits { client: 256 << 20, all: 512 << 20 })
+        Self::new(MemoryLimits::default())
     }
 }
 

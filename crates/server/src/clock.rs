@@ -1,9 +1,7 @@
 //! The machine's clocks: the one place where they are read.
 
-pub(crate) mod stall;
-
 use std::future::pending;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use causality::{Instant, Millis};
 use node::Micros;
@@ -21,7 +19,7 @@ const START: Micros = Micros::from_millis(Instant(1 << 40));
 
 /// Returns the monotonic time in milliseconds.
 pub(crate) fn now() -> Instant {
-    Instant(steady().0 / 1_000)
+    steady().instant()
 }
 
 /// Returns the monotonic time in microseconds.
@@ -38,16 +36,6 @@ pub(crate) fn wall() -> Millis {
     #[expect(clippy::disallowed_methods, reason = "the driver is where time comes from")]
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Millis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
-}
-
-/// Converts a past instant to wall time.
-pub(crate) fn date(moment: Instant) -> Millis {
-    wall().minus(now().since(moment))
-}
-
-/// Returns the time left until `deadline`, or zero.
-pub(crate) fn until(deadline: Instant) -> Duration {
-    Duration::from_millis(deadline.since(now()))
 }
 
 /// Sleeps until `moment`; for ever if it is `None`.

@@ -10,7 +10,6 @@
 mod check;
 mod error;
 mod explain;
-mod member;
 mod settings;
 mod spelling;
 
@@ -24,7 +23,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 pub use error::ConfigError;
 pub use explain::explain;
-pub use member::{Address, Member};
+pub use host::{Address, Member};
 pub use settings::Settings;
 
 use crate::log::Log;

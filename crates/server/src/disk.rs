@@ -1,6 +1,50 @@
-//! The data directory: the node's identity, its store, its saved time, and free space.
+//! The data directory: the node's identity, its store, its saved time, and the host's small files.
 
 pub(crate) mod identity;
 pub(crate) mod saved_time;
-pub(crate) mod space;
 pub(crate) mod store;
+
+use std::cell::RefCell;
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
+
+use causality::Incarnation;
+use host::platform::Directory;
+use node::SavedTime;
+
+use identity::Identity;
+
+/// A data directory that this process has locked.
+pub(crate) struct DataDirectory {
+    pub(crate) path: PathBuf,
+    pub(crate) identity: RefCell<Identity>,
+}
+
+impl Directory for DataDirectory {
+    fn read(&self, name: &str) -> Option<String> {
+        fs::read_to_string(self.path.join(name)).ok()
+    }
+
+    fn write(&self, name: &str, text: &str) -> io::Result<()> {
+        let path = self.path.join(name);
+        let replace = || {
+            let (draft, mut options) = (path.with_extension("new"), fs::File::options());
+            let mut file =
+                options.write(true).create(true).truncate(true).mode(0o600).open(&draft)?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&draft, &path)
+        };
+        replace().map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    }
+
+    fn save_incarnation(&self, incarnation: Incarnation) -> io::Result<()> {
+        self.identity.borrow_mut().set_incarnation(incarnation).map_err(io::Error::other)
+    }
+
+    fn save_time(&self, time: SavedTime) -> io::Result<()> {
+        saved_time::write(&self.path, time)
+    }
+}

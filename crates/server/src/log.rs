@@ -10,39 +10,19 @@ use std::fmt;
 use std::io::Write as _;
 
 use causality::{Millis, NodeId};
+use host::platform::Level;
 use serde_json::Value;
 use time::UtcDateTime;
 
 use crate::clock;
 
-/// The severity of a log line.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Level {
-    /// An operator must act.
-    Error,
-    /// Something unexpected happened, and the node continues.
-    Warn,
-    /// The node's state changed.
-    Info,
-    /// For finding faults in the node itself.
-    Debug,
-}
-
-impl Level {
-    pub(crate) const NAMES: [(&'static str, Self); 4] = [
-        ("error", Self::Error),
-        ("warn", Self::Warn),
-        ("info", Self::Info),
-        ("debug", Self::Debug),
-    ];
-}
-
-impl fmt::Display for Level {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let found = Self::NAMES.iter().find(|(_, level)| level == self);
-        f.pad(found.map_or("", |(name, _)| name))
-    }
-}
+/// The names of the levels.
+pub(crate) const LEVELS: [(&str, Level); 4] = [
+    ("error", Level::Error),
+    ("warn", Level::Warn),
+    ("info", Level::Info),
+    ("debug", Level::Debug),
+];
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +61,7 @@ impl Log {
         self.line(Level::Debug, &what);
     }
 
-    fn line(self, level: Level, what: &dyn fmt::Display) {
+    pub(crate) fn line(self, level: Level, what: &dyn fmt::Display) {
         if level <= self.level {
             let line = self.write(Timestamp(clock::wall()), level, what);
             // A log that cannot be written is no reason to stop serving.
@@ -90,6 +70,7 @@ impl Log {
     }
 
     fn write(&self, now: Timestamp, level: Level, what: &dyn fmt::Display) -> String {
+        let level = name_of(level);
         match self.format {
             Format::Text => format!("{now} {level:<5} {what}\n"),
             Format::Json => {
@@ -104,6 +85,10 @@ impl Log {
             }
         }
     }
+}
+
+pub(crate) fn name_of(level: Level) -> &'static str {
+    LEVELS.iter().find(|(_, one)| *one == level).map_or("", |(name, _)| name)
 }
 
 /// A time, displayed as RFC 3339 in UTC.

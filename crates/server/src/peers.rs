@@ -20,6 +20,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use causality::{Incarnation, NodeId};
+use host::platform::{LinkState, Links};
+use host::{EvictableConnections, Inbox};
 use node::{Event, MemberStatus};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
@@ -31,10 +33,8 @@ use wire::{Message, Reason};
 use crate::config::{Address, Config};
 use crate::log::Log;
 use crate::net;
-use crate::net::evictable::EvictableConnections;
 use crate::net::socket::Socket;
 use crate::tls::Tls;
-use crate::turns::inbox::Inbox;
 use backoff::Backoff;
 use handshake::{Established, Framed, HandshakeError, Handshaker, Side};
 use link::Link;
@@ -122,11 +122,6 @@ impl Peers {
         peers
     }
 
-    /// Sets the incarnation that later handshakes announce.
-    pub(crate) fn set_incarnation(&self, incarnation: Incarnation) {
-        self.handshaker.incarnation.set(incarnation);
-    }
-
     /// Spawns the tasks that dial and accept peers.
     pub(crate) fn start(self: &Rc<Self>, config: &Config, listener: TcpListener) {
         self.dial_all();
@@ -137,7 +132,7 @@ impl Peers {
     }
 
     /// Updates the peers from the node's member list.
-    pub(crate) fn follow(self: &Rc<Self>, members: &[MemberStatus]) {
+    fn follow(self: &Rc<Self>, members: &[MemberStatus]) {
         for member in members {
             let is_removed = member.state.is_out();
             if member.id == self.me {
@@ -194,12 +189,12 @@ impl Peers {
         Rc::clone(&known.link)
     }
 
-    pub(crate) fn link(&self, id: NodeId) -> Option<Rc<Link>> {
+    fn link(&self, id: NodeId) -> Option<Rc<Link>> {
         Some(Rc::clone(&self.known.borrow().get(&id)?.link))
     }
 
     /// Queues and flushes messages. Those without a connection are dropped.
-    pub(crate) fn send(&self, messages: impl IntoIterator<Item = (NodeId, Message)>) {
+    fn send(&self, messages: impl IntoIterator<Item = (NodeId, Message)>) {
         let now = Instant::now();
         for (to, message) in messages {
             let known = self.known.borrow();
@@ -322,7 +317,7 @@ impl Peers {
 
     /// Whether an unknown node may join. Without a secret any process can pose as one, so local
     /// clients must already have full access.
-    pub(crate) fn lets_nodes_join(&self) -> bool {
+    fn lets_nodes_join(&self) -> bool {
         let is_open = || self.is_on_loopback && self.users.anonymous_user().is_some();
         self.handshaker.has_secret() || is_open()
     }
@@ -377,6 +372,35 @@ impl Peers {
         let end = link.run(framed, &self.inbox).await;
         self.log.info(format_args!("link to node {peer} is down: {end}"));
         self.probe(link).await;
+    }
+}
+
+/// The links as the host uses them.
+pub(crate) struct PeerLinks(pub(crate) Rc<Peers>);
+
+impl Links for PeerLinks {
+    fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>) {
+        self.0.send(messages);
+    }
+
+    fn follow(&self, members: &[MemberStatus]) {
+        self.0.follow(members);
+    }
+
+    fn set_incarnation(&self, incarnation: Incarnation) {
+        self.0.handshaker.incarnation.set(incarnation);
+    }
+
+    fn state(&self, peer: NodeId) -> LinkState {
+        self.0.link(peer).map_or_else(LinkState::default, |link| LinkState {
+            is_up: link.is_up(),
+            is_cut: link.is_cut(),
+            dropped_count: link.dropped_count(),
+        })
+    }
+
+    fn lets_nodes_join(&self) -> bool {
+        self.0.lets_nodes_join()
     }
 }
 

@@ -5,49 +5,32 @@ pub(crate) mod joining;
 use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
+use std::panic::resume_unwind;
 use std::path::PathBuf;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
+use host::{Host, HostError};
 use node::{Clocks, Node, OpenError, Origin};
-use replica::ReplicaError;
 use storage::StoreError;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::admin::peer_queries::PeerQueries;
-use crate::clients::{Clients, eviction, view};
-use crate::clock;
 use crate::config::Config;
 use crate::disk::identity::{DirectoryError, Identity};
-use crate::disk::saved_time;
-use crate::disk::space::{self, FreeSpace};
-use crate::disk::store;
-use crate::http::Http;
-use crate::metadata::Metadata;
+use crate::disk::{DataDirectory, saved_time, store};
+use crate::net::client;
 use crate::net::open_files::Connections;
-use crate::peers::Peers;
+use crate::peers::{PeerLinks, Peers};
 use crate::serve::joining::{Join, JoinError};
-use crate::shared::Shared;
-use crate::throttle::Throttle;
-use crate::tls::renewal;
-use crate::tls::{Tls, TlsError};
-use crate::turns::caller::Caller;
-use crate::turns::inbox::Inbox;
-use crate::turns::{Profile, Turns};
+use crate::tls::{ClientsTls, Tls, TlsError, renewal};
+use crate::{clock, system};
 
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
-/// How long clients may take to fetch their last replies.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a stopping node waits for other primaries to replace it, and how often it checks.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
-const HAND_OVER_POLL: Duration = Duration::from_millis(5);
-/// A grace period after the handover, to answer calls that peers had already forwarded.
-const HAND_OVER_GRACE: Duration = Duration::from_millis(100);
 /// How often the node checks that its parent process is alive.
 const PARENT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -81,12 +64,12 @@ pub enum ServeError {
     /// The stored data cannot be opened. Nothing was served.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The store failed: unacknowledged writes may be lost.
+    /// The store cannot be opened. Nothing was served.
     #[error("the store failed, so the node stopped: {0}")]
     Store(#[from] StoreError),
-    /// A logged operation could not be applied. The next start applies it from the log.
-    #[error("the disk failed while a write to shard {0} was applied, so the node stopped")]
-    Shard(u16),
+    /// The node failed while it ran.
+    #[error(transparent)]
+    Host(#[from] HostError),
     /// Durable data is corrupt, and no checkpoint covers it. Nothing was served.
     #[error(
         "the store is damaged ({what}): remove {store} to have this node fetch everything from \
@@ -98,9 +81,6 @@ pub enum ServeError {
         /// The store's directory.
         store: PathBuf,
     },
-    /// The states of the shards were not saved; acknowledged writes are in the log.
-    #[error("the states of the shards were not saved, so the node stopped: {0}")]
-    Save(#[from] ReplicaError),
     /// The runtime or a signal handler cannot be set up.
     #[error("operating system error: {0}")]
     System(#[from] io::Error),
@@ -126,15 +106,15 @@ pub fn serve(
     parent: Option<u32>,
     ready: impl FnOnce(&str),
 ) -> Result<(), ServeError> {
-    let mut identity = Identity::open(config, clock::wall())?;
+    let identity = Identity::open(config, clock::wall())?;
     // Bind before joining: an admitted node must be able to serve.
     let ports = Ports::bind(config)?;
     let origin = origin(config, &identity, join)?;
     identity.save()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let running = run_until_stopped(config, &mut identity, origin, ports, parent, ready);
-    let shared = LocalSet::new().block_on(&runtime, running)?;
-    close(shared)?;
+    let running = run_until_stopped(config, identity, origin, ports, parent, ready);
+    let host = LocalSet::new().block_on(&runtime, running)?;
+    Rc::into_inner(host).expect("the tasks that shared it ended with their set").close()?;
     config.log.info("stopped");
     Ok(())
 }
@@ -155,82 +135,50 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
 /// Serves until a stop signal, then hands over as primary and drains the connections.
 async fn run_until_stopped(
     config: &Config,
-    identity: &mut Identity,
+    identity: Identity,
     origin: Origin,
     ports: Ports,
     parent: Option<u32>,
     ready: impl FnOnce(&str),
-) -> Result<Rc<Shared>, ServeError> {
+) -> Result<Rc<Host>, ServeError> {
     let (redis, peers) = (ports.redis.listen()?, ports.peers.listen()?);
     let http_port = ports.http.map(Port::listen).transpose()?;
-    let connections = Connections::claim(config);
-    let clients = open(config, identity, origin, connections.clients)?;
-    let shared = Rc::clone(&clients.shared);
-    let http = Rc::new(Http::new(&shared, connections.http));
-    spawn_background_tasks(&clients);
-    shared.peers.start(config, peers);
-    let mut accepting = vec![spawn_local(Rc::clone(&clients).listen(redis))];
-    accepting.extend(http_port.map(|port| spawn_local(Rc::clone(&http).listen(port))));
-    ready(&ready_line(config, shared.active_members().len()));
-    let mut turns = Turns::new(&shared, &clients, identity);
-    tokio::select! {
-        error = turns.run() => return Err(error),
-        () = shared.peers.displaced() => return Err(ServeError::InUse(config.me.0)),
-        stopped = stop_requested(parent) => stopped?,
+    let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
+    let tls = tls.transpose()?.map(Rc::new);
+    let (host, links) = open(config, identity, origin, tls.as_ref())?;
+    if let Some(tls) = &tls {
+        spawn_local(renewal::run(Rc::clone(tls), config.log));
     }
-    config.log.info("stopping");
-    shared.node.borrow_mut().resign();
-    tokio::select! {
-        error = turns.run() => return Err(error),
-        () = hand_over(&shared) => {}
-    }
-    accepting.iter().for_each(JoinHandle::abort);
-    let drained = async { tokio::join!(clients.drain(DRAIN_TIMEOUT), http.drain(DRAIN_TIMEOUT)) };
-    tokio::select! {
-        error = turns.run() => Err(error),
-        _ = drained => Ok(Rc::clone(&shared)),
-    }
-}
-
-fn spawn_background_tasks(clients: &Rc<Clients>) {
-    let shared = Rc::clone(&clients.shared);
-    if let Some(tls) = &shared.tls {
-        spawn_local(renewal::run(Rc::clone(tls), shared.config.log));
-    }
-    spawn_local(space::watch(Rc::clone(&shared)));
-    spawn_local(eviction::run(Rc::clone(clients)));
-    spawn_local(Rc::clone(&shared).gather_while_watched());
-    spawn_local(async move {
-        tokio::join!(shared.metadata.keep_reloading(), shared.metadata.notify_peers(&shared));
-    });
-}
-
-/// Waits, with a timeout, until other nodes have replaced this one as primary.
-async fn hand_over(shared: &Shared) {
-    if !shared.node.borrow().is_awaited_as_primary() {
-        return;
-    }
-    let handed_over = async {
-        while shared.node.borrow().is_awaited_as_primary() {
-            sleep(HAND_OVER_POLL).await;
-        }
-        sleep(HAND_OVER_GRACE).await;
+    links.start(config, peers);
+    let listen = |port, accept: fn(&Host, _)| {
+        let host = Rc::clone(&host);
+        spawn_local(client::listen(port, (tls.clone(), config.log), move |one| accept(&host, one)))
     };
-    // After a timeout, peers must detect for themselves that this node is gone.
-    let _ = timeout(HAND_OVER_TIMEOUT, handed_over).await;
-}
-
-/// Shuts the node down cleanly, so that the next start finds its store intact.
-fn close(shared: Rc<Shared>) -> Result<(), ServeError> {
-    let shared = Rc::into_inner(shared);
-    let mut node = shared.expect("the tasks that shared it ended with their set").node.into_inner();
-    node.save_states()?;
-    let mut store = node.into_store();
-    if store.is_checkpoint_due() {
-        // This may fail on a full disk. The next start then replays the log.
-        let _ = store.checkpoint();
+    let mut accepting = vec![listen(redis, Host::accept_redis)];
+    if let Some(port) = http_port {
+        host.keep_history();
+        accepting.push(listen(port, Host::accept_http));
     }
-    Ok(store.close()?)
+    let members = host.node().members();
+    ready(&ready_line(config, members.iter().filter(|member| !member.state.is_out()).count()));
+    let stopped = async {
+        tokio::select! {
+            () = links.displaced() => return Err(ServeError::InUse(config.me.0)),
+            stopped = stop_requested(parent) => stopped?,
+        }
+        config.log.info("stopping");
+        host.hand_over().await;
+        accepting.iter().for_each(JoinHandle::abort);
+        host.drain().await;
+        Ok(Rc::clone(&host))
+    };
+    // The turns are a task of their own, so that waking them polls nothing else.
+    let running = Rc::clone(&host);
+    let failed = spawn_local(async move { running.run().await });
+    tokio::select! {
+        error = failed => Err(error.unwrap_or_else(|panic| resume_unwind(panic.into_panic())).into()),
+        stopped = stopped => stopped,
+    }
 }
 
 fn ready_line(config: &Config, count: usize) -> String {
@@ -239,43 +187,46 @@ fn ready_line(config: &Config, count: usize) -> String {
     format!("ready: node {me} of {count}, redis {redis}, http {http}, peers {peers}")
 }
 
-/// Opens the node and connects all components. The clients hold the handles to the others.
+/// Opens the node, and connects it with this machine.
 fn open(
     config: &Config,
-    identity: &Identity,
+    identity: Identity,
     origin: Origin,
-    clients_count_max: usize,
-) -> Result<Rc<Clients>, ServeError> {
-    let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
-    let tls = tls.transpose()?.map(Rc::new);
+    tls: Option<&Rc<Tls>>,
+) -> Result<(Rc<Host>, Rc<Peers>), ServeError> {
+    let connections = Connections::claim(config);
     let store = store::open(config)?;
-    let now = clock::now();
-    let clocks = Clocks { now, wall: clock::wall(), kept: saved_time::read(&config.data) };
-    let node = Node::open(node_config(config, identity, origin), store, clocks)?;
-    let view = view::of(config, now, &node);
-    let inbox = Rc::new(Inbox::default());
-    let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
-    let metadata = Metadata::new(config, &caller);
-    let users = metadata.accounts.guard();
-    let peers = Peers::new(config, identity.incarnation(), Rc::clone(&inbox), users, tls.clone());
-    Ok(Rc::new_cyclic(|clients| {
-        let shared = Shared {
-            config: config.clone(),
-            node: RefCell::new(node),
-            inbox,
-            caller,
-            peers: Rc::new(peers),
-            peer_queries: PeerQueries::default(),
-            clients: Weak::clone(clients),
-            memory: Rc::new(redis::MemoryBudget::new(config.clients_memory)),
-            metadata,
-            admissions: Throttle::new("cluster secret in a request to join", config.log),
-            tls,
-            profile: Profile::default(),
-            space: FreeSpace::default(),
-        };
-        Clients::new(Rc::new(shared), view, clients_count_max)
-    }))
+    let kept = saved_time::read(&config.data);
+    let clocks = Clocks { now: clock::now(), wall: clock::wall(), kept };
+    let (of_node, incarnation) = (node_config(config, &identity, origin), identity.incarnation());
+    let node = Node::open(of_node.clone(), store, clocks)?;
+    let of_host = host::Config {
+        node: of_node,
+        members: config.members.clone(),
+        password: config.password.clone(),
+        redis_parameters: config.redis_parameters.clone(),
+        clients_count_max: connections.clients,
+        http_count_max: connections.http,
+        request_size_max: config.request_size_max,
+        clients_memory: config.clients_memory,
+        http_origins: config.http_origins.clone(),
+        is_http_on_loopback: config.listen.http.is_none_or(|address| address.ip().is_loopback()),
+        has_clients_tls: config.clients_tls() != ClientsTls::Off,
+        ready_lag_max_ms: config.ready_lag_max_ms,
+        disk_free_min: config.disk_free_min,
+    };
+    let directory = DataDirectory { path: config.data.clone(), identity: RefCell::new(identity) };
+    let mut peers = None;
+    let host = Host::open(
+        of_host,
+        node,
+        (system::platform(config.log), Rc::new(directory)),
+        |inbox, users| {
+            let made = Rc::new(Peers::new(config, incarnation, inbox, users, tls.cloned()));
+            Box::new(PeerLinks(Rc::clone(peers.insert(made))))
+        },
+    );
+    Ok((Rc::new(host), peers.expect("the host has asked for its links")))
 }
 
 fn node_config(config: &Config, identity: &Identity, origin: Origin) -> node::Config {

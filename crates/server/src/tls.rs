@@ -28,7 +28,6 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
-use crate::net::socket::Socket;
 pub use client::{ClientTls, Stream, connect, explain_io_error};
 use files::Identity;
 pub(crate) use subject::Subject;
@@ -139,9 +138,8 @@ impl Tls {
 
     /// The user that a client's certificate names. This is opt-in, because the CA may also sign
     /// certificates for other services.
-    pub(crate) fn user_of(&self, socket: &Socket) -> Option<String> {
-        let names_user = self.config.clients == ClientsTls::User;
-        names_user.then(|| socket.certified_name()).flatten()
+    pub(crate) fn names_user(&self) -> bool {
+        self.config.clients == ClientsTls::User
     }
 
     /// When the certificate expires, in seconds since 1970.
@@ -177,8 +175,12 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 /// Cryptographically secure random bytes.
 pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
     let mut bytes = [0; SIZE];
-    SystemRandom::new().fill(&mut bytes).expect("the system has randomness");
+    fill_random(&mut bytes);
     bytes
+}
+
+pub(crate) fn fill_random(bytes: &mut [u8]) {
+    SystemRandom::new().fill(bytes).expect("the system has randomness");
 }
 
 fn peers_in(roots: &Arc<RootCertStore>, own: &Identity) -> Result<ServerConfig, TlsError> {

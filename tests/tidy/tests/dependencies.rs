@@ -53,6 +53,23 @@ const TABLE: &[(&str, May)] = &[
     ("lua", Use(&["resp"])),
     ("redis", Use(&["api", "resp", "causality", "cells", "placement", "lua"])),
     ("http", Use(&["api", "causality", "cells"])),
+    // All between a socket and the node.
+    (
+        "host",
+        Use(&[
+            "api",
+            "causality",
+            "cells",
+            "http",
+            "node",
+            "placement",
+            "redis",
+            "replica",
+            "resp",
+            "storage",
+            "wire",
+        ]),
+    ),
     // Drivers and tools.
     ("server", AllBut("sim")),
     ("sim", AllBut("server")),

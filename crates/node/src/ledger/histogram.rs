@@ -113,8 +113,24 @@ impl Micros {
         Self(now.0.saturating_mul(1_000))
     }
 
-    pub(crate) const fn since(self, earlier: Self) -> u64 {
+    /// The same time in milliseconds, rounded down.
+    #[must_use]
+    pub const fn instant(self) -> Instant {
+        Instant(self.0 / 1_000)
+    }
+
+    /// The microseconds that have passed since `earlier`, or zero.
+    #[must_use]
+    pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
+    }
+}
+
+impl std::ops::Add<std::time::Duration> for Micros {
+    type Output = Self;
+
+    fn add(self, span: std::time::Duration) -> Self {
+        Self(self.0.saturating_add(u64::try_from(span.as_micros()).unwrap_or(u64::MAX)))
     }
 }
 

@@ -12,7 +12,7 @@ use redis::{ClientHub, Secret};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Address, Config, ConfigError, Flush, Listen, Member, Settings};
-use crate::log::{Format, Level, Log};
+use crate::log::{Format, LEVELS, Log};
 use crate::tls::{ClientsTls, TlsConfig};
 
 const NODES_COUNT_MAX: usize = 1024;
@@ -260,7 +260,7 @@ fn verification(settings: &Settings) -> Result<VerificationConfig, ConfigError> 
 fn logging(settings: &Settings, me: NodeId) -> Result<Log, ConfigError> {
     let formats = [("text", Format::Text), ("json", Format::Json)];
     Ok(Log {
-        level: choice(&settings.log_level, "log_level", &Level::NAMES)?,
+        level: choice(&settings.log_level, "log_level", &LEVELS)?,
         format: choice(&settings.log_format, "log_format", &formats)?,
         node: me,
     })

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::member::Address;
+use host::Address;
 
 /// What is wrong with a configuration. Nothing was started.
 #[derive(Debug, Error)]

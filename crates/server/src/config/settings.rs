@@ -9,8 +9,8 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::error::ConfigError;
-use super::member::Member;
 use super::spelling;
+use host::Member;
 
 /// Declares the keys: the struct, the list of their names, and the layering. A row is a key, its
 /// type, the placeholder in `--help`, and its environment variable.

@@ -26,18 +26,9 @@ const CHUNK_SIZE: usize = 16 * 1024;
 /// The TLS channel binding: a value that only the two ends of a connection can derive.
 pub(crate) type Binding = [u8; 32];
 
-/// Sets the options of a client's connection.
-pub(crate) fn prepare_for_client(tcp: &TcpStream) -> io::Result<()> {
-    // The kernel would hold megabytes for each client that does not read, outside of every budget.
-    // Unlike a small send buffer, this does not limit the bytes in flight.
-    #[cfg(target_os = "linux")]
-    let _ = SockRef::from(tcp).set_tcp_notsent_lowat(128 * 1024);
-    tcp.set_nodelay(true)
-}
-
 #[derive(Debug)]
 pub(crate) struct Socket {
-    tcp: TcpStream,
+    pub(super) tcp: TcpStream,
     tls: Option<Box<RefCell<Connection>>>,
     /// Decrypted bytes are buffered, for which the kernel reports no readiness.
     is_ready: Cell<bool>,
@@ -55,13 +46,15 @@ impl Socket {
         tcp: TcpStream,
         config: Option<Arc<ServerConfig>>,
     ) -> io::Result<Self> {
-        match config {
-            None => Ok(tcp.into()),
-            Some(config) => {
-                let connection = ServerConnection::new(config).map_err(io::Error::other)?;
-                Self::begin(tcp, connection.into()).await
-            }
-        }
+        let socket = Self::incoming(tcp, config)?;
+        socket.handshake().await?;
+        Ok(socket)
+    }
+
+    /// Like [`Self::accept`], but [`Self::handshake`] is still to follow.
+    pub(super) fn incoming(tcp: TcpStream, config: Option<Arc<ServerConfig>>) -> io::Result<Self> {
+        let Some(config) = config else { return Ok(tcp.into()) };
+        Ok(Self::encrypted(tcp, ServerConnection::new(config).map_err(io::Error::other)?.into()))
     }
 
     /// Encrypts a connection that we made; plain without a configuration.
@@ -75,21 +68,25 @@ impl Socket {
                 // The name is not checked: see `tls::verifier`.
                 let name = ServerName::IpAddress(IpAddr::from(tcp.peer_addr()?.ip()));
                 let connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
-                Self::begin(tcp, connection.into()).await
+                let socket = Self::encrypted(tcp, connection.into());
+                socket.handshake().await?;
+                Ok(socket)
             }
         }
     }
 
-    async fn begin(tcp: TcpStream, connection: Connection) -> io::Result<Self> {
-        let tls = Some(Box::new(RefCell::new(connection)));
-        let socket = Self { tcp, tls, is_ready: Cell::new(false) };
-        while socket.is_handshaking() {
-            socket.flush()?;
-            if socket.has_unsent() {
-                socket.tcp.writable().await?;
-            } else if socket.is_handshaking() {
-                socket.tcp.readable().await?;
-                match socket.receive() {
+    fn encrypted(tcp: TcpStream, connection: Connection) -> Self {
+        Self { tcp, tls: Some(Box::new(RefCell::new(connection))), is_ready: Cell::new(false) }
+    }
+
+    pub(super) async fn handshake(&self) -> io::Result<()> {
+        while self.is_handshaking() {
+            self.flush()?;
+            if self.has_unsent() {
+                self.tcp.writable().await?;
+            } else if self.is_handshaking() {
+                self.tcp.readable().await?;
+                match self.receive() {
                     Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                     Ok(_) => {}
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {}
@@ -97,21 +94,23 @@ impl Socket {
                 }
             }
         }
-        socket.flush()?;
-        Ok(socket)
+        self.flush()
     }
 
-    fn is_handshaking(&self) -> bool {
+    pub(super) fn is_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.borrow().is_handshaking())
     }
 
     /// Waits until there may be something to read; only one task at a time may.
     pub(crate) async fn readable(&self) -> io::Result<()> {
-        poll_fn(|context| match self.is_ready.get() {
+        poll_fn(|context| self.poll_readable(context)).await
+    }
+
+    pub(super) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.is_ready.get() {
             true => Poll::Ready(Ok(())),
             false => self.tcp.poll_read_ready(context),
-        })
-        .await
+        }
     }
 
     /// Whether the other end has hung up. Unread input may remain.
@@ -119,17 +118,6 @@ impl Socket {
         let ready = pin!(self.tcp.ready(Interest::READABLE));
         let ready = ready.poll(&mut Context::from_waker(Waker::noop()));
         matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
-    }
-
-    /// Returns when the other end has hung up, but not within the first second: a client may close
-    /// its half of the connection and still wait for replies.
-    pub(crate) async fn abandoned(&self) {
-        loop {
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-            if self.is_abandoned() {
-                return;
-            }
-        }
     }
 
     /// Waits until something may be written; only one task at a time may.
@@ -242,10 +230,6 @@ impl Socket {
 
     pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.peer_addr()
-    }
-
-    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.tcp.local_addr()
     }
 
     /// `None` without TLS.

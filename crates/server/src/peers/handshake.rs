@@ -19,6 +19,7 @@ use std::io;
 use std::rc::Rc;
 
 use causality::{Incarnation, NodeId};
+use host::Throttle;
 use siphasher::sip128::{Hasher128 as _, SipHasher24};
 use thiserror::Error;
 use wire::{
@@ -28,7 +29,7 @@ use wire::{
 
 use crate::config::Config;
 use crate::net::socket::{Binding, Socket};
-use crate::throttle::Throttle;
+use crate::system;
 use crate::tls::random;
 
 /// The size limit of a frame before authentication.
@@ -108,7 +109,10 @@ impl Handshaker {
             incarnation: Cell::new(incarnation),
             cluster: ClusterId(config.cluster),
             secret: config.secret.clone(),
-            throttle: Throttle::new("cluster secret at the peer port", config.log),
+            throttle: Throttle::new(
+                "cluster secret at the peer port",
+                &system::platform(config.log),
+            ),
         }
     }
 

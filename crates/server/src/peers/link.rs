@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use causality::NodeId;
+use host::Inbox;
 use node::Event;
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -17,9 +18,8 @@ use wire::{Decoder, Encoder, FrameLimit, Message, RequestId, Scan, WireError, sc
 
 use super::handshake::Framed;
 use super::send_queue::SendQueue;
-use crate::clock::{self, stall};
+use crate::clock;
 use crate::net::socket::Socket;
-use crate::turns::inbox::Inbox;
 
 /// Buffer space reserved for one read.
 const READ_SIZE: usize = 64 * 1024;
@@ -277,10 +277,6 @@ impl Receiver<'_> {
             match message {
                 Message::StatusResponse { request: PING, .. } => {
                     self.link.answered.notify_waiters();
-                }
-                // The forwarding node may have abandoned the call while this process was stalled.
-                Message::Forward { .. } => {
-                    inbox.push_at(stall::arrived(), Event::Received { from, message });
                 }
                 message => inbox.push(Event::Received { from, message }),
             }

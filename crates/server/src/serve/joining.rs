@@ -8,12 +8,12 @@ use std::time::Duration;
 use api::hexadecimal;
 use causality::Incarnation;
 use codec::Coded;
+use host::{TRY_AGAIN, cluster_name, proof};
 use resp::{Replies, Reply, ReplyLimits};
 use serde_json::{Value, json};
 use thiserror::Error;
 use wire::Roster;
 
-use crate::admin::members::{TRY_AGAIN, cluster_name, proof};
 use crate::config::Config;
 use crate::tls::{self, ClientTls, ClientsTls, TlsError};
 
@@ -77,7 +77,7 @@ pub fn join_request(config: &Config, replaces: Option<u32>) -> [String; 2] {
 fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> [String; 2] {
     let own = config.own();
     let request = json!({
-        "cluster": cluster_name(config), "id": own.id, "incarnation": incarnation.0,
+        "cluster": cluster_name(config.cluster), "id": own.id, "incarnation": incarnation.0,
         "datacenter": own.datacenter, "rack": own.rack, "weight": 100,
         "redis": own.redis.to_string(), "peers": own.peers.to_string(), "replaces": replaces,
     });

@@ -4,7 +4,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
-use crate::log::{Format, Level, Log};
+use crate::{Format, Level, Log};
 
 fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
     Handshaker {
@@ -14,7 +14,7 @@ fn handshaker(me: u32, cluster: u64, secret: &str) -> Handshaker {
         secret: secret.into(),
         throttle: Throttle::new(
             "",
-            Log { level: Level::Error, format: Format::Text, node: NodeId(me) },
+            &system::platform(Log { level: Level::Error, format: Format::Text, node: NodeId(me) }),
         ),
     }
 }

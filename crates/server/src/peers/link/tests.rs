@@ -4,6 +4,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{LocalSet, spawn_local};
 
 use super::*;
+use crate::{Format, Level, Log, system};
 
 const PEER: NodeId = NodeId(2);
 
@@ -27,7 +28,8 @@ struct End {
 impl End {
     fn new(queue_size_max: usize) -> Self {
         let link = Rc::new(Link::new(PEER, Duration::ZERO, queue_size_max));
-        Self { link, inbox: Rc::default() }
+        let log = Log { level: Level::Error, format: Format::Text, node: PEER };
+        Self { link, inbox: Rc::new(Inbox::new(system::platform(log))) }
     }
 
     /// Uses a connection in the background.
@@ -45,9 +47,11 @@ impl End {
     /// Waits for the next event and describes it.
     async fn heard(&self) -> String {
         let next_event = async {
-            self.inbox.arrived().await;
             let mut taken = Vec::new();
-            self.inbox.take(1, &mut taken);
+            while taken.is_empty() {
+                tokio::task::yield_now().await;
+                self.inbox.take(1, &mut taken);
+            }
             match taken.pop().map(|(_, event)| event) {
                 Some(Event::LinkUp(PEER)) => "up".to_owned(),
                 Some(Event::LinkDown(PEER)) => "down".to_owned(),

@@ -1,0 +1,241 @@
+//! The membership subcommands of `STARLING NODE`.
+//!
+//! ```text
+//! LIST                                  the members, and this node's transfer progress
+//! PLAN LEAVE | REMOVE | ADMIT ...       a dry run
+//! LEAVE id     REMOVE id [FORCE]        begins
+//! ADMIT json proof                      a node asks to join; it knows the cluster's secret
+//! ```
+//!
+//! Answers are JSON. Nothing is decided here: the node checks, forecasts and refuses.
+
+use core::net::IpAddr;
+
+use api::hexadecimal;
+use causality::{ContextKey, Incarnation, Instant, NodeId};
+use codec::Coded;
+use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, Progress};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::shared::Shared;
+
+/// The assumed transfer rate for estimates.
+const BYTES_PER_SECOND: u64 = 20_000_000;
+
+/// The minimum duration of a change, which must reach every member twice.
+const SECONDS_MIN: u64 = 5;
+
+/// The error code of a temporary refusal.
+pub const TRY_AGAIN: &str = "TRYAGAIN";
+
+/// A join request.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request {
+    /// The cluster to join.
+    #[serde(default)]
+    cluster: Option<String>,
+    id: u32,
+    incarnation: u32,
+    datacenter: String,
+    rack: String,
+    weight: u32,
+    redis: String,
+    peers: String,
+    replaces: Option<u32>,
+}
+
+/// The cluster's name as it appears in a join request.
+#[must_use]
+pub fn cluster_name(cluster: u64) -> String {
+    format!("{cluster:016x}")
+}
+
+/// Proves that the sender of a request knows the cluster's secret.
+#[must_use]
+pub fn proof(key: &ContextKey, request: &str) -> String {
+    format!("{:016x}", key.mac("admit", request.as_bytes()))
+}
+
+impl Shared {
+    /// Runs a subcommand of `STARLING NODE`. An error starts with its code.
+    pub(crate) async fn members(&self, from: IpAddr, args: &[String]) -> Result<Value, String> {
+        let args: Vec<&str> = args.iter().map(String::as_str).collect();
+        let (verb, rest) = args.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE")?;
+        match verb.to_ascii_uppercase().as_str() {
+            "LIST" if rest.is_empty() => Ok(self.list()),
+            "PLAN" => self.plan(&self.change(from, rest).await?),
+            _ => self.begin(&self.change(from, &args).await?),
+        }
+    }
+
+    async fn change(&self, from: IpAddr, args: &[&str]) -> Result<MemberChange, String> {
+        let verb = args.first().map(|verb| verb.to_ascii_uppercase()).unwrap_or_default();
+        match (verb.as_str(), &args[1.min(args.len())..]) {
+            ("LEAVE", [id]) => Ok(MemberChange::Leave(node_id(id)?)),
+            ("REMOVE", [id]) => Ok(MemberChange::Remove(node_id(id)?, Loss::Refused)),
+            ("REMOVE", [id, force]) if force.eq_ignore_ascii_case("force") => {
+                Ok(MemberChange::Remove(node_id(id)?, Loss::Accepted))
+            }
+            ("ADMIT", [request, proof]) => self.admission(from, request, proof).await,
+            _ => Err(
+                "ERR unknown subcommand: expected LIST, PLAN, LEAVE id, REMOVE id [FORCE] or ADMIT"
+                    .into(),
+            ),
+        }
+    }
+
+    async fn admission(
+        &self,
+        from: IpAddr,
+        text: &str,
+        given: &str,
+    ) -> Result<MemberChange, String> {
+        if !self.peers.lets_nodes_join() {
+            let text = "ERR set `cluster_secret` at every node before another one joins";
+            return Err(text.into());
+        }
+        if !self.admissions.check(from, || proof(&self.config.node.secret, text) == given).await {
+            return Err("ERR its cluster secret does not match".into());
+        }
+        let request: Request =
+            serde_json::from_str(text).map_err(|error| format!("ERR {error}"))?;
+        if request.cluster.is_some_and(|cluster| cluster != cluster_name(self.config.node.cluster))
+        {
+            return Err("ERR its `cluster_id` does not match".into());
+        }
+        Ok(MemberChange::Admit(Admission {
+            id: NodeId(request.id),
+            incarnation: Incarnation(request.incarnation),
+            datacenter: request.datacenter,
+            rack: request.rack,
+            weight: request.weight,
+            redis: request.redis,
+            peers: request.peers,
+            replaces: request.replaces.map(NodeId),
+        }))
+    }
+
+    fn plan(&self, change: &MemberChange) -> Result<Value, String> {
+        let forecast = self.node.borrow().forecast(self.platform.now(), change).map_err(refusal)?;
+        Ok(self.describe_forecast(&forecast))
+    }
+
+    /// Starts a change. The node's next turn persists it and notifies the peers.
+    fn begin(&self, change: &MemberChange) -> Result<Value, String> {
+        let begun = self.node.borrow_mut().change_members(self.platform.now(), change);
+        let (forecast, roster) = begun.map_err(refusal)?;
+        self.inbox.push(node::Event::Woken);
+        let mut answer = self.describe_forecast(&forecast);
+        if matches!(change, MemberChange::Admit(_)) {
+            answer["roster"] = json!(hexadecimal::encode(&roster.to_bytes()));
+            answer["shards"] = json!(self.config.node.shard_count);
+            answer["replication"] = json!(self.config.node.replication);
+        }
+        Ok(answer)
+    }
+
+    fn list(&self) -> Value {
+        let node = self.node.borrow();
+        let members = node.members();
+        let owners = node.owners();
+        let shard_count = |id| owners.iter().filter(|owners| owners.contains(&id)).count();
+        let is_at_rest = !members.iter().any(|one| one.state.is_joining_or_leaving());
+        let members = members.iter().map(|one| member(one, shard_count(one.id)));
+        json!({
+            "node": self.config.node.me.0,
+            "state": node.own_state().to_string(),
+            "view": node.view_hash().to_string(),
+            "epoch": node.view_epoch().0,
+            "at_rest": is_at_rest,
+            "view_acknowledged": node.is_view_acknowledged(),
+            "members": members.collect::<Vec<_>>(),
+            "progress": progress(&node.progress(), self.platform.now()),
+        })
+    }
+
+    fn describe_forecast(&self, forecast: &Forecast) -> Value {
+        let bytes = forecast.elements * self.bytes_per_element();
+        let nodes = forecast.tallies.iter().map(|(id, tally)| {
+            json!({
+                "node": id.0, "shards_before": tally.before, "shards_after": tally.after,
+                "fetches": tally.gains, "drops": tally.losses,
+            })
+        });
+        let gainers = forecast.tallies.values().filter(|tally| tally.gains > 0).count().max(1);
+        // A quorum survives the loss of fewer than half of the copies.
+        let may_be_down = |copies: usize| copies.saturating_sub(1) / 2;
+        let datacenters = forecast.copies_in.iter().map(|(name, copies)| {
+            json!({
+                "datacenter": name,
+                "copies_before": copies.before, "copies_after": copies.after,
+                "may_be_down_before": may_be_down(copies.before),
+                "may_be_down_after": may_be_down(copies.after),
+            })
+        });
+        json!({
+            "nodes": nodes.collect::<Vec<_>>(),
+            "datacenters": datacenters.collect::<Vec<_>>(),
+            "copies": forecast.copies,
+            "elements": forecast.elements,
+            "bytes": bytes,
+            "seconds": SECONDS_MIN + bytes / gainers as u64 / BYTES_PER_SECOND,
+            "endangered_shards": forecast.endangered.len(),
+            "lost_shards": forecast.lost.len(),
+        })
+    }
+
+    /// The average size of a live version in this node's store.
+    fn bytes_per_element(&self) -> u64 {
+        let elements = self.node.borrow().status().element_count.max(1);
+        let usage = self.usage();
+        (usage.table_bytes + usage.rows_bytes as u64).div_ceil(elements)
+    }
+}
+
+/// Formats an error reply, with `TRYAGAIN` if the cause is temporary.
+#[expect(clippy::needless_pass_by_value, reason = "as errors are mapped")]
+fn refusal(error: ChangeError) -> String {
+    match error {
+        ChangeError::UnderWay
+        | ChangeError::Unsettled
+        | ChangeError::Unconfirmed(_)
+        | ChangeError::ReplacedNodeUp(_) => format!("{TRY_AGAIN} {error}"),
+        _ => format!("ERR {error}"),
+    }
+}
+
+fn node_id(text: &str) -> Result<NodeId, String> {
+    text.parse().map(NodeId).map_err(|_| format!("ERR `{text}` is not a node id"))
+}
+
+fn member(member: &MemberStatus, shards: usize) -> Value {
+    json!({
+        "node": member.id.0,
+        "state": member.state.to_string(),
+        "datacenter": member.datacenter,
+        "rack": member.rack,
+        "redis": member.redis,
+        "peers": member.peers,
+        "liveness": member.liveness.name(),
+        "agrees": member.agrees,
+        "shards": shards,
+    })
+}
+
+fn progress(progress: &Progress, now: Instant) -> Value {
+    let passed_ms = now.since(progress.since);
+    let left = progress.elements_total.saturating_sub(progress.elements_done);
+    let is_under_way = progress.shards_done < progress.shards_total;
+    let eta_ms = passed_ms.saturating_mul(left).checked_div(progress.elements_done);
+    json!({
+        "shards_total": progress.shards_total,
+        "shards_done": progress.shards_done,
+        "elements_total": progress.elements_total,
+        "elements_done": progress.elements_done,
+        "bytes_done": progress.bytes_done,
+        "shards_to_drop": progress.shards_to_drop,
+        "eta_ms": eta_ms.filter(|_| is_under_way),
+    })
+}

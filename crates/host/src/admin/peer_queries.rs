@@ -1,0 +1,323 @@
+//! JSON queries between the drivers of nodes, and the status reports gathered with them.
+//!
+//! The dashboard, a terminal and a scraper each ask one node, which queries the others. So a client
+//! needs one address, and an unreachable node is shown as this node sees it. Nothing is sent while
+//! no client watches. Invariants: requests have a timeout; requests in flight are bounded.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::time::Duration;
+
+use causality::NodeId;
+use http::documents::cluster::{Cluster, Member, Report};
+use node::{MemberStatus, Micros};
+use serde_json::{Value, json};
+use wire::{Message, RequestId};
+
+use crate::clients::PEER_MESSAGE_TAG;
+use crate::shared::Shared;
+use crate::signal::{Signal, Waiters};
+
+/// The most requests in flight; further ones get an empty answer.
+const OPEN_COUNT_MAX: usize = 256;
+/// The largest reply that is accepted.
+const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
+/// The timeout of a report; shorter than `REPORT_INTERVAL`.
+const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
+/// The number of round-trip times kept per peer.
+const TRIPS_COUNT: usize = 64;
+/// How often reports are gathered while a client watches.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The queries in flight, and the latest report of each peer.
+#[derive(Default)]
+pub(crate) struct PeerQueries {
+    open: RefCell<BTreeMap<RequestId, OpenQuery>>,
+    last_request: Cell<u64>,
+    last_reports: RefCell<BTreeMap<NodeId, LastReport>>,
+    trips: RefCell<BTreeMap<NodeId, VecDeque<Duration>>>,
+    watchers_count: Cell<usize>,
+    watched: Signal,
+    /// How often reports were gathered for the watchers, which wait for the next time.
+    gathered_count: Cell<u64>,
+    gathered: Waiters,
+}
+
+/// A request in flight.
+struct OpenQuery {
+    asked: Micros,
+    missing: BTreeSet<NodeId>,
+    answers: BTreeMap<NodeId, Value>,
+    changed: Rc<Signal>,
+}
+
+/// A peer's latest report, and when it arrived.
+struct LastReport {
+    at: Micros,
+    report: Value,
+}
+
+/// Counts as a watching client until dropped.
+pub(crate) struct Watcher<'a>(&'a PeerQueries);
+
+impl Shared {
+    /// Handles a peer's request or reply.
+    pub(crate) fn on_status_message(&self, from: NodeId, message: Message) {
+        match message {
+            Message::StatusRequest { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
+                if let Some(clients) = self.clients.upgrade() {
+                    clients.on_peer_message(from, &bytes);
+                }
+            }
+            Message::StatusRequest { request, bytes } => {
+                let Ok(query) = serde_json::from_slice(&bytes) else { return };
+                self.peers.send([self.answer_or_forward(from, request, &query)]);
+            }
+            Message::StatusResponse { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
+                let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
+                let (from, answer) = match (node_of(&answer["for"]), node_of(&answer["of"])) {
+                    (Some(to), Some(of)) if to == self.config.node.me => {
+                        (of, answer["answer"].clone())
+                    }
+                    (Some(to), Some(_)) => {
+                        self.peers.send([(to, Message::StatusResponse { request, bytes })]);
+                        return;
+                    }
+                    _ => (from, answer),
+                };
+                if let Some(open) = self.peer_queries.open.borrow_mut().get_mut(&request)
+                    && open.missing.remove(&from)
+                {
+                    self.peer_queries.note_trip(
+                        from,
+                        Duration::from_micros(self.platform.steady().since(open.asked)),
+                    );
+                    open.answers.insert(from, answer);
+                    open.changed.notify();
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Answers a request, or forwards it to a node that the requester has no link to.
+    fn answer_or_forward(
+        &self,
+        from: NodeId,
+        request: RequestId,
+        query: &Value,
+    ) -> (NodeId, Message) {
+        let me = self.config.node.me;
+        if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
+            return (to, Message::StatusRequest { request, bytes: to_bytes(query) });
+        }
+        let mut answer = self.answer_query(query);
+        if query["to"].is_number() {
+            answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
+        }
+        (from, Message::StatusResponse { request, bytes: to_bytes(&answer) })
+    }
+
+    /// Kills the running script, on whichever node it runs.
+    pub(crate) async fn end_script(&self, is_function: bool) -> Result<(), String> {
+        let query = json!({ "what": "end_script", "function": is_function });
+        let here = self.answer_query(&query);
+        let mut answers = vec![here];
+        if answers[0].is_null() {
+            let is_ended =
+                |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
+            answers
+                .extend(self.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
+        }
+        match answers.iter().find(|answer| !answer.is_null()) {
+            Some(Value::String(problem)) => Err(problem.clone()),
+            Some(_) => Ok(()),
+            None => Err("NOTBUSY No scripts in execution right now.".into()),
+        }
+    }
+
+    /// Queries every reachable peer, and returns the replies that arrive in time.
+    pub(crate) async fn ask_peers(
+        &self,
+        query: &Value,
+        limit: Duration,
+    ) -> BTreeMap<NodeId, Value> {
+        self.ask_peers_until(query, limit, |_| false).await
+    }
+
+    /// Like [`Self::ask_peers`], but returns as soon as `is_enough` holds.
+    async fn ask_peers_until(
+        &self,
+        query: &Value,
+        limit: Duration,
+        is_enough: impl Fn(&BTreeMap<NodeId, Value>) -> bool,
+    ) -> BTreeMap<NodeId, Value> {
+        let reports = self.peer_reports();
+        let linked = reports.iter().filter(|peer| peer.link == "up").map(|peer| peer.id);
+        let linked: BTreeSet<NodeId> = linked.collect();
+        // Live nodes without a direct link are queried through a linked peer.
+        let others = reports.iter().filter(|peer| peer.link != "up").map(|peer| peer.id);
+        let others = others.filter(|id| self.node.borrow().seems_alive(*id));
+        let by = others.zip(linked.iter().cycle());
+        let by: BTreeMap<NodeId, NodeId> = by.map(|(node, by)| (node, *by)).collect();
+        let missing: BTreeSet<NodeId> = linked.iter().chain(by.keys()).copied().collect();
+        if missing.is_empty() || self.peer_queries.open.borrow().len() >= OPEN_COUNT_MAX {
+            return BTreeMap::new();
+        }
+        let request = RequestId(self.peer_queries.last_request.get() + 1);
+        self.peer_queries.last_request.set(request.0);
+        let direct = to_bytes(query);
+        let message = |to: &NodeId| {
+            let Some(by) = by.get(to) else {
+                return (*to, Message::StatusRequest { request, bytes: direct.clone() });
+            };
+            let mut passed = query.clone();
+            (passed["to"], passed["for"]) = (json!(to.0), json!(self.config.node.me.0));
+            (*by, Message::StatusRequest { request, bytes: to_bytes(&passed) })
+        };
+        let messages: Vec<_> = missing.iter().map(message).collect();
+        let changed = Rc::new(Signal::default());
+        let asked = self.platform.steady();
+        let open =
+            OpenQuery { asked, missing, answers: BTreeMap::new(), changed: Rc::clone(&changed) };
+        self.peer_queries.open.borrow_mut().insert(request, open);
+        self.peers.send(messages);
+        let is_waiting = || {
+            let open = self.peer_queries.open.borrow();
+            let open = open.get(&request).filter(|open| !open.missing.is_empty());
+            open.is_some_and(|open| !is_enough(&open.answers))
+        };
+        let all = async {
+            while is_waiting() {
+                changed.notified().await;
+            }
+        };
+        // After a timeout, the replies so far are returned.
+        self.platform.timeout(limit, all).await;
+        let closed = self.peer_queries.open.borrow_mut().remove(&request);
+        closed.map(|open| open.answers).unwrap_or_default()
+    }
+
+    /// Runs for ever, gathering reports while a client watches.
+    pub(crate) async fn gather_while_watched(self: Rc<Self>) {
+        loop {
+            while self.peer_queries.watchers_count.get() == 0 {
+                self.peer_queries.watched.notified().await;
+            }
+            let next = self.platform.steady() + REPORT_INTERVAL;
+            self.gather_reports().await;
+            self.peer_queries.gathered_count.update(|count| count + 1);
+            self.peer_queries.gathered.wake_all();
+            self.platform.sleep_until(next).await;
+        }
+    }
+
+    /// Notifies the peers after each change of a record that is made here, for ever. They also poll.
+    pub(crate) async fn announce_records(&self) {
+        loop {
+            self.metadata.changed_here.notified().await;
+            self.ask_peers(&json!({ "what": "records" }), REPORT_TIMEOUT).await;
+            // Coalesces a burst of changes.
+            self.platform.sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Asks every peer for its report.
+    pub(crate) async fn gather_reports(&self) {
+        let answers = self.ask_peers(&json!({ "what": "report" }), REPORT_TIMEOUT).await;
+        let at = self.platform.steady();
+        let mut last_reports = self.peer_queries.last_reports.borrow_mut();
+        last_reports
+            .extend(answers.into_iter().map(|(id, report)| (id, LastReport { at, report })));
+    }
+
+    /// Every member with its latest report and the age of that report.
+    pub(crate) fn describe_cluster(&self) -> Cluster {
+        let (now, last_reports) = (self.platform.steady(), self.peer_queries.last_reports.borrow());
+        let me = self.config.node.me;
+        let node = |member: &MemberStatus| {
+            let (age_ms, report) = if member.id == me {
+                let trips = Some(self.peer_queries.trips());
+                (Some(0), json!(Report { trips, ..self.report() }))
+            } else {
+                let last = last_reports.get(&member.id);
+                let age = last.map(|last| now.since(last.at) / 1_000);
+                (age, last.map_or(Value::Null, |last| last.report.clone()))
+            };
+            Member {
+                node: member.id.0,
+                datacenter: member.datacenter.clone(),
+                rack: member.rack.clone(),
+                redis: member.redis.clone(),
+                http: report["http"].as_str().map(str::to_owned),
+                age_ms,
+                report,
+            }
+        };
+        let nodes = self.active_members().iter().map(node).collect();
+        let config = &self.config;
+        Cluster {
+            now_ms: self.platform.wall().0,
+            node: me.0,
+            shard_count: config.node.shard_count,
+            replication: config.node.replication,
+            nodes,
+            history: None,
+        }
+    }
+}
+
+impl PeerQueries {
+    fn note_trip(&self, peer: NodeId, trip: Duration) {
+        let mut trips = self.trips.borrow_mut();
+        let trips = trips.entry(peer).or_default();
+        if trips.len() == TRIPS_COUNT {
+            trips.pop_front();
+        }
+        trips.push_back(trip);
+    }
+
+    /// Recent round-trip times in milliseconds, one row per peer: id, median, 99th percentile.
+    fn trips(&self) -> Value {
+        let row = |(peer, trips): (&NodeId, &VecDeque<Duration>)| {
+            let mut sorted: Vec<Duration> = trips.iter().copied().collect();
+            sorted.sort_unstable();
+            let at = |percent: usize| {
+                let trip = sorted.get((sorted.len() * percent / 100).min(sorted.len() - 1));
+                trip.map(|trip| trip.as_secs_f64() * 1000.0)
+            };
+            json!([peer.0, at(50), at(99)])
+        };
+        self.trips.borrow().iter().map(row).collect()
+    }
+
+    /// Keeps reports being gathered until the returned guard is dropped.
+    pub(crate) fn watch(&self) -> Watcher<'_> {
+        self.watchers_count.set(self.watchers_count.get() + 1);
+        self.watched.notify();
+        Watcher(self)
+    }
+}
+
+fn to_bytes(value: &Value) -> Box<[u8]> {
+    value.to_string().into_bytes().into()
+}
+
+fn node_of(value: &Value) -> Option<NodeId> {
+    u32::try_from(value.as_u64()?).ok().map(NodeId)
+}
+
+impl Watcher<'_> {
+    /// Waits for new reports.
+    pub(crate) async fn changed(&self) {
+        let seen = self.0.gathered_count.get();
+        self.0.gathered.until(|| self.0.gathered_count.get() != seen).await;
+    }
+}
+
+impl Drop for Watcher<'_> {
+    fn drop(&mut self) {
+        self.0.watchers_count.update(|count| count - 1);
+    }
+}

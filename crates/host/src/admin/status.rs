@@ -1,0 +1,273 @@
+//! A node's status as JSON: the reply to `STARLING STATUS`.
+
+use causality::{Instant, NodeId};
+use http::documents::cluster::{Basics, Node, Peer, Report};
+use node::{
+    ClockStatus, Coverage, HandoffStatus, Introspection, MemberStatus, PeerStatus, Status,
+    VerificationStatus,
+};
+use serde_json::{Value, json};
+
+use crate::admin::convergence;
+use crate::platform::LinkState;
+use crate::shared::Shared;
+
+/// A peer's state, combined from the node and from its link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PeerReport {
+    pub(crate) id: NodeId,
+    /// `up`, `down` or `cut`.
+    pub(crate) link: &'static str,
+    pub(crate) liveness: &'static str,
+    /// The time since its last message, if there was one.
+    pub(crate) silence_ms: Option<u64>,
+    pub(crate) shards_differing: usize,
+    pub(crate) dropped_count: u64,
+    /// Writes of this node that the peer is not known to have.
+    pub(crate) writes_behind: u64,
+    /// How long the peer has lacked the oldest of those writes.
+    pub(crate) behind_ms: Option<u64>,
+}
+
+impl Shared {
+    /// Answers a JSON query from a peer, or from this node.
+    pub(crate) fn answer_query(&self, query: &Value) -> Value {
+        match query["what"].as_str() {
+            Some("report") => json!(self.report()),
+            Some("records") => {
+                self.metadata.request_reload();
+                Value::Bool(true)
+            }
+            Some("end_script") => {
+                let is_function = query["function"] == true;
+                let ended = self.clients.upgrade().and_then(|one| one.end_script(is_function));
+                match ended {
+                    Some(Ok(())) => Value::Bool(true),
+                    Some(Err(text)) => text.into(),
+                    None => Value::Null,
+                }
+            }
+            Some("trace") => self.versions_here(query),
+            Some("applied") => self.applied_here(query),
+            Some("converged") => {
+                query["age_ms"].as_u64().is_some_and(|age_ms| self.has_converged(age_ms)).into()
+            }
+            _ => Value::Null,
+        }
+    }
+
+    /// A compact report for cluster overviews.
+    pub(crate) fn report(&self) -> Report {
+        let row = |peer: PeerReport| {
+            json!([
+                peer.id.0,
+                peer.link,
+                peer.silence_ms,
+                peer.shards_differing,
+                peer.dropped_count,
+                peer.liveness,
+                peer.writes_behind,
+                peer.behind_ms,
+            ])
+        };
+        let seen = self.introspect();
+        Report {
+            basics: self.describe_basics(&seen.status),
+            minted: seen.ledger.minted,
+            converged: seen.ledger.converged,
+            conflicts: seen.conflicts,
+            reads_compared: seen.ledger.reads.compared,
+            reads_stale: seen.ledger.reads.stale,
+            peers: self.peer_reports().into_iter().map(row).collect(),
+            trips: None,
+        }
+    }
+
+    /// The full status of the node.
+    pub(crate) fn describe(&self) -> Node {
+        let (seen, own, members) = (self.introspect(), self.config.own(), self.active_members());
+        let describe_peer = |peer| self.describe_peer(peer, &members);
+        Node {
+            node: seen.status.id.0,
+            datacenter: seen.status.datacenter.clone(),
+            rack: own.rack.clone(),
+            redis: own.redis.to_string(),
+            basics: self.describe_basics(&seen.status),
+            requests: describe_requests(&seen.status),
+            primaries: describe_primaries(&seen.status),
+            convergence: convergence::describe(&seen),
+            peers: self.peer_reports().into_iter().map(describe_peer).collect(),
+        }
+    }
+
+    /// The fields that the compact report and the full status share.
+    fn describe_basics(&self, status: &Status) -> Basics {
+        let usage = self.usage();
+        let node = self.node.borrow();
+        Basics {
+            http: self.config.own().http.as_ref().map(ToString::to_string),
+            clients: self.clients_count(),
+            shards: status.shard_count,
+            elements: status.element_count,
+            waiting: status.waiting_count,
+            delivered: delivered(status),
+            handoff: describe_handoff(&status.handoff),
+            verification: describe_verification(&status.verification, self.platform.now()),
+            clock: describe_clock(node.clock_status()),
+            coverage: describe_coverage(&node.coverage()),
+            disk: json!({
+                "free_bytes": usage.disk_free_bytes,
+                "used_bytes": usage.log_bytes + usage.table_bytes,
+                "is_low": usage.is_disk_low,
+                "lasts_ms": self.space.full_in_ms(self.config.disk_free_min),
+            }),
+        }
+    }
+
+    /// Returns everything that the node has measured.
+    pub(crate) fn introspect(&self) -> Introspection {
+        self.node.borrow().introspect(self.platform.now())
+    }
+
+    /// Returns the members that have not left, including this node.
+    pub(crate) fn active_members(&self) -> Vec<MemberStatus> {
+        let mut members = self.node.borrow().members();
+        members.retain(|member| !member.state.is_out());
+        for member in members.iter_mut().filter(|member| member.redis.is_empty()) {
+            let configured = self.config.member(member.id).map(|member| member.redis.to_string());
+            member.redis = configured.unwrap_or_default();
+        }
+        members
+    }
+
+    pub(crate) fn clients_count(&self) -> usize {
+        self.clients.upgrade().map_or(0, |clients| clients.count())
+    }
+
+    /// Returns this node's view of each peer. A link is up only if the node and the driver agree.
+    pub(crate) fn peer_reports(&self) -> Vec<PeerReport> {
+        let (seen, now) = (self.introspect(), self.platform.now());
+        let report = |peer: &PeerStatus| {
+            let lag = seen.ledger.peers.iter().find(|lag| lag.id == peer.id);
+            let link = self.peers.state(peer.id);
+            PeerReport {
+                id: peer.id,
+                link: match link {
+                    LinkState { is_up: true, .. } if peer.is_linked => "up",
+                    LinkState { is_cut: true, .. } => "cut",
+                    _ => "down",
+                },
+                liveness: peer.liveness.name(),
+                silence_ms: (peer.last_heard > Instant(0)).then(|| now.since(peer.last_heard)),
+                shards_differing: peer.shards_differing,
+                dropped_count: link.dropped_count,
+                writes_behind: lag.map_or(0, |lag| lag.writes_behind),
+                behind_ms: lag.and_then(|lag| lag.behind_micros).map(|micros| micros / 1000),
+            }
+        };
+        seen.status.peers.iter().map(report).collect()
+    }
+
+    fn describe_peer(&self, report: PeerReport, members: &[MemberStatus]) -> Peer {
+        let member = members.iter().find(|member| member.id == report.id);
+        let redis = member.map(|member| &member.redis).filter(|address| !address.is_empty());
+        let http = self.config.member(report.id).and_then(|member| member.http.as_ref());
+        Peer {
+            node: report.id.0,
+            redis: redis.cloned(),
+            http: http.map(ToString::to_string),
+            link: report.link,
+            liveness: report.liveness,
+            last_heard_ms_ago: report.silence_ms,
+            shards_differing: report.shards_differing,
+            writes_behind: report.writes_behind,
+            behind_ms: report.behind_ms,
+            dropped: report.dropped_count,
+        }
+    }
+}
+
+/// Hints and fallback replicas.
+fn describe_handoff(handoff: &HandoffStatus) -> Value {
+    json!({
+        "hints": handoff.hint_count,
+        "hint_bytes": handoff.hint_bytes,
+        "fallback_shards": handoff.fallback_count,
+        "fallback_bytes": handoff.fallback_bytes,
+        "stored": handoff.hints.stored,
+        "replayed": handoff.hints.replayed,
+        "covered": handoff.hints.covered,
+        "expired": handoff.hints.expired,
+        "dropped": handoff.hints.dropped,
+    })
+}
+
+/// How many shards cannot be read or written at each level, and how many lack copies.
+fn describe_coverage(coverage: &Coverage) -> Value {
+    let unavailable = coverage.unavailable.iter();
+    let unavailable = unavailable.map(|(level, count)| (level.name().to_owned(), json!(count)));
+    json!({
+        "shards": coverage.shards,
+        "unavailable": Value::Object(unavailable.collect()),
+        "under_replicated": coverage.under_replicated(),
+    })
+}
+
+fn describe_clock(status: ClockStatus) -> Value {
+    let ClockStatus { agreement, ahead_ms, is_certain } = status;
+    json!({ "agreement": agreement.name(), "ahead_ms": ahead_ms, "is_certain": is_certain })
+}
+
+fn describe_verification(status: &VerificationStatus, now: Instant) -> Value {
+    let counts = &status.counts;
+    let age = |since: Instant| now.since(since);
+    json!({
+        "pairs": status.pair_count,
+        "pairs_equal": status.verified_count,
+        "oldest_ms_ago": status.oldest.map(age),
+        "verified": counts.verified,
+        "different": counts.different,
+        "restored": counts.restored,
+        "offered": counts.offered,
+        "refused": counts.refused,
+        "unrepaired": counts.unrepaired,
+        "bytes": counts.bytes,
+        "shards_damaged": status.damaged_count,
+        "shards_repairing": status.repairing_count,
+    })
+}
+
+/// Read repair, hedged reads, relays and late requests.
+fn describe_requests(status: &Status) -> Value {
+    json!({
+        "reads_sampled": status.repairs.sampled,
+        "found_stale": status.repairs.behind,
+        "repaired": status.repairs.moved,
+        "hedged": status.hedges.asked,
+        "hedges_won": status.hedges.won,
+        "copies_saved": status.relays.saved,
+        "copies_resent": status.relays.resent,
+        "late_requests": status.late_count,
+    })
+}
+
+fn describe_primaries(status: &Status) -> Value {
+    json!({
+        "shards": status.primary_count,
+        "won": status.primaries.won,
+        "lost": status.primaries.lost,
+        "handed_over": status.primaries.handed_over,
+        "calls_waited": status.primaries.waited,
+        "calls_forwarded": status.primaries.forwarded,
+    })
+}
+
+/// Remote operations that were applied here, by delivery path.
+fn delivered(status: &Status) -> Value {
+    json!({
+        "write": status.delivered.by_write,
+        "hint": status.delivered.by_hint,
+        "exchange": status.delivered.by_exchange,
+        "snapshot_sync": status.delivered.snapshot_syncs,
+    })
+}

@@ -1,0 +1,39 @@
+//! The expensive fields of `INFO`, which are measured only on request.
+
+use causality::Millis;
+use cells::Keyspace;
+use redis::{ExpirySample, Now};
+use storage::ScanControl;
+
+use super::Clients;
+
+/// How long the keys of one keyspace are sampled.
+const SAMPLING_MICROS: u64 = 2_000;
+
+impl Clients {
+    pub(super) fn measure_for_info(&self, now: Now) {
+        let cpu_time = || self.shared.platform.process().1;
+        self.hub.measure(now.instant, cpu_time, |keyspace| self.sample(keyspace, now.time));
+    }
+
+    fn sample(&self, keyspace: Keyspace, now: Millis) -> ExpirySample {
+        let (mut node, mut sample) = (self.shared.node.borrow_mut(), ExpirySample::default());
+        if node.key_count_of(keyspace) == 0 {
+            return sample;
+        }
+        let deadline = self.shared.platform.steady().0 + SAMPLING_MICROS;
+        node.sample_expiries((keyspace, now), &mut |expiry| {
+            sample.key_count += 1;
+            if let Some(expiry) = expiry {
+                sample.expiring_count += 1;
+                sample.ttl_sum_ms += u128::from(expiry.minus(now.0).0);
+            }
+            if self.shared.platform.steady().0 < deadline {
+                ScanControl::Continue
+            } else {
+                ScanControl::Stop
+            }
+        });
+        sample
+    }
+}

@@ -1,0 +1,103 @@
+//! The Redis commands that the driver answers, not the node: status, members, sessions and users.
+
+use core::net::IpAddr;
+use std::time::Duration;
+
+use redis::{Now, Query, Session, UsersChange};
+use resp::Writer;
+use serde_json::json;
+
+use crate::admin::trace;
+use crate::metadata::logins::LastLogin;
+use crate::metadata::passwords;
+use crate::shared::Shared;
+
+/// The result of a query that had to wait for other nodes or for another thread.
+pub(super) enum Answer {
+    /// Whether the password is correct.
+    Login(bool),
+    /// `OK`.
+    Done,
+    Count(i64),
+    Text(String),
+}
+
+/// Answers a query that needs only this node; false if it needs [`answer_later`].
+pub(super) fn answer_now(
+    shared: &Shared,
+    session: &mut Session,
+    query: &Query,
+    writer: &mut Writer<'_>,
+) -> bool {
+    let id = session.session_id();
+    writer.set_protocol(session.protocol());
+    match query {
+        Query::Status => writer.bulk(json!(shared.describe()).to_string().as_bytes()),
+        Query::Last => session.write_last(writer),
+        Query::Token => writer.bulk(shared.node.borrow().session_token(id).to_string().as_bytes()),
+        Query::AdoptToken(token) => match shared.node.borrow_mut().adopt_token(id, token) {
+            Ok(()) => writer.ok(),
+            Err(error) => writer.error_fmt(format_args!("ERR {error}")),
+        },
+        _ => return false,
+    }
+    true
+}
+
+/// Runs a slow query of the client at `from`. An error is the text of an error reply.
+pub(super) async fn answer_later(
+    shared: &Shared,
+    (from, last_login): (IpAddr, &LastLogin),
+    query: Query,
+) -> Result<Answer, String> {
+    let (accounts, keyspaces) = (&shared.metadata.accounts, &shared.metadata.keyspaces);
+    match query {
+        Query::Trace { keyspace, key } => {
+            let document = trace::trace(shared, keyspace, &key).await;
+            Ok(Answer::Text(json!(document.ok_or("NOREPLICAS no owner answered")?).to_string()))
+        }
+        Query::AwaitConverged(ms) => {
+            Ok(Answer::Count(shared.await_converged(Duration::from_millis(ms)).await.into()))
+        }
+        Query::KillScript { is_function } => {
+            shared.end_script(is_function).await.map(|()| Answer::Done)
+        }
+        Query::Login { user, password } => {
+            let connection = (from, last_login);
+            Ok(Answer::Login(accounts.log_in(connection, &user, password.bytes()).await))
+        }
+        Query::Members(words) => Ok(Answer::Text(shared.members(from, &words).await?.to_string())),
+        Query::Password { digits } => {
+            Ok(Answer::Text(passwords::random_digits(&*shared.platform, digits)))
+        }
+        Query::ChangeUsers(UsersChange::Set { name, words }) => {
+            accounts.set(&name, words).await.map(|()| Answer::Done)
+        }
+        Query::ChangeUsers(UsersChange::Remove(names)) => {
+            accounts.remove(&names).await.map(Answer::Count)
+        }
+        Query::ChangeConsistency { keyspace, changes } => {
+            keyspaces.change(keyspace, &changes).await.map(|()| Answer::Done)
+        }
+        Query::Status | Query::Last | Query::Token | Query::AdoptToken(_) => {
+            Err("ERR this request cannot be answered here".into())
+        }
+    }
+}
+
+/// Writes the reply to a slow query.
+pub(super) fn write_answer(
+    answer: Result<Answer, String>,
+    session: &mut Session,
+    now: Now,
+    writer: &mut Writer<'_>,
+) {
+    writer.set_protocol(session.protocol());
+    match answer {
+        Ok(Answer::Login(is_right)) => redis::finish_login(session, is_right, now, writer),
+        Ok(Answer::Done) => writer.ok(),
+        Ok(Answer::Count(count)) => writer.integer(count),
+        Ok(Answer::Text(text)) => writer.bulk(text.as_bytes()),
+        Err(text) => writer.error(text),
+    }
+}

@@ -1,0 +1,476 @@
+//! The replies of one connection, in the order of its commands, whatever order outcomes come in.
+//!
+//! ```text
+//! output          | open 5: 2 of 3 outcomes, then replies 6, 7 | open 8: 0 of 1 | ...
+//! next to be sent | front
+//! ```
+//!
+//! Invariant: a reply moves to the output when every reply before it has. All that is held here is
+//! charged to the connection; a connection that cannot pay is cut off, and its replies dropped.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use api::{ANSWER_SIZE_MAX, Call, CallError, Outcome};
+use node::Micros;
+use redis::{
+    Account, Blocked, Charge, CommandRow, CommandTimer, OverBudget, Pending, Push, SlowLogArgs,
+    Step, UnblockReason,
+};
+use resp::{Protocol, Writer};
+use smallvec::SmallVec;
+
+use super::open_calls::Span;
+use super::output::Output;
+use crate::platform::Platform;
+use crate::turns::slice::Slice;
+
+/// Replies are charged in steps of this size, so that most short ones cost no bookkeeping.
+const CHARGE_STEP: usize = 4096;
+
+/// No more commands are taken once unsent output plus expected replies reach this size.
+const OUTPUT_SIZE_MAX: usize = 1024 * 1024;
+/// The output buffer limit for push messages. A client that exceeds it is disconnected.
+const PUSHED_SIZE_MAX: usize = 32 * 1024 * 1024;
+/// The maximum number of open calls, however small their replies.
+const OPEN_CALLS_COUNT_MAX: usize = 1024;
+/// Outcomes of no more bytes are turned into a reply without a look at the clock.
+const QUICK_SIZE_MAX: usize = 1024;
+/// The initial estimate of a reply's size, in bytes.
+const REPLY_SIZE_FIRST: usize = 64 * 1024;
+/// The lowest estimate, since the next reply may be larger than the last.
+const REPLY_SIZE_MIN: usize = 1024;
+
+/// Identifies an open command of one connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ticket(u64);
+
+/// Replies that wait for outcomes, and bytes that are ready.
+#[derive(Debug)]
+pub(crate) struct Replies {
+    /// A reply was dropped, so the connection must be closed.
+    pub(super) is_lost: bool,
+    /// The client reads too slowly, or is over its budget. Nothing more is kept or sent.
+    is_cut_off: bool,
+    output: Output,
+    /// The memory of the output, of what is behind open commands, and of their outcomes.
+    charge: Charge,
+    /// The size of the shared payloads among them.
+    payloads: Charge,
+    outcomes_size: usize,
+    /// For each unreleased turn, its number and the offset of its output.
+    held: VecDeque<(u64, usize)>,
+    open: VecDeque<OpenCommand>,
+    /// The size of the replies that are ready but queued behind open commands.
+    behind_size: usize,
+    /// The estimated size of the reply to one call, from recent replies.
+    reply_size: usize,
+    /// The blocked command. While there is one, no other command is open.
+    blocked: Option<Blocked>,
+    /// Ticket of the front of `open`.
+    front: u64,
+    open_calls_count: usize,
+    /// Measures command durations.
+    timer: CommandTimer,
+    platform: Rc<dyn Platform>,
+    /// The arguments of open commands, for the slow log.
+    slow_log_args: SlowLogArgs,
+}
+
+/// The time that a command has taken so far, and the size of its entry in `slow_log_args`.
+#[derive(Clone, Copy, Debug, Default)]
+struct Timing {
+    work: Span,
+    args_size: usize,
+}
+
+#[derive(Debug)]
+struct OpenCommand {
+    pending: Pending,
+    timing: Timing,
+    outcomes: Outcomes,
+    /// The replies of later commands that needed no calls.
+    behind: Output,
+}
+
+/// The outcomes of a command's calls that have arrived so far.
+#[derive(Debug)]
+struct Outcomes {
+    /// In the order of the calls; `Nothing` is the placeholder for a missing outcome.
+    all: SmallVec<[Outcome; 1]>,
+    /// Which outcomes have arrived. Empty in the common case of a single call.
+    arrived: Vec<bool>,
+    missing: usize,
+    /// The total size of the outcomes in bytes.
+    size: usize,
+}
+
+impl Outcomes {
+    fn new(count: usize) -> Self {
+        let all = std::iter::repeat_with(|| Outcome::Nothing).take(count).collect();
+        let arrived = if count > 1 { vec![false; count] } else { Vec::new() };
+        Self { all, arrived, missing: count, size: 0 }
+    }
+
+    fn awaits(&self, call: usize) -> bool {
+        call < self.all.len() && self.missing > 0 && self.arrived.get(call) != Some(&true)
+    }
+
+    fn put(&mut self, call: usize, outcome: Outcome, size: usize) {
+        self.all[call] = outcome;
+        self.size += size;
+        self.missing -= 1;
+        self.arrived.get_mut(call).into_iter().for_each(|arrived| *arrived = true);
+    }
+}
+
+impl Replies {
+    pub(crate) fn new(timer: CommandTimer, account: &Account, platform: Rc<dyn Platform>) -> Self {
+        Self {
+            is_lost: false,
+            is_cut_off: false,
+            output: Output::default(),
+            charge: account.charge(),
+            payloads: account.share(),
+            outcomes_size: 0,
+            held: VecDeque::new(),
+            open: VecDeque::new(),
+            behind_size: 0,
+            reply_size: REPLY_SIZE_FIRST,
+            blocked: None,
+            front: 0,
+            open_calls_count: 0,
+            timer,
+            platform,
+            slow_log_args: SlowLogArgs::default(),
+        }
+    }
+
+    /// Starts a command by running `write`, and records its duration if it is answered at once.
+    /// Then `at` advances to now.
+    pub(crate) fn begin(
+        &mut self,
+        args: &[&[u8]],
+        at: &mut Micros,
+        write: impl FnOnce(&mut Writer<'_>) -> Step,
+    ) -> Step {
+        let (step, start) = self.write_from(write);
+        if matches!(step, Step::Reply | Step::Close)
+            && let Some(command) = self.timer.last()
+        {
+            let begun = std::mem::replace(at, self.platform.steady());
+            let took = at.0.saturating_sub(begun.0);
+            let written = self.open.back().map_or(&self.output, |open| &open.behind);
+            self.timer.answered(
+                command,
+                took,
+                || self.platform.wall(),
+                args,
+                &written.bytes[start..],
+            );
+        }
+        self.charge_or_cut_off();
+        step
+    }
+
+    /// Writes and times the reply of a command that started at `at`, and advances `at` to now.
+    pub(crate) fn answer(
+        &mut self,
+        args: &[&[u8]],
+        at: &mut Micros,
+        write: impl FnOnce(&mut Writer<'_>) -> CommandRow,
+    ) {
+        let (command, start) = self.write_from(write);
+        let begun = std::mem::replace(at, self.platform.steady());
+        let took = at.0.saturating_sub(begun.0);
+        self.timer.answered(
+            command,
+            took,
+            || self.platform.wall(),
+            args,
+            &self.output.bytes[start..],
+        );
+        self.charge_or_cut_off();
+    }
+
+    /// Writes a reply after those of all earlier commands.
+    pub(crate) fn write<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> T {
+        let (written, _) = self.write_from(write);
+        self.charge_or_cut_off();
+        written
+    }
+
+    /// Like [`Self::write`], but also returns the offset of the reply.
+    fn write_from<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> (T, usize) {
+        // The caller sets the protocol that the connection speaks.
+        let Some(open) = self.open.back_mut() else {
+            let before = self.output.bytes.len();
+            return (write(&mut Writer::new(&mut self.output.bytes, Protocol::Resp2)), before);
+        };
+        let before = open.behind.bytes.len();
+        let written = write(&mut Writer::new(&mut open.behind.bytes, Protocol::Resp2));
+        self.behind_size += open.behind.bytes.len() - before;
+        (written, before)
+    }
+
+    /// Charges what is held now, and `more` bytes.
+    #[inline]
+    fn charge(&mut self, more: usize) -> Result<(), OverBudget> {
+        let size = self.output.bytes.len() + self.behind_size + self.outcomes_size + more;
+        self.charge.resize(size - size % CHARGE_STEP)
+    }
+
+    #[inline]
+    fn charge_or_cut_off(&mut self) {
+        if self.is_cut_off || self.charge(0).is_err() {
+            self.cut_off();
+        }
+    }
+
+    /// Drops all replies, now and from now on. Open commands still run to their ends, since one
+    /// that stopped between two rounds could lose an element.
+    #[cold]
+    pub(super) fn cut_off(&mut self) {
+        if !std::mem::replace(&mut self.is_cut_off, true) || self.behind_size > 0 {
+            self.open.iter_mut().for_each(|open| open.behind = Output::default());
+        }
+        (self.output, self.behind_size) = (Output::default(), 0);
+        self.held.clear();
+        self.payloads.shrink(self.payloads.size());
+        self.charge.shrink(self.charge.size().saturating_sub(self.outcomes_size));
+    }
+
+    pub(super) const fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
+    /// The bytes of all replies and pushes that are ready and not sent.
+    pub(super) const fn unsent_size(&self) -> usize {
+        self.output.unsent_size() + self.behind_size + self.payloads.size()
+    }
+
+    /// Whether the bounds on output and on open calls allow another command.
+    pub(crate) const fn has_room(&self) -> bool {
+        let expected = self.open_calls_count * self.reply_size;
+        self.unsent_size() + expected < OUTPUT_SIZE_MAX
+            && !self.is_cut_off
+            && self.open_calls_count < OPEN_CALLS_COUNT_MAX
+    }
+
+    /// Opens a command with `count` calls. A command without calls is answered by [`Self::settle`].
+    pub(crate) fn open(&mut self, pending: Pending, count: usize, args: &[&[u8]]) -> Ticket {
+        let args_size = self.slow_log_args.put(args);
+        self.open_again(pending, count, Timing { work: Span::default(), args_size })
+    }
+
+    fn open_again(&mut self, pending: Pending, count: usize, timing: Timing) -> Ticket {
+        let (outcomes, behind) = (Outcomes::new(count), Output::default());
+        self.open.push_back(OpenCommand { pending, timing, outcomes, behind });
+        self.open_calls_count += count;
+        Ticket(self.front + self.open.len() as u64 - 1)
+    }
+
+    /// Whether every command so far is answered.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.open.is_empty() && self.blocked.is_none()
+    }
+
+    pub(crate) fn block(&mut self, blocked: Blocked) {
+        assert!(self.is_settled(), "nothing waits behind anything");
+        self.blocked = Some(blocked);
+    }
+
+    pub(crate) const fn blocked(&self) -> Option<&Blocked> {
+        self.blocked.as_ref()
+    }
+
+    /// Retries the blocked command and returns its calls.
+    pub(crate) fn retry(&mut self) -> Option<(Ticket, Vec<Call>)> {
+        match self.blocked.take()?.retry() {
+            Step::Calls { calls, pending } => {
+                // Time spent blocked is not measured.
+                Some((self.open_again(pending, calls.len(), Timing::default()), calls))
+            }
+            Step::Wait(blocked) => {
+                self.blocked = Some(blocked);
+                None
+            }
+            Step::Reply | Step::Query(_) | Step::Close => None,
+        }
+    }
+
+    /// Answers the blocked command, if there is one.
+    pub(crate) fn unblock(&mut self, how: UnblockReason) {
+        let Some(blocked) = self.blocked.take() else { return };
+        self.write(|writer| blocked.unblock(how, writer));
+    }
+
+    /// Drops the blocked command without a reply.
+    pub(crate) fn forget_blocked(&mut self) {
+        self.blocked = None;
+    }
+
+    /// Queues a push message after all open replies; cuts the client off over its limit.
+    pub(crate) fn push(&mut self, push: &Push, protocol: Protocol) {
+        if self.is_cut_off {
+            return;
+        }
+        let (left_out, _) = self.write_from(|writer| {
+            writer.set_protocol(protocol);
+            push.write(writer)
+        });
+        let mut fits = true;
+        if let Some((offset, message)) = left_out {
+            fits = self.payloads.grow(message.publication.payload.len()).is_ok();
+            let last = self.open.back_mut().map_or(&mut self.output, |open| &mut open.behind);
+            last.insert_payload(offset, Rc::clone(message));
+        }
+        if !fits || self.unsent_size() > PUSHED_SIZE_MAX {
+            self.cut_off();
+        }
+        self.charge_or_cut_off();
+    }
+
+    /// Stores the outcome of one call of a command; duplicates are ignored. [`Self::settle`]
+    /// follows.
+    pub(crate) fn close(&mut self, ticket: Ticket, call: usize, outcome: Outcome, work: Span) {
+        let index = ticket.0.checked_sub(self.front).and_then(|index| usize::try_from(index).ok());
+        let is_awaited = |at: &usize| self.open.get(*at).is_some_and(|it| it.outcomes.awaits(call));
+        let Some(index) = index.filter(is_awaited) else { return };
+        let (outcome, size) = self.admit(index, outcome);
+        self.outcomes_size += size;
+        let open = &mut self.open[index];
+        open.outcomes.put(call, outcome, size);
+        open.timing.work = open.timing.work.with(work);
+        self.open_calls_count -= 1;
+    }
+
+    /// Returns an outcome of an open command with its size, or an error in its place.
+    fn admit(&mut self, index: usize, outcome: Outcome) -> (Outcome, usize) {
+        let OpenCommand { pending, outcomes, .. } = &self.open[index];
+        let (size, is_last_round) = (outcome.size(), pending.is_last_round());
+        // Bounds the reply when a client names one large key a million times.
+        if outcomes.all.len() > 1 && outcomes.size + size > ANSWER_SIZE_MAX {
+            return (Outcome::Failed(CallError::TooLarge { what: "the answer".into() }), 0);
+        }
+        let fits = !self.is_cut_off && (size == 0 || self.charge(size).is_ok());
+        if !fits && is_last_round {
+            return (Outcome::Failed(CallError::AnswerNotKept), 0);
+        }
+        if !fits {
+            self.cut_off();
+        }
+        (outcome, size)
+    }
+
+    /// Holds all further output until `turn` is released; false if it is held already.
+    pub(crate) fn hold(&mut self, turn: u64) -> bool {
+        let is_new = self.held.back().is_none_or(|(held, _)| *held != turn);
+        if is_new {
+            self.held.push_back((turn, self.output.bytes.len()));
+        }
+        is_new
+    }
+
+    /// Releases the output of `turn` and of all earlier turns.
+    pub(crate) fn release(&mut self, turn: u64) {
+        while self.held.pop_front_if(|(held, _)| *held <= turn).is_some() {}
+    }
+
+    /// Whether a command may need another round of calls, so that no other one may start.
+    pub(crate) fn is_in_rounds(&self) -> bool {
+        self.blocked.is_some() || self.open.back().is_some_and(|open| !open.pending.is_last_round())
+    }
+
+    /// Drops bytes of the output that were sent.
+    pub(crate) fn sent(&mut self, count: usize) {
+        let freed = self.output.sent(count);
+        self.held.iter_mut().for_each(|(_, start)| *start -= freed.shift);
+        if freed.payload_size > 0 {
+            self.payloads.shrink(freed.payload_size);
+        }
+        self.charge_or_cut_off();
+    }
+
+    /// The bytes to be sent next.
+    pub(crate) fn output(&self) -> &[u8] {
+        self.output.next(self.held.front().map_or(self.output.bytes.len(), |(_, start)| *start))
+    }
+
+    /// Whether every reply was sent.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.is_settled() && self.output.unsent_size() == 0
+    }
+
+    /// Moves complete replies from the front to the output. Stops at a command that needs another
+    /// round, and returns its calls. They are none if it is to go on in the next turn, also because
+    /// the slice is over.
+    pub(crate) fn settle(&mut self, slice: Slice<'_>) -> Option<(Ticket, Vec<Call>)> {
+        let next = self.finish_complete(slice);
+        self.charge_or_cut_off();
+        next
+    }
+
+    fn finish_complete(&mut self, slice: Slice<'_>) -> Option<(Ticket, Vec<Call>)> {
+        while let Some(open) = self.open.front().filter(|open| open.outcomes.missing == 0) {
+            if slice.is_used() || open.outcomes.size > QUICK_SIZE_MAX && slice.is_over() {
+                return Some((Ticket(self.front), Vec::new()));
+            }
+            let OpenCommand { pending, timing, outcomes, behind } = self.open.pop_front()?;
+            let command = pending.command();
+            self.front += 1;
+            self.outcomes_size -= outcomes.size;
+            let before = self.output.bytes.len();
+            let mut writer = Writer::new(&mut self.output.bytes, Protocol::Resp2);
+            self.is_lost |= pending.is_lost(&outcomes.all) && !pending.is_last_round();
+            let step = if self.is_lost {
+                Step::Close
+            } else {
+                redis::finish(pending, &outcomes.all, &mut writer)
+            };
+            match step {
+                Step::Calls { calls, pending } => {
+                    assert!(self.open.is_empty(), "nothing began behind it");
+                    let ticket = self.open_again(pending, calls.len(), timing);
+                    // Push messages stay behind the command for its next round.
+                    self.open[0].behind = behind;
+                    return Some((ticket, calls));
+                }
+                Step::Wait(blocked) => {
+                    self.slow_log_args.drop_first(timing.args_size);
+                    self.block(blocked);
+                    self.behind_size -= behind.bytes.len();
+                    self.output.append(behind);
+                    return None;
+                }
+                Step::Reply | Step::Query(_) | Step::Close => self.measure(command, timing, before),
+            }
+            self.update_estimate((self.output.bytes.len() - before) / outcomes.all.len().max(1));
+            self.behind_size -= behind.bytes.len();
+            self.output.append(behind);
+        }
+        None
+    }
+
+    /// Records the statistics of a command whose reply starts at offset `reply`.
+    fn measure(&mut self, command: CommandRow, timing: Timing, reply: usize) {
+        let entry = (&mut self.slow_log_args, timing.args_size);
+        let took = timing.work.micros();
+        self.timer.answered_later(
+            command,
+            took,
+            || self.platform.wall(),
+            entry,
+            &self.output.bytes[reply..],
+        );
+    }
+
+    /// Updates the estimated reply size: it rises at once and decays slowly.
+    fn update_estimate(&mut self, size: usize) {
+        let shorter = self.reply_size - self.reply_size / 8;
+        self.reply_size = size.max(shorter).max(REPLY_SIZE_MIN);
+    }
+}
+
+#[cfg(test)]
+mod tests;

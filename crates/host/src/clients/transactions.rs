@@ -1,0 +1,233 @@
+//! Runs transactions and scripts atomically, call by call, for clients of any node.
+//!
+//! Either may need more than one turn. Then calls on its keys wait, while peers and other work
+//! get turns in between. After `busy-reply-threshold`, waiting clients get a `BUSY` error.
+
+use std::collections::VecDeque;
+
+use api::{Call, Outcome};
+use causality::Millis;
+use node::{AtomicCommand, Micros, Node, Outbox, RunTime, TransactionId};
+use redis::{
+    BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, Publication, ReadyKey, Work, World,
+};
+
+use super::{Clients, PeerMessage};
+use crate::shared;
+use crate::turns::slice::Slice;
+use storage::DurableStore;
+
+/// How much work a command does before it yields.
+const SLICE_WORK: u64 = 50 * Work::PHASE;
+
+/// How many slices a command or transaction gets before it first yields. Each turn's writes are
+/// logged, so a crash between two turns can leave it partly applied.
+const FIRST_TURN_SLICES: u32 = 4;
+
+/// A script's log line is cut off here, as in Redis.
+const LOG_LINE_SIZE_MAX: usize = 1024;
+
+/// How often peers are notified of a busy script.
+const ANNOUNCE_MICROS: u64 = 200_000;
+
+/// A script is killed after this multiple of `busy-reply-threshold`, but not before `LIMIT_MS_MIN`.
+/// `SCRIPT KILL` refuses one that has written, so it could block its datacenter for ever.
+const LIMIT_FACTOR: u64 = 6;
+const LIMIT_MS_MIN: u64 = 10_000;
+
+/// A running or queued transaction.
+#[derive(Debug)]
+pub(super) struct Running {
+    command: AtomicCommand,
+    run: Execution,
+    /// When it started; set only once it needs a second turn.
+    since: Option<Micros>,
+    /// When peers were last notified that it is busy.
+    announced_at: Option<Micros>,
+}
+
+/// The keyspace events and wake-ups that are deferred until a transaction is answered.
+#[derive(Debug, Default)]
+pub(super) struct Notifications {
+    events: Vec<Publication>,
+    /// Keys that blocked clients may wait for.
+    ready_keys: Vec<ReadyKey>,
+}
+
+/// The first transaction is running; the others wait for it.
+pub(super) type TransactionQueue = VecDeque<Running>;
+
+/// The interface through which a transaction calls the node.
+struct NodeWorld<'a> {
+    clients: &'a Clients,
+    node: &'a mut Node<DurableStore>,
+    now: causality::Instant,
+    slice: Slice<'a>,
+    id: TransactionId,
+    event_classes: EventClasses,
+}
+
+impl World for NodeWorld<'_> {
+    fn call(&mut self, call: Call) -> Outcome {
+        let before = self.node.elements_count();
+        let outcome = self.node.run_in_transaction(self.now, &call);
+        self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
+        if !matches!(outcome, Outcome::Failed(_)) {
+            let is_awaited = self.clients.hub.has_waiters();
+            let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
+            let events = self.event_classes.messages(&call, &outcome);
+            if !ready_keys.is_empty() || !events.is_empty() {
+                let mut all = self.clients.notifications.borrow_mut();
+                let deferred = all.entry(self.id).or_default();
+                deferred.ready_keys.extend(ready_keys);
+                deferred.events.extend(events);
+            }
+        }
+        outcome
+    }
+
+    fn should_yield(&mut self) -> bool {
+        let should_yield = self.slice.is_over();
+        if should_yield {
+            self.slice = self.clients.slice(SLICE_WORK);
+        }
+        should_yield
+    }
+
+    fn log(&mut self, level: u8, text: &[u8]) {
+        let text = &text[..text.len().min(LOG_LINE_SIZE_MAX)];
+        let text = String::from_utf8_lossy(text).replace(['\r', '\n'], " ");
+        let log = &self.clients.shared.platform;
+        match level {
+            0 | 1 => log.debug(format_args!("script: {text}")),
+            2 => log.info(format_args!("script: {text}")),
+            _ => log.warn(format_args!("script: {text}")),
+        }
+    }
+}
+
+impl Clients {
+    /// Whether a command needs another turn.
+    pub(crate) fn has_running_transaction(&self) -> bool {
+        !self.transactions.borrow().is_empty()
+    }
+
+    /// Queues transactions behind the existing ones, and runs the queue.
+    pub(crate) fn run_transactions(
+        &self,
+        node: &mut Node<DurableStore>,
+        now: causality::Instant,
+        commands: Vec<AtomicCommand>,
+        out: &mut Outbox,
+    ) {
+        let at = shared::now_of(node, now);
+        let guard = self.shared.metadata.accounts.guard();
+        for command in commands {
+            match Execution::read(&command.command, (&self.hub, &guard), at) {
+                Some(mut run) => {
+                    if let Some(shard) = command.confined_to {
+                        run.confine(shard, self.shared.config.node.shard_count);
+                    }
+                    let running = Running { command, run, since: None, announced_at: None };
+                    self.transactions.borrow_mut().push_back(running);
+                }
+                None => {
+                    let reply =
+                        b"-ERR this command was forwarded by an incompatible release\r\n".to_vec();
+                    node.finish_transaction(now, command, reply, out);
+                }
+            }
+        }
+        self.resume_transactions(node, at, out);
+    }
+
+    /// Runs the queued transactions until all are done, or one yields.
+    fn resume_transactions(&self, node: &mut Node<DurableStore>, at: Now, out: &mut Outbox) {
+        let (view, now, begun) = (self.view(), at.instant, self.shared.platform.steady());
+        let slice = Slice::begin_at(self.work(), SLICE_WORK, &*self.shared.platform, begun);
+        while let Some(mut running) = self.next_transaction() {
+            if running.run.is_caching() {
+                self.send_invalidations(node, now, None);
+            }
+            let (id, event_classes) = (running.command.id, running.run.event_classes());
+            let mut here = NodeWorld { clients: self, node, now, slice, id, event_classes };
+            let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
+            let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
+            if running.run.is_caching() {
+                self.send_invalidations(node, now, running.run.take_reads().as_ref());
+            }
+            match reply {
+                Some(reply) => {
+                    if running.announced_at.is_some() {
+                        self.announce_busy(&running.run, Millis(0));
+                    }
+                    node.finish_transaction(now, running.command, reply, out);
+                    if self.has_running_transaction() && slice.is_over() {
+                        return node.suspend_transaction(RunTime::Long, out);
+                    }
+                }
+                None => {
+                    let steady = self.shared.platform.steady();
+                    let took_ms =
+                        steady.0.saturating_sub(running.since.get_or_insert(begun).0) / 1_000;
+                    let limit_ms = self.hub.busy_after_ms().saturating_mul(LIMIT_FACTOR);
+                    if took_ms >= limit_ms.max(LIMIT_MS_MIN) {
+                        running.run.time_out();
+                    }
+                    let is_too_long = took_ms >= self.hub.busy_after_ms();
+                    node.suspend_transaction(
+                        if is_too_long { RunTime::TooLong } else { RunTime::Long },
+                        out,
+                    );
+                    let announced_at = running.announced_at.map_or(0, |at| at.0);
+                    if is_too_long && steady.0.saturating_sub(announced_at) >= ANNOUNCE_MICROS {
+                        running.announced_at = Some(steady);
+                        self.announce_busy(&running.run, Millis(took_ms.max(1)));
+                    }
+                    self.transactions.borrow_mut().push_front(running);
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Publishes a transaction's events if it has met its consistency level. Blocked clients are
+    /// woken in any case, because its writes may have been applied.
+    pub(crate) fn on_answered(&self, transaction: TransactionId, is_done: bool) {
+        let Some(deferred) = self.notifications.borrow_mut().remove(&transaction) else { return };
+        if is_done {
+            self.hub.publish_events(deferred.events);
+        }
+        deferred.ready_keys.into_iter().for_each(|key| self.hub.wake_later(key));
+    }
+
+    /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of
+    /// 0 announces its end.
+    fn announce_busy(&self, run: &Execution, took: Millis) {
+        let script = run.busy_script();
+        self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, self.shared.platform.now());
+        self.send_to_peers(None, &PeerMessage::Busy(script, took));
+    }
+
+    fn next_transaction(&self) -> Option<Running> {
+        self.transactions.borrow_mut().pop_front()
+    }
+
+    /// Kills the running script, or says why it cannot; `None` if there is none.
+    pub(crate) fn end_script(&self, is_function: bool) -> Option<Result<(), &'static str>> {
+        let mut transactions = self.transactions.borrow_mut();
+        let run = &mut transactions.front_mut()?.run;
+        let script = run.script()?;
+        if script.is_function() != is_function {
+            return Some(Err(if is_function { BUSY_SCRIPT } else { BUSY_FUNCTION }));
+        }
+        if script.has_written() {
+            return Some(Err(
+                "UNKILLABLE Sorry the script already executed write commands against the dataset. \
+                 It is ended after six times busy-reply-threshold, ten seconds at least.",
+            ));
+        }
+        run.kill("Script killed by user with SCRIPT KILL...");
+        Some(Ok(()))
+    }
+}

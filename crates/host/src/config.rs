@@ -1,0 +1,69 @@
+//! What a host needs to know, besides the configuration of its node.
+
+pub(crate) mod member;
+
+use causality::NodeId;
+use redis::{MemoryLimits, Secret};
+
+use member::Member;
+
+/// The configuration of a host.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// The configuration with which the node was opened.
+    pub node: node::Config,
+    /// The configured members with their addresses, including this node.
+    pub members: Vec<Member>,
+    /// The password of the user `default`, if there is one.
+    pub password: Option<Secret>,
+    /// Redis parameters and their values, set at startup.
+    pub redis_parameters: Vec<(String, String)>,
+    /// How many Redis clients may be connected.
+    pub clients_count_max: usize,
+    /// How many HTTP connections may be open.
+    pub http_count_max: usize,
+    /// The largest request of a client, in bytes.
+    pub request_size_max: usize,
+    /// The memory that one connection, and all together, may hold.
+    pub clients_memory: MemoryLimits,
+    /// Origins of web pages that may send requests, besides the node's own.
+    pub http_origins: Vec<String>,
+    /// Whether only this machine can reach the HTTP port.
+    pub is_http_on_loopback: bool,
+    /// Whether the connections of clients are encrypted.
+    pub has_clients_tls: bool,
+    /// The most replication lag at which the node reports itself ready.
+    pub ready_lag_max_ms: u64,
+    /// Writes are refused below this much free disk space, in bytes.
+    pub disk_free_min: u64,
+}
+
+impl Config {
+    /// The defaults. A test of the server checks that its default settings give the same.
+    #[must_use]
+    pub fn new(node: node::Config, members: Vec<Member>) -> Self {
+        Self {
+            node,
+            members,
+            password: None,
+            redis_parameters: Vec::new(),
+            clients_count_max: 10_000,
+            http_count_max: 1_024,
+            request_size_max: 64 << 20,
+            clients_memory: MemoryLimits::default(),
+            http_origins: Vec::new(),
+            is_http_on_loopback: true,
+            has_clients_tls: false,
+            ready_lag_max_ms: 30_000,
+            disk_free_min: 256 << 20,
+        }
+    }
+
+    pub(crate) fn member(&self, id: NodeId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id() == id)
+    }
+
+    pub(crate) fn own(&self) -> &Member {
+        self.member(self.node.me).expect("a node is among its configured members")
+    }
+}

@@ -1,0 +1,24 @@
+//! Why a host stops.
+
+use std::io;
+
+use replica::ReplicaError;
+use storage::StoreError;
+use thiserror::Error;
+
+/// Why a host has stopped. None of the output that it held was sent.
+#[derive(Debug, Error)]
+pub enum HostError {
+    /// The store failed: unacknowledged writes may be lost.
+    #[error("the store failed, so the node stopped: {0}")]
+    Store(#[from] StoreError),
+    /// A logged operation could not be applied. The next start applies it from the log.
+    #[error("the disk failed while a write to shard {0} was applied, so the node stopped")]
+    Shard(u16),
+    /// The states of the shards were not saved; acknowledged writes are in the log.
+    #[error("the states of the shards were not saved, so the node stopped: {0}")]
+    Save(#[from] ReplicaError),
+    /// A new incarnation was not saved. Nothing was minted in it.
+    #[error(transparent)]
+    Incarnation(io::Error),
+}

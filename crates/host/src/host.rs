@@ -1,0 +1,164 @@
+//! A node with its clients: what a driver opens, feeds and stops.
+
+use std::cell::{Ref, RefCell, RefMut};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use api::Call;
+use futures_lite::future::zip;
+use node::{Node, Reply};
+use redis::{Guard, MemoryBudget};
+use storage::DurableStore;
+
+use crate::admin::peer_queries::PeerQueries;
+use crate::clients::{Clients, eviction, view};
+use crate::config::Config;
+use crate::error::HostError;
+use crate::http::Http;
+use crate::metadata::Metadata;
+use crate::platform::{Directory, Links, Platform, Stream};
+use crate::shared::Shared;
+use crate::space::{self, FreeSpace};
+use crate::throttle::Throttle;
+use crate::turns::Turns;
+use crate::turns::caller::Caller;
+use crate::turns::inbox::Inbox;
+use crate::turns::profile::Profile;
+
+/// How long clients may take to fetch their last replies.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a stopping node waits for other primaries to replace it, and how often it checks.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(1);
+const HAND_OVER_POLL: Duration = Duration::from_millis(5);
+/// A grace period after the handover, to answer calls that peers had already forwarded.
+const HAND_OVER_GRACE: Duration = Duration::from_millis(100);
+
+/// A node, and all that serves its clients. Nothing happens unless [`Host::run`] is polled.
+pub struct Host {
+    shared: Rc<Shared>,
+    clients: Rc<Clients>,
+    http: Rc<Http>,
+}
+
+impl Host {
+    /// Connects a node with the world. `links` gets the inbox for what peers send, and the users.
+    pub fn open(
+        config: Config,
+        node: Node<DurableStore>,
+        (platform, directory): (Rc<dyn Platform>, Rc<dyn Directory>),
+        links: impl FnOnce(Rc<Inbox>, Rc<Guard>) -> Box<dyn Links>,
+    ) -> Self {
+        let view = view::of(&config, (platform.process().0, platform.now()), &node);
+        let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
+        let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
+        let metadata = Metadata::new(&config, &caller, (&platform, &directory));
+        let clients = Rc::new_cyclic(|clients| {
+            let shared = Shared {
+                node: RefCell::new(node),
+                peers: links(Rc::clone(&inbox), metadata.accounts.guard()),
+                inbox,
+                caller,
+                peer_queries: PeerQueries::default(),
+                clients: Weak::clone(clients),
+                memory: Rc::new(MemoryBudget::new(config.clients_memory)),
+                metadata,
+                admissions: Throttle::new("cluster secret in a request to join", &platform),
+                profile: Profile::default(),
+                space: FreeSpace::default(),
+                config,
+                platform,
+                directory,
+            };
+            Clients::new(Rc::new(shared), view)
+        });
+        let shared = Rc::clone(&clients.shared);
+        Self { http: Rc::new(Http::new(&shared)), shared, clients }
+    }
+
+    /// Runs turn after turn, and the tasks in the background. It ends only when the store fails.
+    pub async fn run(&self) -> HostError {
+        let (shared, platform) = (Rc::clone(&self.shared), &self.shared.platform);
+        platform.spawn(Box::pin(space::watch(Rc::clone(&shared))));
+        platform.spawn(Box::pin(eviction::run(Rc::clone(&self.clients))));
+        platform.spawn(Box::pin(Rc::clone(&shared).gather_while_watched()));
+        platform.spawn(Box::pin(async move {
+            let Shared { metadata, platform, .. } = &*shared;
+            zip(metadata.keep_reloading(&**platform), shared.announce_records()).await;
+        }));
+        Turns::new(&self.shared, &self.clients).run().await
+    }
+
+    /// Keeps the statistics of the last day for the dashboard, for ever.
+    pub fn keep_history(&self) {
+        self.http.keep_history();
+    }
+
+    /// Serves a new connection to the Redis port, or rejects it.
+    pub fn accept_redis(&self, stream: Box<dyn Stream>) {
+        self.clients.admit(stream);
+    }
+
+    /// Serves a new connection to the HTTP port, or rejects it.
+    pub fn accept_http(&self, stream: Box<dyn Stream>) {
+        self.http.accept(stream);
+    }
+
+    /// Makes a call without a surface, and waits for its outcome.
+    pub async fn call(&self, call: Call) -> Reply {
+        self.shared.caller.call(call).await
+    }
+
+    /// Borrows the node between two turns.
+    #[must_use]
+    pub fn node(&self) -> Ref<'_, Node<DurableStore>> {
+        self.shared.node.borrow()
+    }
+
+    /// Borrows the node between two turns. What it then has to say leaves with the next one.
+    #[must_use]
+    pub fn node_mut(&self) -> RefMut<'_, Node<DurableStore>> {
+        self.shared.node.borrow_mut()
+    }
+
+    /// The first step of a stop: waits, with a timeout, until other nodes have replaced this one as
+    /// primary.
+    pub async fn hand_over(&self) {
+        self.node_mut().resign();
+        if !self.node().is_awaited_as_primary() {
+            return;
+        }
+        let platform = &self.shared.platform;
+        let handed_over = async {
+            while self.node().is_awaited_as_primary() {
+                platform.sleep(HAND_OVER_POLL).await;
+            }
+            platform.sleep(HAND_OVER_GRACE).await;
+        };
+        // After a timeout, peers must detect for themselves that this node is gone.
+        platform.timeout(HAND_OVER_TIMEOUT, handed_over).await;
+    }
+
+    /// The second step: takes no more requests, and waits until clients have their last replies.
+    pub async fn drain(&self) {
+        zip(self.clients.drain(DRAIN_TIMEOUT), self.http.drain(DRAIN_TIMEOUT)).await;
+    }
+
+    /// The last step, after the platform has dropped its tasks: closes the store, so that the next
+    /// start finds it intact.
+    ///
+    /// # Errors
+    /// If the disk fails. Acknowledged writes are in the log.
+    pub fn close(self) -> Result<(), HostError> {
+        let Self { shared, clients, http } = self;
+        drop((clients, http));
+        let shared = Rc::into_inner(shared).expect("the tasks that shared it have ended");
+        let mut node = shared.node.into_inner();
+        node.save_states()?;
+        let mut store = node.into_store();
+        if store.is_checkpoint_due() {
+            // This may fail on a full disk. The next start then replays the log.
+            let _ = store.checkpoint();
+        }
+        Ok(store.close()?)
+    }
+}

@@ -1,0 +1,113 @@
+//! The HTTP side of a node: connections in, calls into the inbox, responses out.
+//!
+//! Invariants: connections, the memory held for them, and the time each step may take are bounded;
+//! only authorised requests are served: see `access`.
+
+mod access;
+mod background_tasks;
+mod connection;
+mod dispatch;
+mod event_stream;
+mod health;
+pub(crate) mod history;
+mod key_pages;
+mod metrics;
+mod repairs;
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use http::OriginPolicy;
+
+use crate::evictable::EvictableConnections;
+use crate::platform::{Socket, Stream};
+use crate::shared::Shared;
+use crate::signal::Waiters;
+use history::History;
+
+/// The largest body, in bytes.
+const BODY_SIZE_MAX: usize = 32 << 20;
+
+/// The HTTP server of one node.
+pub(crate) struct Http {
+    shared: Rc<Shared>,
+    history: Rc<History>,
+    guard: OriginPolicy,
+    request_size_max: usize,
+    connections_count: Cell<usize>,
+    /// Connections without a request in progress.
+    evictable: EvictableConnections,
+    is_closing: Cell<bool>,
+    /// Woken when the node is about to stop, and from then on when a connection ends.
+    closing: Waiters,
+}
+
+impl Http {
+    pub(crate) fn new(shared: &Rc<Shared>) -> Self {
+        let config = &shared.config;
+        Self {
+            shared: Rc::clone(shared),
+            history: Rc::default(),
+            guard: OriginPolicy {
+                is_on_loopback: config.is_http_on_loopback,
+                origins: config.http_origins.clone(),
+                names: config.members.iter().map(|one| one.redis.host().to_owned()).collect(),
+            },
+            request_size_max: config.request_size_max.min(BODY_SIZE_MAX),
+            connections_count: Cell::new(0),
+            evictable: EvictableConnections::default(),
+            is_closing: Cell::new(false),
+            closing: Waiters::default(),
+        }
+    }
+
+    /// Starts sampling the history.
+    pub(crate) fn keep_history(&self) {
+        self.shared.platform.spawn(Box::pin(Rc::clone(&self.history).run(Rc::clone(&self.shared))));
+    }
+
+    /// Stops taking requests, and waits until all are answered or `timeout` has passed.
+    pub(crate) async fn drain(&self, timeout: Duration) {
+        self.is_closing.set(true);
+        self.closing.wake_all();
+        let gone = self.closing.until(|| self.connections_count.get() == 0);
+        if self.shared.platform.timeout(timeout, gone).await.is_none() {
+            let count = self.connections_count.get();
+            self.shared
+                .platform
+                .warn(format_args!("{count} HTTP connection(s) did not end in time"));
+        }
+    }
+
+    /// Returns when the node is about to stop.
+    async fn closing(&self) {
+        self.closing.until(|| self.is_closing.get()).await;
+    }
+
+    pub(crate) fn accept(self: &Rc<Self>, socket: Box<dyn Stream>) {
+        let is_full = self.connections_count.get() >= self.shared.config.http_count_max;
+        if is_full && !self.evictable.evict_one() {
+            connection::reject(&*socket);
+            return;
+        }
+        self.connections_count.set(self.connections_count.get() + 1);
+        let http = Rc::clone(self);
+        self.shared.platform.spawn(Box::pin(async move {
+            if let Err(error) = connection::serve(&http, &*socket).await {
+                http.shared.platform.debug(format_args!("an HTTP connection ended: {error}"));
+            }
+            http.connections_count.set(http.connections_count.get() - 1);
+            if http.is_closing.get() {
+                http.closing.wake_all();
+            }
+        }));
+    }
+
+    /// Writes all bytes, or fails if the client does not read them in time.
+    async fn write_all(&self, socket: &Socket, bytes: &[u8], limit: Duration) -> io::Result<()> {
+        let written = self.shared.platform.timeout(limit, socket.write_all(bytes)).await;
+        written.ok_or(io::ErrorKind::TimedOut)?
+    }
+}

@@ -1,0 +1,168 @@
+//! HTTP access control: the same users and rules as over Redis.
+//!
+//! A request needs the same permissions as the equivalent commands. Invariant: the check applies to
+//! the calls and queries that will run, so no route bypasses it. Only health, and pages that hold
+//! no data, are public; no other handler runs before the client is authenticated.
+
+use core::net::IpAddr;
+use std::cell::Cell;
+
+use api::bounded::BoundedOperation;
+use api::{
+    Batch, ListEnd, ListOperation, Operation, StringOperation, TextOperation, ZsetOperation,
+};
+use cells::Keyspace;
+use futures_lite::FutureExt as _;
+use http::{Problem, Query, Request, Step};
+use redis::{AccessRequest, Account};
+
+use super::Http;
+use crate::metadata::logins::LastLogin;
+use crate::platform::{Socket, unless};
+
+/// What a connection reveals about its client.
+pub(super) struct ClientIdentity<'a> {
+    /// The user name from the client's verified certificate.
+    pub(super) certified: Option<String>,
+    pub(super) address: IpAddr,
+    pub(super) account: Account,
+    pub(super) socket: &'a Socket,
+    pub(super) last_login: LastLogin,
+    /// Its place was given to another connection while it waited for the throttle.
+    pub(super) is_evicted: Cell<bool>,
+}
+
+impl Http {
+    /// Checks the permissions of the authenticated user. A public route has no user.
+    pub(super) fn authorize(&self, name: Option<&str>, step: &mut Step) -> Result<(), Problem> {
+        if matches!(step, Step::Reply(_) | Step::Query(Query::Live | Query::Ready)) {
+            return Ok(());
+        }
+        let name = name.ok_or_else(anonymous)?;
+        let user = self.shared.metadata.accounts.guard().active(name);
+        let user = user.ok_or_else(|| Problem::unauthorized("the user is disabled"))?;
+        let check = |request: AccessRequest<'_>| {
+            user.check_access(request).map_err(|denial| Problem::forbidden(&denial.text(name)))
+        };
+        match step {
+            Step::Calls { calls, pending, .. } => pending.admit(calls, |call| {
+                match &call.operation {
+                    Operation::Batch(Batch { parts, .. }) => {
+                        for part in parts {
+                            check(access(command(&part.operation), part.keyspace))?;
+                        }
+                    }
+                    operation => check(access(command(operation), call.keyspace))?,
+                }
+                let checked = user.check_call(call);
+                checked.map_err(|denial| Problem::forbidden(&denial.text(name)))
+            }),
+            Step::Query(Query::Trace { keyspace, key }) => {
+                check(AccessRequest { key: Some(key), ..access("starling|siblings", *keyspace) })
+            }
+            Step::Query(Query::Keys(scan)) => check(access("scan", scan.keyspace)),
+            // The list of conflicts reveals the key names of all users.
+            Step::Query(
+                Query::Conflicts | Query::BeginRepair { .. } | Query::AcceptLosses { .. },
+            ) => check(access("starling|node", Keyspace::OWN)),
+            Step::Query(_) => check(access("starling|status", Keyspace::OWN)),
+            Step::Reply(_) => Ok(()),
+        }
+    }
+
+    /// Authenticates a request. Where neither a password nor a certificate stands between a web
+    /// page and the data, its `Host` is checked.
+    pub(super) async fn authenticate(
+        &self,
+        request: &Request,
+        client: &ClientIdentity<'_>,
+    ) -> Result<String, Problem> {
+        let name = self.user_of(request, client).await?;
+        let user = self.shared.metadata.accounts.guard().active(&name);
+        let is_open = user.is_some_and(|user| user.needs_no_password());
+        if is_open && !self.shared.config.has_clients_tls {
+            self.guard.admit_without_password(request)?;
+        }
+        client.account.log_in(&name);
+        Ok(name)
+    }
+
+    /// The request's user: from its header, else its certificate, else the default user.
+    async fn user_of(
+        &self,
+        request: &Request,
+        client: &ClientIdentity<'_>,
+    ) -> Result<String, Problem> {
+        if let Some(header) = request.header("authorization") {
+            let wrong = || Problem::unauthorized("the credentials are wrong");
+            let (name, password) = http::credentials(header).ok_or_else(wrong)?;
+            let connection = (client.address, &client.last_login);
+            let registration = self.evictable.enter(client.address);
+            let withdrawn = || Problem::busy("too many password checks are pending");
+            let evicted = async {
+                registration.evicted().await;
+                client.is_evicted.set(true);
+                None
+            };
+            let checked = self.shared.metadata.accounts.log_in(connection, &name, &password);
+            let checked = unless(checked, client.socket.abandoned(&*self.shared.platform));
+            // An eviction wins, because the connection's place is already given away.
+            let is_right = evicted.or(checked).await.ok_or_else(withdrawn)?;
+            return if is_right { Ok(name) } else { Err(wrong()) };
+        }
+        let guard = self.shared.metadata.accounts.guard();
+        let certified = client.certified.clone().filter(|name| guard.active(name).is_some());
+        let name = certified.or_else(|| guard.anonymous_user());
+        name.ok_or_else(anonymous)
+    }
+}
+
+fn anonymous() -> Problem {
+    Problem::unauthorized("authentication required: send a user and a password")
+}
+
+/// The permission for a command, without its keys, which are checked with the call.
+fn access(command: &'static str, keyspace: Keyspace) -> AccessRequest<'static> {
+    AccessRequest { command, database: keyspace.0.saturating_sub(1), key: None, is_write: false }
+}
+
+/// The equivalent Redis command.
+fn command(operation: &Operation) -> &'static str {
+    match operation {
+        Operation::Get | Operation::Siblings => "get",
+        Operation::Set { .. } => "set",
+        Operation::Increment { .. } => "incrby",
+        Operation::Delete => "del",
+        Operation::SetAdd { .. } => "sadd",
+        Operation::SetRemove { .. } => "srem",
+        Operation::SetMembers => "smembers",
+        Operation::MapSet { .. } => "hset",
+        Operation::MapRemove { .. } => "hdel",
+        Operation::MapAll => "hgetall",
+        Operation::OnShard { .. } => "scan",
+        Operation::List(ListOperation::Range { .. }) => "lrange",
+        Operation::List(ListOperation::Push { end: ListEnd::Front, .. }) => "lpush",
+        Operation::List(ListOperation::Push { end: ListEnd::Back, .. }) => "rpush",
+        Operation::List(ListOperation::Pop { end: ListEnd::Front, .. }) => "lpop",
+        Operation::List(ListOperation::Pop { end: ListEnd::Back, .. }) => "rpop",
+        Operation::Zset(ZsetOperation::Range { .. }) => "zrange",
+        Operation::Zset(ZsetOperation::Add { .. }) => "zadd",
+        Operation::Zset(ZsetOperation::Remove { .. }) => "zrem",
+        Operation::Zset(ZsetOperation::Increment { .. }) => "zincrby",
+        Operation::String(StringOperation::Resolve { .. }) => "starling|resolve",
+        Operation::String(StringOperation::Range { .. }) => "getrange",
+        Operation::Text(TextOperation::GetWithContext) => "text.get",
+        Operation::Text(TextOperation::Edit { .. }) => "text.edit",
+        Operation::Bounded(operation) => match **operation {
+            BoundedOperation::Add { .. } => "bounded.add",
+            BoundedOperation::Take { .. } => "bounded.take",
+            BoundedOperation::Get => "bounded.get",
+            BoundedOperation::Info => "bounded.info",
+            BoundedOperation::Balance => "bounded.balance",
+            BoundedOperation::Give { .. } | BoundedOperation::Receive { .. } => "flushdb",
+        },
+        // Operations without a route need the broadest permissions.
+        other if other.is_write() => "flushdb",
+        _ => "keys",
+    }
+}

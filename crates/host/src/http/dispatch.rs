@@ -1,0 +1,233 @@
+//! Answers each request, by calls to the node or from the driver's state.
+
+use std::time::Duration;
+
+use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, keyspaces};
+use cells::Keyspace;
+use http::documents::node::{KeyspaceDefaults, Keyspaces};
+use http::{
+    Pending, Problem, Query, Request, Response, SESSION_HEADER, SLOPPY_HEADER, Session, Step,
+    TextFormat, finish,
+};
+use node::Reply;
+
+use super::access::ClientIdentity;
+use super::{Http, background_tasks, health, metrics, repairs};
+use crate::admin::{prediction, trace};
+use crate::platform::Platform;
+use crate::turns::caller::Caller;
+
+/// Once a batch's response exceeds this size, its further reads are refused.
+const ANSWER_SIZE_MAX: usize = 16 << 20;
+/// The timeout of a batch. Calls that have not started by then are refused.
+const CALLS_TIMEOUT: Duration = Duration::from_secs(30);
+/// Keeps a token below 3,000 digits: nginx limits response headers to 4 KB by default.
+const TOKEN_CLOCKS_SIZE_MAX: usize = 1_300;
+
+impl Http {
+    /// Answers one request; `None` if it asks for an event stream.
+    pub(super) async fn respond(
+        &self,
+        request: &Request,
+        client: &ClientIdentity<'_>,
+    ) -> Option<Response> {
+        let (step, user) = match self.begin(request, client).await {
+            Ok(begun) => begun,
+            Err(problem) => return Some(problem.response()),
+        };
+        Some(match step {
+            Step::Reply(response) => response,
+            Step::Query(Query::Watch) => return None,
+            Step::Query(query) => self.answer(query, &user).await,
+            Step::Calls { calls, pending, session } => {
+                self.call(calls, pending, session).await.unwrap_or_else(Problem::response)
+            }
+        })
+    }
+
+    /// Authenticates the client, then runs the route's handler, then checks the permissions.
+    /// Also returns the user, which is empty on a public route.
+    async fn begin(
+        &self,
+        request: &Request,
+        client: &ClientIdentity<'_>,
+    ) -> Result<(Step, String), Problem> {
+        let route = http::find_route(request, &self.guard)?;
+        loop {
+            let user = match route.is_public() {
+                true => None,
+                false => Some(self.authenticate(request, client).await?),
+            };
+            let (now, defaults) =
+                (self.shared.now().time, self.shared.metadata.default_consistency());
+            let mut step =
+                http::begin(request, &route, user.as_deref().unwrap_or_default(), now, &defaults);
+            if matches!(step, Step::Calls { .. }) && self.shared.wait_until_started().await {
+                // The time, the users and the defaults may have changed during startup.
+                continue;
+            }
+            self.authorize(user.as_deref(), &mut step)?;
+            return Ok((step, user.unwrap_or_default()));
+        }
+    }
+
+    /// Makes a request's calls. A session lasts for this request; its token is in the response.
+    async fn call(
+        &self,
+        calls: Vec<Call>,
+        pending: Pending,
+        session: Option<Session>,
+    ) -> Result<Response, Problem> {
+        let (node, caller) = (&self.shared.node, &self.shared.caller);
+        let id = session.as_ref().map(|_| SessionId(caller.new_id()));
+        if let (Some(id), Some(Session::Known(token))) = (id, session) {
+            node.borrow_mut().adopt_token(id, &token).map_err(Problem::bad_session)?;
+        }
+        let calls = calls.into_iter().map(|call| Call { session: id, ..call });
+        let (outcomes, is_sloppy) = call_all(caller, &*self.shared.platform, calls).await;
+        let mut response = finish(pending, outcomes);
+        if is_sloppy {
+            response = response.with(SLOPPY_HEADER, "true");
+        }
+        if let Some(id) = id {
+            let token = node.borrow().session_token_within(id, TOKEN_CLOCKS_SIZE_MAX);
+            node.borrow_mut().end_session(id);
+            response = response.with(SESSION_HEADER, token.to_string());
+        }
+        Ok(response)
+    }
+
+    async fn answer(&self, query: Query, user: &str) -> Response {
+        match query {
+            Query::Live => health::live(),
+            Query::Ready => health::ready(&self.shared, self.is_closing.get()),
+            Query::Metrics(format) => self.metrics(format),
+            Query::Trace { keyspace, key } => {
+                match trace::trace(&self.shared, keyspace, &key).await {
+                    Some(document) => Response::json(200, &document),
+                    None => Problem::busy("no owner of the key answered").response(),
+                }
+            }
+            Query::Predict => {
+                let seen = self.shared.introspect();
+                let members = self.shared.active_members();
+                Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
+            }
+            Query::Keys(scan) => self.scan(scan, user).await,
+            Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
+            Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),
+            Query::Repairs => repairs::list(&self.shared),
+            Query::Repair { id } => repairs::get(&self.shared, id),
+            Query::BackgroundTasks => background_tasks::list(&self.shared),
+            Query::Conflicts => background_tasks::conflicts(&self.shared),
+            Query::Cluster | Query::Convergence | Query::Watch => {
+                self.shared.gather_reports().await;
+                let mut cluster = self.shared.describe_cluster();
+                if query != Query::Cluster {
+                    cluster.history = Some(self.history.describe());
+                }
+                Response::json(200, &cluster)
+            }
+            Query::Node => Response::json(200, &self.shared.describe()),
+            Query::Keyspaces => Response::json(200, &self.keyspaces()),
+        }
+    }
+
+    /// The default consistency of each keyspace.
+    fn keyspaces(&self) -> Keyspaces {
+        let describe = |(keyspace, name): (Keyspace, String)| {
+            let Consistency { read, write, staleness, order, streams } =
+                self.shared.metadata.default_consistency().of(keyspace);
+            let staleness = staleness.map(|Staleness(ms)| ms);
+            KeyspaceDefaults {
+                name,
+                read: read.name(),
+                write: write.name(),
+                max_staleness_ms: staleness,
+                order: order.name(),
+                streams: streams.name(),
+            }
+        };
+        Keyspaces { keyspaces: keyspaces().map(describe).collect() }
+    }
+
+    fn metrics(&self, format: TextFormat) -> Response {
+        let text = metrics::text(format, &self.shared, self.connections_count.get());
+        Response::new(200, format.media(), text.into_bytes())
+    }
+}
+
+/// Makes calls in sequence. Also returns whether fallback nodes took part in any.
+async fn call_all(
+    caller: &Caller,
+    platform: &dyn Platform,
+    calls: impl IntoIterator<Item = Call>,
+) -> (Vec<Outcome>, bool) {
+    let (mut outcomes, mut is_any_sloppy) = (Vec::new(), false);
+    let (mut size, deadline) = (0, platform.steady() + CALLS_TIMEOUT);
+    for call in calls {
+        if size > ANSWER_SIZE_MAX && call.operation.reads_content() {
+            outcomes.push(Outcome::Failed(CallError::TooLarge { what: "the answer".into() }));
+            continue;
+        }
+        if platform.steady() > deadline {
+            outcomes.push(Outcome::Failed(CallError::Busy));
+            continue;
+        }
+        let Reply { outcome, is_sloppy, .. } = caller.call(call).await;
+        size += outcome.size();
+        outcomes.push(outcome);
+        is_any_sloppy |= is_sloppy;
+    }
+    (outcomes, is_any_sloppy)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use api::{CallOrder, Level, Operation};
+    use node::Event;
+
+    use super::*;
+    use crate::platform::unless;
+    use crate::simulated::SimPlatform;
+    use crate::turns::inbox::{Arrivals, Inbox};
+
+    /// Answers each call after 16 seconds, for ever.
+    async fn answer_slowly(inbox: &Inbox, caller: &Caller, platform: &(dyn Platform + 'static)) {
+        loop {
+            inbox.arrived.notified().await;
+            let mut arrivals = Arrivals::default();
+            inbox.take(1, &mut arrivals);
+            if let Some((_, Event::Called { request, .. })) = arrivals.pop() {
+                platform.sleep(Duration::from_secs(16)).await;
+                caller.take(Reply { request, outcome: Outcome::Done, is_sloppy: false });
+            }
+        }
+    }
+
+    #[test]
+    fn a_batch_starts_no_call_after_its_deadline() {
+        let platform = SimPlatform::new(0, 0);
+        let inbox = Rc::new(Inbox::new(Rc::clone(&platform) as _));
+        let caller = Caller::new(Rc::clone(&inbox));
+        let call = Call {
+            keyspace: Keyspace(1),
+            key: b"k".to_vec(),
+            read: Level::LocalOne,
+            write: Level::LocalOne,
+            session: None,
+            staleness: None,
+            order: CallOrder::Primary,
+            operation: Operation::Delete,
+        };
+        let done = call_all(&caller, &*platform, vec![call; 4]);
+        let done = unless(done, answer_slowly(&inbox, &caller, &*platform));
+        let (outcomes, _) = platform.block_on(done).unwrap();
+        // The second call is under way at the deadline, and keeps its outcome.
+        let busy = || Outcome::Failed(CallError::Busy);
+        assert_eq!(outcomes, [Outcome::Done, Outcome::Done, busy(), busy()]);
+        assert!(inbox.is_empty());
+    }
+}

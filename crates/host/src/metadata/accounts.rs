@@ -1,0 +1,150 @@
+//! The users of the cluster at one node.
+
+use core::net::IpAddr;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use api::{Operation, Outcome};
+use redis::{Guard, User, Users};
+
+use super::logins::{Attempt, LastLogin, Logins};
+use super::passwords::Work;
+use super::{Record, passwords};
+use crate::config::Config;
+
+/// The limit of all users' names and rules. Every node reads them every few seconds.
+const USERS_SIZE_MAX: usize = 4 << 20;
+
+/// The user accounts, and the state for checking logins.
+pub(crate) struct Accounts {
+    guard: Rc<Guard>,
+    record: Record,
+    /// The user `default`, unless the cluster stores its own.
+    default: User,
+    logins: Logins,
+    refusal: Cell<Work>,
+}
+
+impl Accounts {
+    pub(super) fn new(config: &Config, record: Record) -> Self {
+        let password = config.password.as_ref();
+        let default = password.map_or_else(User::unrestricted, |password| {
+            User::with_password(passwords::hash(password.bytes(), record.platform.random()))
+        });
+        let logins = Logins::new(&record.platform);
+        let accounts =
+            Self { guard: Rc::default(), record, default, logins, refusal: Cell::default() };
+        accounts.adopt_users();
+        accounts
+    }
+
+    pub(crate) fn guard(&self) -> Rc<Guard> {
+        Rc::clone(&self.guard)
+    }
+
+    /// Checks a user's password. That may wait for long, while others guess.
+    pub(crate) async fn log_in(
+        &self,
+        (from, last): (IpAddr, &LastLogin),
+        user: &str,
+        password: &[u8],
+    ) -> bool {
+        if self.guard.active(user).is_some_and(|found| found.needs_no_password()) {
+            return true;
+        }
+        let hashes =
+            || self.guard.active(user).map_or_else(Vec::new, |one| one.passwords().to_vec());
+        loop {
+            let (checked, refusal) = (hashes(), self.refusal.get());
+            let attempt = Attempt { user, password, hashes: checked.clone(), refusal };
+            let is_right = self.logins.check(from, last, attempt).await;
+            // The password may have been revoked while the check waited.
+            if !is_right || checked == hashes() {
+                return is_right;
+            }
+        }
+    }
+
+    /// Applies the rules of `ACL SETUSER`, and creates the user if needed.
+    pub(crate) async fn set(&self, name: &str, words: Vec<String>) -> Result<(), String> {
+        self.reload().await?;
+        let known = self.guard.users().get(name).map(|user| User::clone(user));
+        let mut user = known.unwrap_or_default();
+        for word in words {
+            let shown = if word.starts_with(['>', '<']) { &word[..1] } else { word.as_str() };
+            let stored = self.without_password(&user, &word).await;
+            let applied = user.apply(stored.as_ref().unwrap_or(&word));
+            applied
+                .map_err(|error| format!("ERR Error in ACL SETUSER modifier '{shown}': {error}"))?;
+        }
+        let rules = user.rules();
+        if !fits(&self.record.known(), name, &rules) {
+            return Err("ERR the rules of all users together would exceed 4 MiB".into());
+        }
+        self.record.set([(name.to_owned(), rules)]).await?;
+        self.reload().await
+    }
+
+    /// Converts an ACL rule with a cleartext password to its hashed form; `None` for other rules.
+    async fn without_password(&self, user: &User, word: &str) -> Option<String> {
+        let platform = &self.record.platform;
+        if let Some(password) = word.strip_prefix('>') {
+            let (password, salt) = (password.as_bytes().to_vec(), platform.random());
+            let hash = move || passwords::hash(&password, salt);
+            let (stored, _) = platform.compute(Duration::ZERO, hash).await;
+            return Some(format!("#{stored}"));
+        }
+        let password = word.strip_prefix('<')?;
+        let (hashes, password) = (user.passwords().to_vec(), password.as_bytes().to_vec());
+        let find = move || {
+            let mut hashes = hashes.into_iter();
+            hashes.find(|one| {
+                passwords::matches_any(std::slice::from_ref(one), &password, Work::default())
+            })
+        };
+        let (found, _) = platform.compute(Duration::ZERO, find).await;
+        Some(format!("!{}", found.unwrap_or_default()))
+    }
+
+    /// Deletes users, and returns how many existed.
+    pub(crate) async fn remove(&self, names: &[String]) -> Result<i64, String> {
+        let fields = names.iter().map(|name| name.as_bytes().to_vec()).collect();
+        let outcome = self.record.write(Operation::MapRemove { fields }).await?;
+        self.reload().await?;
+        Ok(if let Outcome::Integer(count) = outcome { count } else { 0 })
+    }
+
+    /// Loads the users.
+    pub(super) async fn reload(&self) -> Result<(), String> {
+        if self.record.reload().await? {
+            self.adopt_users();
+        }
+        Ok(())
+    }
+
+    /// Parses the users. One with invalid rules gets no permissions.
+    fn adopt_users(&self) {
+        let read = |(name, rules): (String, String)| {
+            let user = User::parse(&rules).unwrap_or_else(|error| {
+                self.record
+                    .platform
+                    .warn(format_args!("user {name} has no permissions on this node: {error}"));
+                User::default()
+            });
+            (name, user)
+        };
+        let users = Users::new(self.record.known().into_iter().map(read), self.default.clone());
+        self.refusal.set(Work::of_refusal(users.iter().map(|(_, user)| user.passwords())));
+        self.guard.set(users);
+    }
+}
+
+/// Whether a user's new rules keep all users within their limit, or at least are no longer than its
+/// old ones: changes at several nodes at once may have exceeded it.
+fn fits(known: &[(String, String)], name: &str, rules: &str) -> bool {
+    let size = |(name, rules): &(String, String)| name.len() + rules.len();
+    let before: usize = known.iter().map(size).sum();
+    let replaced = known.iter().find(|(other, _)| other == name).map_or(0, size);
+    before - replaced + name.len() + rules.len() <= before.max(USERS_SIZE_MAX)
+}

@@ -1,0 +1,63 @@
+//! The default consistency of each keyspace.
+
+use std::rc::Rc;
+
+use api::{Consistency, KeyspaceConsistency, keyspaces, parse_keyspace};
+use cells::Keyspace;
+
+use super::Record;
+
+pub(crate) struct Keyspaces {
+    record: Record,
+    default_consistency: Rc<KeyspaceConsistency>,
+}
+
+impl Keyspaces {
+    pub(super) fn new(record: Record) -> Self {
+        let keyspaces = Self { record, default_consistency: Rc::default() };
+        keyspaces.apply_record();
+        keyspaces
+    }
+
+    pub(super) fn default_consistency(&self) -> Rc<KeyspaceConsistency> {
+        Rc::clone(&self.default_consistency)
+    }
+
+    pub(super) async fn reload(&self) -> Result<(), String> {
+        if self.record.reload().await? {
+            self.apply_record();
+        }
+        Ok(())
+    }
+
+    /// Changes a keyspace's default consistency in the whole cluster.
+    pub(crate) async fn change(
+        &self,
+        keyspace: Keyspace,
+        changes: &[(String, String)],
+    ) -> Result<(), String> {
+        let name = keyspaces().find(|(one, _)| *one == keyspace).map(|(_, name)| name);
+        let name = name.ok_or("ERR no such keyspace")?;
+        let fields = changes.iter().map(|(what, value)| (format!("{name}.{what}"), value.clone()));
+        self.record.set(fields).await?;
+        self.reload().await
+    }
+
+    /// Applies the record. Invalid fields are skipped, since a later release may have written them.
+    fn apply_record(&self) {
+        keyspaces().for_each(|(keyspace, _)| {
+            self.default_consistency.set(keyspace, Consistency::default());
+        });
+        for (field, value) in self.record.known() {
+            let Some((name, what)) = field.split_once('.') else { continue };
+            let Some(keyspace) = parse_keyspace(name.as_bytes()) else { continue };
+            let mut consistency = self.default_consistency.of(keyspace);
+            match consistency.set(what, &value) {
+                Ok(()) => self.default_consistency.set(keyspace, consistency),
+                Err(error) => {
+                    self.record.platform.warn(format_args!("{field} is {value}: {error}"))
+                }
+            }
+        }
+    }
+}

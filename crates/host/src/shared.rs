@@ -1,0 +1,87 @@
+//! The handles through which tasks reach the node and the other components.
+//!
+//! All tasks run on one thread. A task may borrow the node between turns, but never across an
+//! `await`. Status reports and administration are built on these handles in [`crate::admin`].
+
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use causality::{Instant, Millis};
+use node::Node;
+use redis::{MemoryBudget, Now};
+use storage::{DurableStore, Usage};
+
+use crate::admin::peer_queries::PeerQueries;
+use crate::clients::Clients;
+use crate::config::Config;
+use crate::error::HostError;
+use crate::metadata::Metadata;
+use crate::platform::{Directory, Links, Platform};
+use crate::space::FreeSpace;
+use crate::throttle::Throttle;
+use crate::turns::caller::Caller;
+use crate::turns::inbox::Inbox;
+use crate::turns::profile::Profile;
+
+/// How often a waiting request checks whether the node has finished starting.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The components of one host.
+pub(crate) struct Shared {
+    pub(crate) config: Config,
+    pub(crate) platform: Rc<dyn Platform>,
+    pub(crate) directory: Rc<dyn Directory>,
+    pub(crate) node: RefCell<Node<DurableStore>>,
+    pub(crate) inbox: Rc<Inbox>,
+    pub(crate) caller: Rc<Caller>,
+    pub(crate) peers: Box<dyn Links>,
+    pub(crate) peer_queries: PeerQueries,
+    /// Weak, because the clients hold this struct.
+    pub(crate) clients: Weak<Clients>,
+    /// What is held for Redis and HTTP connections.
+    pub(crate) memory: Rc<MemoryBudget>,
+    pub(crate) metadata: Metadata,
+    /// Throttles the proofs of nodes that ask to join.
+    pub(crate) admissions: Rc<Throttle>,
+    /// Written only by the turns.
+    pub(crate) profile: Profile,
+    /// Written only by [`crate::space::watch`].
+    pub(crate) space: FreeSpace,
+}
+
+impl Shared {
+    /// Returns the current time for a command.
+    pub(crate) fn now(&self) -> Now {
+        now_of(&self.node.borrow(), self.platform.now())
+    }
+
+    /// Waits until the node has finished starting, and returns whether it had to wait.
+    pub(crate) async fn wait_until_started(&self) -> bool {
+        let mut has_waited = false;
+        while self.node.borrow().is_starting() {
+            self.platform.sleep(STARTUP_INTERVAL).await;
+            has_waited = true;
+        }
+        has_waited
+    }
+
+    /// Returns the store's use of disk and memory.
+    pub(crate) fn usage(&self) -> Usage {
+        self.node.borrow_mut().store_mut().usage()
+    }
+}
+
+/// The monotonic, cluster and calendar time for a command.
+pub(crate) fn now_of(node: &Node<DurableStore>, instant: Instant) -> Now {
+    let time = node.time(instant);
+    Now { instant, time, date: Millis(time.0.saturating_add_signed(node.calendar_ahead_ms())) }
+}
+
+/// Saves the shard states and writes a checkpoint synchronously.
+pub(crate) fn checkpoint(node: &mut Node<DurableStore>) -> Result<(), HostError> {
+    node.save_states()?;
+    node.store_mut().checkpoint()?;
+    node.note_checkpoint();
+    Ok(())
+}

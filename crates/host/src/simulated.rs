@@ -1,0 +1,220 @@
+//! A platform in virtual time, for the simulator and for tests. Time moves only when it is told to,
+//! tasks run only in [`SimPlatform::run`], and all choices come from a seed.
+
+mod stream;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use causality::Millis;
+use fastrand::Rng;
+use node::Micros;
+use redis::CpuTime;
+
+use crate::platform::{Level, Platform, Task};
+use crate::signal::Signal;
+pub use stream::SimStream;
+
+/// The tasks that were woken. A waker must be fit for other threads, although there are none.
+type Woken = Arc<Mutex<BTreeSet<u64>>>;
+
+/// The sleeping tasks, by when they wake.
+type Timers = Rc<RefCell<BTreeMap<(Micros, u64), Waker>>>;
+
+/// The tasks and clocks of one simulated process.
+pub struct SimPlatform {
+    steady: Rc<Cell<Micros>>,
+    wall: Cell<Millis>,
+    rng: RefCell<Rng>,
+    /// The longest that a job on another thread takes, in milliseconds.
+    job_ms_max: u64,
+    tasks: RefCell<BTreeMap<u64, (Task<'static>, Waker)>>,
+    woken: Woken,
+    timers: Timers,
+    /// The last number of a task or a timer.
+    last: Cell<u64>,
+    lines: RefCell<Vec<(Level, String)>>,
+}
+
+struct TaskWaker(u64, Woken);
+
+/// Removes a timer when its sleep is dropped.
+struct Alarm(Timers, (Micros, u64));
+
+impl SimPlatform {
+    /// A platform whose jobs on other threads, flushes among them, take up to `job_ms_max`.
+    #[must_use]
+    pub fn new(seed: u64, job_ms_max: u64) -> Rc<Self> {
+        Rc::new(Self {
+            steady: Rc::new(Cell::new(Micros(1 << 50))),
+            wall: Cell::default(),
+            rng: RefCell::new(Rng::with_seed(seed)),
+            job_ms_max,
+            tasks: RefCell::default(),
+            woken: Woken::default(),
+            timers: Timers::default(),
+            last: Cell::new(0),
+            lines: RefCell::default(),
+        })
+    }
+
+    /// Sets the clocks, and wakes the tasks whose sleep is over.
+    pub fn set_time(&self, steady: Micros, wall: Millis) {
+        self.steady.set(steady);
+        self.wall.set(wall);
+        let mut timers = self.timers.borrow_mut();
+        while let Some(first) = timers.first_entry().filter(|first| first.key().0 <= steady) {
+            first.remove().wake();
+        }
+    }
+
+    /// When a task must run next.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Micros> {
+        let now = (!lock(&self.woken).is_empty()).then(|| self.steady.get());
+        now.or_else(|| self.timers.borrow().keys().next().map(|(end, _)| *end))
+    }
+
+    /// Runs the tasks that can, in a random order, until all wait.
+    pub fn run(&self) {
+        while let Some(number) = self.next_woken() {
+            let Some((mut task, waker)) = self.tasks.borrow_mut().remove(&number) else { continue };
+            if task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+                self.tasks.borrow_mut().insert(number, (task, waker));
+            }
+        }
+    }
+
+    /// Drops all tasks, as the end of a process does.
+    pub fn kill(&self) {
+        // A task that is dropped may start another.
+        while !self.tasks.take().is_empty() {}
+    }
+
+    /// Returns the lines that were logged since the last call.
+    #[must_use]
+    pub fn take_lines(&self) -> Vec<(Level, String)> {
+        self.lines.take()
+    }
+
+    /// Runs a test's future to its end, and moves time whenever all tasks wait.
+    #[cfg(test)]
+    pub(crate) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        let mut future = std::pin::pin!(future);
+        let waker = Waker::from(Arc::new(TaskWaker(0, Arc::clone(&self.woken))));
+        loop {
+            if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                return output;
+            }
+            self.set_time(self.next_deadline().expect("no deadlock"), self.wall.get());
+            self.run();
+        }
+    }
+
+    fn next_woken(&self) -> Option<u64> {
+        let mut woken = lock(&self.woken);
+        let place =
+            if woken.len() > 1 { self.rng.borrow_mut().u64(..woken.len() as u64) } else { 0 };
+        let number = *woken.iter().nth(usize::try_from(place).ok()?)?;
+        woken.take(&number)
+    }
+
+    fn next_number(&self) -> u64 {
+        self.last.update(|last| last + 1);
+        self.last.get()
+    }
+}
+
+impl Platform for SimPlatform {
+    fn steady(&self) -> Micros {
+        self.steady.get()
+    }
+
+    fn wall(&self) -> Millis {
+        self.wall.get()
+    }
+
+    fn sleep_until(&self, moment: Micros) -> Task<'static> {
+        let alarm = Alarm(Rc::clone(&self.timers), (moment, self.next_number()));
+        let steady = Rc::clone(&self.steady);
+        Box::pin(poll_fn(move |context| {
+            let Alarm(timers, key) = &alarm;
+            if steady.get() >= moment {
+                return Poll::Ready(());
+            }
+            timers.borrow_mut().insert(*key, context.waker().clone());
+            Poll::Pending
+        }))
+    }
+
+    fn yield_now(&self) -> Task<'static> {
+        // Now and then time passes, or nothing could ever arrive between two turns of a script.
+        match self.rng.borrow_mut().u8(..4) {
+            0 => self.sleep_until(self.steady() + Duration::from_millis(1)),
+            _ => Box::pin(futures_lite::future::yield_now()),
+        }
+    }
+
+    fn spawn(&self, task: Task<'static>) {
+        let number = self.next_number();
+        let waker = Waker::from(Arc::new(TaskWaker(number, Arc::clone(&self.woken))));
+        waker.wake_by_ref();
+        self.tasks.borrow_mut().insert(number, (task, waker));
+    }
+
+    fn offload(&self, pause: Duration, job: Box<dyn FnOnce() + Send>) -> Task<'static, Duration> {
+        let took = Duration::from_millis(self.rng.borrow_mut().u64(..=self.job_ms_max));
+        let (over, done) =
+            (self.sleep_until(self.steady() + pause + took), Rc::new(Signal::default()));
+        let signal = Rc::clone(&done);
+        self.spawn(Box::pin(async move {
+            over.await;
+            job();
+            signal.notify();
+        }));
+        Box::pin(async move {
+            done.notified().await;
+            took
+        })
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        self.rng.borrow_mut().fill(bytes);
+    }
+
+    fn log(&self, level: Level, what: &dyn fmt::Display) {
+        self.lines.borrow_mut().push((level, what.to_string()));
+    }
+
+    fn process(&self) -> (u32, Option<CpuTime>) {
+        (0, None)
+    }
+}
+
+impl fmt::Debug for SimPlatform {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SimPlatform").field("steady", &self.steady.get()).finish_non_exhaustive()
+    }
+}
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        lock(&self.1).insert(self.0);
+    }
+}
+
+impl Drop for Alarm {
+    fn drop(&mut self) {
+        self.0.borrow_mut().remove(&self.1);
+    }
+}
+
+fn lock(woken: &Woken) -> std::sync::MutexGuard<'_, BTreeSet<u64>> {
+    woken.lock().expect("nothing panics while it holds this lock")
+}

@@ -1,0 +1,483 @@
+//! The node's turns: handle all input, write to the store, send all output.
+//!
+//! ```text
+//! wait -> take commands -> handle each event -> write the store's turn -> send flushed output
+//!                                                     flush elsewhere -^
+//! ```
+//!
+//! Invariants: nothing is acknowledged before the store has the data it depends on, as durably as
+//! the flush policy requires; when the store fails, no held output is sent and the node stops. A
+//! full disk stalls the node but does not stop it. No turn waits for a log flush. Flushes run on
+//! another thread, one at a time, and each covers all earlier turns.
+
+pub(crate) mod caller;
+mod held;
+pub(crate) mod inbox;
+pub(crate) mod profile;
+pub(crate) mod slice;
+mod stall;
+mod upkeep;
+
+use std::future::poll_fn;
+use std::mem::{replace, take};
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use causality::{Instant, NodeId};
+use node::{Event, Micros, Node, Outbox};
+use redis::Work;
+use storage::{DurableStore, FlushResult, GroupCommit, StoreError};
+use wire::Message;
+
+use crate::clients::view;
+use crate::clients::{Clients, Served};
+use crate::error::HostError;
+use crate::platform::{Task, Timer};
+use crate::shared::{Shared, checkpoint};
+use held::Held;
+use inbox::{Arrivals, Source, source_of};
+use profile::Phase;
+use slice::FEW_COUNT;
+use slice::Slice;
+use upkeep::Upkeep;
+
+/// The most events per turn: enough to batch log writes, few enough to keep latency low.
+const EVENTS_COUNT_MAX: usize = 4096;
+/// How many events are prefetched at once.
+const PREFETCH_COUNT: usize = 16;
+/// No more input is taken once this many messages and replies wait for a flush, or answers of this
+/// many bytes, which no client's budget has been charged for yet.
+const HELD_COUNT_MAX: usize = 65_536;
+const HELD_SIZE_MAX: usize = 64 << 20;
+/// Background work starts after this much idle time.
+const IDLE_TIME: Duration = Duration::from_millis(1);
+/// The pause before a write to a full disk is retried.
+const FULL_PAUSE: Duration = Duration::from_millis(200);
+
+/// A completed flush, and how long it took.
+type Flushed = (FlushResult, Duration);
+
+/// What has ended the wait for a turn.
+enum Cause {
+    Input,
+    Flushed(Flushed),
+    Timer,
+}
+
+/// The event loop of a node.
+pub(crate) struct Turns<'a> {
+    shared: &'a Shared,
+    clients: &'a Clients,
+    /// The versions of the members and primaries last applied to clients and links.
+    followed_versions: (u64, u64),
+    /// A link or a member's liveness has changed since the clients' view was built.
+    is_view_stale: bool,
+    upkeep: Upkeep,
+    held: Held<(Outbox, Served)>,
+    flushing: Option<Task<'static, Flushed>>,
+    timer: Timer,
+    group_commit: GroupCommit,
+    /// The last turn could not be written, because the disk is full.
+    is_disk_full: bool,
+    /// Held output depends on a checkpoint that is not written yet.
+    owes_checkpoint: bool,
+    /// A write stall: the memtable must be written to tables first.
+    is_write_stalled: bool,
+    /// Where the last event came from.
+    last_source: Source,
+    /// The buffers of a finished turn, for reuse.
+    spare: (Arrivals, Outbox),
+}
+
+impl<'a> Turns<'a> {
+    /// Connects a node to its clients and peers.
+    pub(crate) fn new(shared: &'a Shared, clients: &'a Clients) -> Self {
+        Self {
+            shared,
+            clients,
+            followed_versions: (0, 0),
+            is_view_stale: false,
+            upkeep: Upkeep::new(Rc::clone(&shared.platform)),
+            held: Held::new(HELD_COUNT_MAX, HELD_SIZE_MAX),
+            flushing: None,
+            timer: Timer::default(),
+            group_commit: GroupCommit::default(),
+            is_disk_full: false,
+            owes_checkpoint: false,
+            is_write_stalled: false,
+            last_source: Source::Timer,
+            spare: Default::default(),
+        }
+    }
+
+    /// Runs turn after turn; ends only when the store fails.
+    pub(crate) async fn run(&mut self) -> HostError {
+        let Shared { node, inbox, profile, platform, .. } = self.shared;
+        let clients = self.clients;
+        loop {
+            // Under backpressure the node takes no events, not even timers, so only background
+            // work ends a write stall.
+            let deadline = node.borrow().next_deadline().filter(|_| self.may_take());
+            let now = platform.steady();
+            let idle_time = if self.is_write_stalled { Duration::ZERO } else { IDLE_TIME };
+            let idle_at = (self.is_write_stalled || self.upkeep.is_more()).then(|| now + idle_time);
+            let retry_at = self.is_disk_full.then(|| now + FULL_PAUSE);
+            let due = [deadline.map(Micros::from_millis), idle_at, retry_at];
+            let due = due.into_iter().flatten().min();
+            inbox.stall.sleep_begins(now.instant(), deadline);
+            let cause = poll_fn(|context| self.poll_cause(due, context)).await;
+            let now = platform.steady();
+            inbox.stall.sleep_ended(now.instant());
+            profile.begin(now);
+            let is_idle = matches!(cause, Cause::Timer) && due == idle_at;
+            if let Err(error) = self.turn(now, deadline, cause) {
+                return error;
+            }
+            self.maintain_store(&mut node.borrow_mut(), is_idle);
+            self.end_phase(Phase::Upkeep);
+            profile.end();
+            // Yield to the socket tasks. Without pending work, the wait above yields anyway, which
+            // saves a system call.
+            if !inbox.is_empty() || clients.has_input() || clients.has_running_transaction() {
+                platform.yield_now().await;
+            }
+        }
+    }
+
+    fn poll_cause(&mut self, due: Option<Micros>, context: &mut Context<'_>) -> Poll<Cause> {
+        let (Shared { node, inbox, platform, .. }, clients) = (self.shared, self.clients);
+        if let Some(flushing) = &mut self.flushing
+            && let Poll::Ready(flushed) = flushing.as_mut().poll(context)
+        {
+            self.flushing = None;
+            return Poll::Ready(Cause::Flushed(flushed));
+        }
+        // The signal only wakes the task: what it stands for is looked up below.
+        while inbox.arrived.poll(context).is_ready() {}
+        if self.may_take() && !inbox.is_empty()
+            || clients.has_input() && !node.borrow().is_starting()
+            || clients.held_replies.is_used()
+            || clients.has_running_transaction()
+        {
+            return Poll::Ready(Cause::Input);
+        }
+        self.timer.poll(&**platform, due, context).map(|()| Cause::Timer)
+    }
+
+    fn end_phase(&self, phase: Phase) {
+        self.shared.profile.end_phase(phase, self.shared.platform.steady());
+    }
+
+    /// Whether the node may take more input; false under backpressure.
+    fn may_take(&self) -> bool {
+        !self.is_disk_full && !self.held.is_full() && !self.is_write_stalled
+    }
+
+    fn turn(
+        &mut self,
+        at: Micros,
+        deadline: Option<Instant>,
+        cause: Cause,
+    ) -> Result<(), HostError> {
+        let now = at.instant();
+        self.shared.node.borrow_mut().set_steady_time(at);
+        // Commands need cluster time, which a starting node does not know yet.
+        if !self.shared.node.borrow().is_starting() {
+            self.clients.take_commands();
+        }
+        self.end_phase(Phase::Commands);
+        let mut node = self.shared.node.borrow_mut();
+        if let Cause::Flushed((ended, took)) = cause {
+            self.group_commit.ended(took, self.held.count());
+            node.store_mut().end_flush(ended)?;
+        }
+        self.clients.send_invalidations(&mut node, now, None);
+        let served = self.clients.held_replies.begin_turn();
+        let ((mut arrivals, mut out), mut for_driver) = (take(&mut self.spare), Vec::new());
+        if self.may_take() {
+            for_driver = self.take_events(&mut node, now, &mut arrivals, &mut out);
+            self.end_phase(Phase::Events);
+            if deadline.is_some_and(|deadline| deadline <= now) {
+                self.run_timers(&mut node, now, &mut out);
+                self.end_phase(Phase::Rounds);
+            }
+        }
+        if self.clients.has_running_transaction() {
+            self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
+        }
+        self.clients.send_invalidations(&mut node, now, None);
+        if node.has_ready_calls() && self.shared.inbox.is_empty() {
+            self.shared.inbox.push(Event::Woken);
+        }
+        arrivals.shrink_to(EVENTS_COUNT_MAX);
+        self.spare.0 = arrivals;
+        self.persist_notes(&mut out)?;
+        let notes_count = out.waits.len() + out.answered.len();
+        let outputs_count =
+            out.sends.len() + out.replies.len() + notes_count + served.replies_count();
+        self.send_ahead(&node, now, &mut out);
+        self.write(&mut node, now, outputs_count)?;
+        self.end_phase(Phase::Writing);
+        let flushed = self.hold(node.store_mut(), outputs_count, (out, served));
+        self.clients.held_replies.end_turn(self.is_flushed(node.store_mut()), self.may_take());
+        self.follow_members(&node);
+        // The recipients may borrow the node.
+        drop(node);
+        self.send_outputs(flushed);
+        for (from, message) in for_driver {
+            self.shared.on_status_message(from, message);
+        }
+        self.clients.deliver();
+        self.end_phase(Phase::Sending);
+        Ok(())
+    }
+
+    /// Handles events of the inbox for one slice; returns the messages for the driver.
+    fn take_events(
+        &mut self,
+        node: &mut Node<DurableStore>,
+        now: Instant,
+        arrivals: &mut Arrivals,
+        out: &mut Outbox,
+    ) -> Vec<(NodeId, Message)> {
+        self.shared.inbox.take(EVENTS_COUNT_MAX, arrivals);
+        let (count, mut events, mut for_driver) = (arrivals.len(), arrivals.drain(..), Vec::new());
+        let slice = self.clients.slice(Work::PHASE);
+        while !events.as_slice().is_empty() {
+            if slice.is_over() || node.store_mut().is_write_stalled() {
+                let were_slow = count - events.len() < FEW_COUNT;
+                self.shared.inbox.put_back(events.by_ref());
+                let user_of = |request| self.clients.user_of(request);
+                were_slow.then(|| self.shared.inbox.demote(self.last_source, user_of));
+                break;
+            }
+            node.prefetch(events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event));
+            let next = events.by_ref().take(PREFETCH_COUNT);
+            for_driver.extend(self.handle_events(node, now, slice, next, out));
+        }
+        for_driver
+    }
+
+    /// Wakes the node at its deadline.
+    fn run_timers(&mut self, node: &mut Node<DurableStore>, now: Instant, out: &mut Outbox) {
+        node.set_wall_clock(now, self.shared.platform.wall());
+        self.handle_event(node, now, Event::Woken, out);
+        self.is_view_stale |=
+            view::has_stale_liveness(&self.clients.view(), |id| node.liveness(id));
+    }
+
+    /// Logs the node's notices, saves its incarnation and time, and records a due checkpoint.
+    /// Fails if a replica has failed.
+    fn persist_notes(&mut self, out: &mut Outbox) -> Result<(), HostError> {
+        take(&mut out.notices).into_iter().for_each(|notice| self.shared.platform.warn(notice));
+        if let Some(shard) = out.failed_shard {
+            return Err(HostError::Shard(shard));
+        }
+        if let Some(incarnation) = out.incarnation {
+            self.shared.directory.save_incarnation(incarnation).map_err(HostError::Incarnation)?;
+            self.shared.peers.set_incarnation(incarnation);
+        }
+        if let Some(kept) = out.saved_time
+            && let Err(error) = self.shared.directory.save_time(kept)
+        {
+            self.shared
+                .platform
+                .debug(format_args!("cluster time was not saved for the next start: {error}"));
+        }
+        self.owes_checkpoint |= out.is_checkpoint_due;
+        Ok(())
+    }
+
+    /// Passes events to the node until the slice is over; returns the messages for the driver.
+    fn handle_events(
+        &mut self,
+        node: &mut Node<DurableStore>,
+        now: Instant,
+        slice: Slice<'_>,
+        events: impl Iterator<Item = (Micros, Event)>,
+        out: &mut Outbox,
+    ) -> Vec<(NodeId, Message)> {
+        let mut for_driver = Vec::new();
+        let mut at = self.shared.platform.steady();
+        for (arrived, event) in events {
+            self.last_source = source_of(&event);
+            node.set_waited(at.0.saturating_sub(arrived.0) / 1_000);
+            if matches!(event, Event::LinkUp(_) | Event::LinkDown(_)) {
+                self.is_view_stale = true;
+            }
+            if let Event::Called { request, .. } = &event {
+                self.clients.note_begun(*request, at);
+            }
+            if let Event::Received { from, message: Message::StatusRequest { bytes, .. } } = &event
+            {
+                self.clients.on_subscription(node, now, *from, bytes);
+            }
+            match event {
+                Event::Received { from, message } if let Some(size) = driver_size(&message) => {
+                    // It is handled after the turn, where a few bytes can be a key to look up.
+                    self.clients.work().spend_step(size, size.min(8192) as u64 / 8);
+                    for_driver.push((from, message));
+                }
+                event => at = self.handle_event(node, now, event, out),
+            }
+            // Checked only after an event: a prefetch that outlasts the turn would otherwise be
+            // repeated for ever.
+            if slice.is_over_at(at) {
+                break;
+            }
+        }
+        for_driver
+    }
+
+    /// Passes an event to the node; returns the time of completion.
+    fn handle_event(
+        &self,
+        node: &mut Node<DurableStore>,
+        now: Instant,
+        event: Event,
+        out: &mut Outbox,
+    ) -> Micros {
+        let (replies_before, elements_before) = (out.replies.len(), node.elements_count());
+        node.handle(now, event, out);
+        let size = out.replies[replies_before..].iter().map(|reply| reply.outcome.size()).sum();
+        self.clients.work().spend_step(size, node.elements_count() - elements_before);
+        if !out.commands.is_empty() {
+            let commands = take(&mut out.commands);
+            self.clients.run_transactions(node, now, commands, out);
+        }
+        let at = self.shared.platform.steady();
+        let answered = out.replies[replies_before..].iter();
+        self.clients.note_done(answered.map(|reply| reply.request), at);
+        at
+    }
+
+    /// Sends a primary's writes before they are logged. If the process is killed, its disk then
+    /// holds no write unknown to the next primary. It also lets all owners flush in parallel.
+    fn send_ahead(&self, node: &Node<DurableStore>, now: Instant, out: &mut Outbox) {
+        if !out.sends.is_empty() && !self.owes_checkpoint {
+            self.shared
+                .peers
+                .send(out.sends.extract_if(.., |(_, one)| node.is_written_as_primary(now, one)));
+        }
+    }
+
+    /// Writes the turn to the log, and starts a flush if one is due. `outputs_count` outputs depend
+    /// on it. If the disk is full, input and output stop until a retry succeeds.
+    fn write(
+        &mut self,
+        node: &mut Node<DurableStore>,
+        now: Instant,
+        outputs_count: usize,
+    ) -> Result<(), HostError> {
+        let kept = if self.owes_checkpoint { checkpoint(node) } else { Ok(()) };
+        match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {
+            Ok(()) => {
+                self.is_disk_full = false;
+                self.owes_checkpoint = false;
+            }
+            Err(HostError::Store(error @ StoreError::Full { .. })) => {
+                if !replace(&mut self.is_disk_full, true) {
+                    self.shared.platform.warn(format_args!(
+                        "incoming data is refused until disk space is freed: {error}"
+                    ));
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        let store = node.store_mut();
+        if let Some(flush) = store.begin_flush(storage::Millis(now.0))? {
+            let waiting_count = self.held.count_behind(store.flushed()) + outputs_count;
+            let pause = self.group_commit.delay(waiting_count);
+            self.flushing =
+                Some(Box::pin(self.shared.platform.compute(pause, move || flush.run())));
+        }
+        Ok(())
+    }
+
+    /// Queues a turn's output, and returns all output that may now be sent.
+    fn hold(
+        &mut self,
+        store: &DurableStore,
+        outputs_count: usize,
+        output: (Outbox, Served),
+    ) -> Vec<(Outbox, Served)> {
+        let counts = (outputs_count, answers_size(&output.0));
+        if let Some((out, _)) = self.held.hold(store.flush_ticket(), counts, output) {
+            self.recycle(out);
+        }
+        if self.owes_checkpoint {
+            return Vec::new();
+        }
+        self.held.release(store.flushed())
+    }
+
+    /// Keeps a sent outbox for reuse.
+    fn recycle(&mut self, mut out: Outbox) {
+        out.clear(EVENTS_COUNT_MAX);
+        self.spare.1 = out;
+    }
+
+    /// Whether all writes are as durable as the flush policy requires.
+    fn is_flushed(&self, store: &DurableStore) -> bool {
+        !self.is_disk_full && store.flush_ticket() <= store.flushed()
+    }
+
+    /// Sends the output of turns, with one write for each peer and each client.
+    fn send_outputs(&mut self, turns: Vec<(Outbox, Served)>) {
+        let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
+        self.shared.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
+        for out in &turns {
+            out.waits.iter().for_each(|progress| self.clients.count_replicas(*progress));
+            out.answered.iter().for_each(|(id, is_done)| self.clients.on_answered(*id, *is_done));
+        }
+        let replies = turns.iter_mut().flat_map(|out| out.replies.drain(..));
+        self.clients.answer(served, replies.filter_map(|one| self.shared.caller.take(one)));
+        turns.pop().into_iter().for_each(|out| self.recycle(out));
+    }
+
+    /// Runs a slice of the store's background work.
+    fn maintain_store(&mut self, node: &mut Node<DurableStore>, is_idle: bool) {
+        let upkeep = &mut self.upkeep;
+        if upkeep.is_checkpoint_due(node.store_mut()) {
+            match node.save_states() {
+                Ok(()) => upkeep.begin_checkpoint(node.store_mut()),
+                Err(error) => upkeep.failed(&error),
+            }
+        }
+        upkeep.work(node.store_mut(), is_idle);
+        self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
+    }
+
+    /// Updates the links and the clients' view from the node. Nothing else writes the view.
+    fn follow_members(&mut self, node: &Node<DurableStore>) {
+        let version = (node.members_version(), node.primaries_version());
+        let has_changed = replace(&mut self.followed_versions, version) != version;
+        if has_changed {
+            self.shared.peers.follow(&node.members());
+        }
+        if take(&mut self.is_view_stale) || has_changed {
+            let old = self.clients.view();
+            self.clients.set_view(view::of(&self.shared.config, (old.process, old.started), node));
+        }
+    }
+}
+
+/// The bytes of a turn's answers, to clients here and at other nodes.
+fn answers_size(out: &Outbox) -> usize {
+    let forwarded = out.sends.iter().map(|(_, message)| match message {
+        Message::Forwarded { bytes, .. } => bytes.len(),
+        _ => 0,
+    });
+    forwarded.chain(out.replies.iter().map(|reply| reply.outcome.size())).sum()
+}
+
+/// The size of a message that is for the driver; `None` for one that is for the node.
+fn driver_size(message: &Message) -> Option<usize> {
+    match message {
+        Message::StatusRequest { bytes, .. } | Message::StatusResponse { bytes, .. } => {
+            Some(bytes.len())
+        }
+        _ => None,
+    }
+}

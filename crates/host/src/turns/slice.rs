@@ -1,0 +1,57 @@
+//! How much one phase of a turn may do before the others, and the sockets, get theirs.
+
+use node::Micros;
+use redis::{Share, Work};
+
+use crate::platform::Platform;
+
+/// How many units of work take about a microsecond.
+const UNITS_PER_MICRO: u64 = 100;
+
+/// Where fewer events or clients than this fill a slice, their source lets the others go first.
+pub(crate) const FEW_COUNT: usize = 16;
+
+/// A share of work. The clock only guards against what cannot be counted: a slow disk, or a machine
+/// that is busy with something else.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slice<'a> {
+    work: &'a Work,
+    platform: &'a dyn Platform,
+    share: Share,
+    until: Micros,
+}
+
+impl<'a> Slice<'a> {
+    pub(crate) fn begin(work: &'a Work, units: u64, platform: &'a dyn Platform) -> Self {
+        Self::begin_at(work, units, platform, platform.steady())
+    }
+
+    pub(crate) fn begin_at(
+        work: &'a Work,
+        units: u64,
+        platform: &'a dyn Platform,
+        now: Micros,
+    ) -> Self {
+        let until = Micros(now.0 + units / UNITS_PER_MICRO);
+        Self { work, platform, share: work.share(units), until }
+    }
+
+    /// Whether the slice is over at `now`. One that has run out of time counts as used up.
+    #[inline]
+    pub(crate) fn is_over_at(&self, now: Micros) -> bool {
+        if now >= self.until {
+            self.work.use_up(self.share);
+        }
+        self.is_used()
+    }
+
+    /// Whether the slice is over by count alone.
+    #[inline]
+    pub(crate) fn is_used(&self) -> bool {
+        self.work.has_used(self.share)
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over_at(self.platform.steady())
+    }
+}

@@ -1,0 +1,72 @@
+//! The store's checkpoints and compactions, a little in each turn.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use node::Micros;
+use storage::{DurableStore, Work};
+
+use crate::platform::Platform;
+
+/// The background work of an idle turn, in bytes: about a millisecond.
+const WORK_SIZE: usize = 256 * 1024;
+/// The pause after background work has failed.
+const WORK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Schedules the background work of a store.
+#[derive(Debug)]
+pub(crate) struct Upkeep {
+    platform: Rc<dyn Platform>,
+    is_more: bool,
+    paused_until: Option<Micros>,
+}
+
+impl Upkeep {
+    pub(crate) const fn new(platform: Rc<dyn Platform>) -> Self {
+        Self { platform, is_more: true, paused_until: None }
+    }
+
+    /// Whether background work remains, even without new input.
+    pub(crate) const fn is_more(&self) -> bool {
+        self.is_more
+    }
+
+    /// Whether work is paused after a failure.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused_until.is_some_and(|until| self.platform.steady() < until)
+    }
+
+    /// Whether the node should save its states, so that a checkpoint can begin.
+    pub(crate) fn is_checkpoint_due(&self, store: &DurableStore) -> bool {
+        !self.is_paused() && store.is_checkpoint_due()
+    }
+
+    /// Starts a checkpoint. The shard states must have been saved.
+    pub(crate) fn begin_checkpoint(&mut self, store: &mut DurableStore) {
+        store.begin_checkpoint();
+        self.is_more = true;
+    }
+
+    /// Does the due work, or more if idle. A failure loses no data; it is logged and retried later.
+    pub(crate) fn work(&mut self, store: &mut DurableStore, is_idle: bool) {
+        if self.is_paused() {
+            return;
+        }
+        self.paused_until = None;
+        let bytes = if is_idle { WORK_SIZE } else { store.due_work() };
+        if bytes == 0 {
+            return;
+        }
+        match store.maintain(bytes) {
+            Ok(work) => self.is_more = work == Work::More,
+            Err(error) => self.failed(&error),
+        }
+    }
+
+    /// Logs a failure and pauses the work.
+    pub(crate) fn failed(&mut self, error: &dyn std::error::Error) {
+        self.platform.warn(format_args!("background work is postponed: {error}"));
+        self.is_more = false;
+        self.paused_until = Some(self.platform.steady() + WORK_PAUSE);
+    }
+}

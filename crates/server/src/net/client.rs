@@ -1,0 +1,102 @@
+//! The connections of clients, as the host sees them.
+
+use std::io;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use host::platform::{Stream, Task};
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpStream};
+
+use super::socket::Socket;
+use crate::log::Log;
+use crate::tls::Tls;
+
+#[derive(Debug)]
+struct ClientStream {
+    socket: Socket,
+    address: IpAddr,
+    /// Whether the common name in the client's certificate is its user.
+    names_user: bool,
+}
+
+/// Accepts clients for ever, and hands each to `serve`.
+pub(crate) async fn listen(
+    listener: TcpListener,
+    (tls, log): (Option<Rc<Tls>>, Log),
+    serve: impl Fn(Box<dyn Stream>),
+) {
+    let names_user = tls.as_ref().is_some_and(|tls| tls.names_user());
+    loop {
+        let (tcp, address) = super::accept(&listener, log, "a client").await;
+        let config = tls.as_ref().and_then(|tls| tls.clients());
+        // It fails if the client has already disconnected.
+        if let Ok(socket) = prepare(&tcp).and_then(|()| Socket::incoming(tcp, config)) {
+            serve(Box::new(ClientStream { socket, address, names_user }));
+        }
+    }
+}
+
+fn prepare(tcp: &TcpStream) -> io::Result<()> {
+    // The kernel would hold megabytes for each client that does not read, outside of every budget.
+    // Unlike a small send buffer, this does not limit the bytes in flight.
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(tcp).set_tcp_notsent_lowat(128 * 1024);
+    tcp.set_nodelay(true)
+}
+
+impl Stream for ClientStream {
+    fn address(&self) -> IpAddr {
+        self.address
+    }
+
+    fn ends(&self) -> io::Result<(String, String)> {
+        Ok((self.socket.peer_addr()?.to_string(), self.socket.tcp.local_addr()?.to_string()))
+    }
+
+    fn reject(&self, bytes: &[u8]) {
+        // The client may have disconnected already.
+        let _ = self.socket.tcp.try_write(bytes);
+    }
+
+    fn handshake(&self) -> Option<Task<'_, io::Result<()>>> {
+        self.socket.is_handshaking().then(|| Box::pin(self.socket.handshake()) as _)
+    }
+
+    fn certified_user(&self) -> Option<String> {
+        self.names_user.then(|| self.socket.certified_name()).flatten()
+    }
+
+    fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.poll_readable(context)
+    }
+
+    fn poll_writable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.tcp.poll_write_ready(context)
+    }
+
+    fn try_read_buf(&self, input: &mut Vec<u8>) -> io::Result<usize> {
+        self.socket.try_read_buf(input)
+    }
+
+    fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.socket.try_write(bytes)
+    }
+
+    fn has_unsent(&self) -> bool {
+        self.socket.has_unsent()
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        self.socket.flush()
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.socket.is_abandoned()
+    }
+
+    fn shut_down(&self) -> io::Result<()> {
+        self.socket.shut_down()
+    }
+}

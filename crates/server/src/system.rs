@@ -1,0 +1,82 @@
+//! The host's platform on an operating system: Tokio's tasks and timers, and the machine's clocks.
+
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use causality::Millis;
+use host::platform::{Level, Platform, Task};
+use node::Micros;
+use redis::CpuTime;
+use tokio::task::{spawn_blocking, spawn_local, yield_now};
+
+use crate::clock;
+use crate::log::Log;
+use crate::tls;
+
+/// The unit of times in `/proc`.
+const TICK_MS: u64 = 10;
+
+#[derive(Debug)]
+struct System(Log);
+
+/// The platform of a process that logs to `log`.
+pub(crate) fn platform(log: Log) -> Rc<dyn Platform> {
+    Rc::new(System(log))
+}
+
+impl Platform for System {
+    fn steady(&self) -> Micros {
+        clock::steady()
+    }
+
+    fn wall(&self) -> Millis {
+        clock::wall()
+    }
+
+    fn sleep_until(&self, moment: Micros) -> Task<'static> {
+        Box::pin(tokio::time::sleep(Duration::from_micros(moment.since(clock::steady()))))
+    }
+
+    fn yield_now(&self) -> Task<'static> {
+        Box::pin(yield_now())
+    }
+
+    fn spawn(&self, task: Task<'static>) {
+        spawn_local(task);
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a thread of its own, which may wait")]
+    fn offload(&self, pause: Duration, job: Box<dyn FnOnce() + Send>) -> Task<'static, Duration> {
+        let done = spawn_blocking(move || {
+            if !pause.is_zero() {
+                std::thread::sleep(pause);
+            }
+            let start = std::time::Instant::now();
+            job();
+            start.elapsed()
+        });
+        Box::pin(async { done.await.expect("a job does not panic, and is never aborted") })
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        tls::fill_random(bytes);
+    }
+
+    fn log(&self, level: Level, what: &dyn fmt::Display) {
+        self.0.line(level, what);
+    }
+
+    fn process(&self) -> (u32, Option<CpuTime>) {
+        (std::process::id(), cpu_time())
+    }
+}
+
+/// `None` if there is no `/proc`.
+fn cpu_time() -> Option<CpuTime> {
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // The program's name may contain spaces. `utime` is the twelfth field after it.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut next = || Some(fields.next()?.parse::<u64>().ok()? * TICK_MS);
+    Some(CpuTime { user_ms: next()?, system_ms: next()? })
+}
