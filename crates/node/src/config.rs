@@ -1,4 +1,5 @@
-//! The configuration of a node.
+//! The configuration of a node, and its defaults. The simulator and the tests start from them, and
+//! a test of the server checks that its default settings give the same.
 
 use causality::{ContextKey, Incarnation, NodeId};
 
@@ -94,9 +95,6 @@ pub struct CoordinationConfig {
     pub read_repair: ReadRepair,
     /// How many single-owner reads per thousand start a background read repair.
     pub read_repair_per_mille: u32,
-    /// Whether one owner in each datacenter runs the calls on a shard, unless a call opts out; the
-    /// same on all nodes.
-    pub has_primaries: bool,
     /// Whether primaries are spread by shard, even where one node could lead all shards.
     pub spreads_primaries: bool,
 }
@@ -115,8 +113,7 @@ impl Default for CoordinationConfig {
             command_writes_max: 100_000,
             receipt_bytes_max: 256 << 20,
             read_repair: ReadRepair::Blocking,
-            read_repair_per_mille: 0,
-            has_primaries: false,
+            read_repair_per_mille: 10,
             spreads_primaries: false,
         }
     }
@@ -152,6 +149,37 @@ pub struct Config {
     pub coordination: CoordinationConfig,
     /// The period and rate limits of verification.
     pub verification: VerificationConfig,
+}
+
+impl Config {
+    /// The default number of shards.
+    pub const SHARD_COUNT: u16 = 64;
+    /// The default number of copies in each datacenter.
+    pub const REPLICATION: u8 = 3;
+    /// The default timeout of requests.
+    pub const REQUEST_TIMEOUT_MS: u64 = 2_000;
+    /// The default interval of the exchange.
+    pub const EXCHANGE_INTERVAL_MS: u64 = 500;
+
+    /// Returns the defaults for the first start of a node that founds a cluster alone.
+    #[must_use]
+    pub fn new(member: &MemberConfig, secret: ContextKey) -> Self {
+        Self {
+            me: member.id,
+            incarnation: Incarnation(1),
+            datacenter: member.datacenter.clone(),
+            members: vec![member.clone()],
+            cluster: 1,
+            secret,
+            shard_count: Self::SHARD_COUNT,
+            replication: Self::REPLICATION,
+            request_timeout_ms: Self::REQUEST_TIMEOUT_MS,
+            exchange_interval_ms: Self::EXCHANGE_INTERVAL_MS,
+            gossip: GossipConfig::default(),
+            coordination: CoordinationConfig::default(),
+            verification: VerificationConfig::default(),
+        }
+    }
 }
 
 /// How often shards are verified, and at what cost at most.

@@ -163,11 +163,6 @@ impl Context {
         self.steady.unwrap_or_else(|| Micros::from_millis(now))
     }
 
-    /// Whether primaries order the calls.
-    pub(crate) const fn has_primaries(&self) -> bool {
-        self.config.coordination.has_primaries
-    }
-
     pub(crate) fn is_sloppy(&self) -> bool {
         self.config.coordination.quorum == QuorumMode::Sloppy
     }

@@ -73,8 +73,7 @@ pub(crate) struct Parked {
 
 impl Coordinator {
     pub(crate) fn new(cx: &Context) -> Self {
-        let shard_count = if cx.has_primaries() { cx.config.shard_count } else { 0 };
-        Self { primaries: Primaries::new(cx.now, shard_count), ..Self::default() }
+        Self { primaries: Primaries::new(cx.now, cx.config.shard_count), ..Self::default() }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -84,7 +83,7 @@ impl Coordinator {
             self.pipelines.next_deadline(),
             self.rights.next_deadline(),
             self.forwards.next_deadline(),
-            self.primaries.next_deadline(),
+            Some(self.primaries.next_deadline()),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -124,7 +123,7 @@ impl Coordinator {
 fn local_ack_policy(cx: &Context, call: &Call) -> AckPolicy {
     match call.order {
         _ if cx.is_mutated(Mutation::PrimaryBypassed) => AckPolicy::All,
-        CallOrder::Primary if cx.has_primaries() => AckPolicy::NoPrimary,
-        _ => AckPolicy::All,
+        CallOrder::Primary => AckPolicy::NoPrimary,
+        CallOrder::Near => AckPolicy::All,
     }
 }

@@ -135,7 +135,7 @@ struct CatchUpTarget {
 /// The primaries of the datacenter's shards, as this node knows them.
 #[derive(Debug, Default)]
 pub(crate) struct Primaries {
-    /// Indexed by shard; empty if the cluster has no primaries.
+    /// Indexed by shard.
     shards: Vec<ShardPrimary>,
     /// The time from which any vote that this node cast before its start is known or harmless.
     sure_from: Instant,
@@ -250,7 +250,7 @@ impl Primaries {
 
     /// Whether the periodic work is due.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
-        !self.shards.is_empty() && self.next_tick <= now
+        self.next_tick <= now
     }
 
     /// Sets when the periodic work is due next: soon while calls wait for a primary.
@@ -265,10 +265,8 @@ impl Primaries {
         self.next_tick = self.next_tick.min(now.plus(BUSY_MS));
     }
 
-    /// The next deadline; `None` without primaries.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let next = self.next_tick.min(self.tenure_end.unwrap_or(self.next_tick));
-        (!self.shards.is_empty()).then_some(next)
+    pub(crate) fn next_deadline(&self) -> Instant {
+        self.next_tick.min(self.tenure_end.unwrap_or(self.next_tick))
     }
 
     /// Makes the periodic work due at once.
@@ -314,8 +312,8 @@ impl Primaries {
     }
 
     /// Whether this node takes part in choosing primaries.
-    pub(crate) fn has_vote(&self, cx: &Context, now: Instant) -> bool {
-        !cx.has_primaries() || self.sure_from <= now
+    pub(crate) fn has_vote(&self, now: Instant) -> bool {
+        self.sure_from <= now
     }
 
     /// Asks a node for everything of a shard that is missing here.
@@ -350,7 +348,7 @@ fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
 /// Whether all shards have the same preferred primary in this datacenter, regardless of the current
 /// primaries.
 pub(crate) fn has_one_primary(cx: &Context) -> bool {
-    cx.has_primaries() && cx.topology.has_same_candidates()
+    cx.topology.has_same_candidates()
 }
 
 /// The owners in this datacenter.

@@ -16,9 +16,10 @@ mod spelling;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use causality::{ContextKey, NodeId};
-use node::{CoordinationConfig, VerificationConfig};
+use causality::{ContextKey, Incarnation, NodeId};
+use node::{CoordinationConfig, Origin, VerificationConfig};
 use redis::{MemoryLimits, Secret};
+use storage::{FlushPolicy, Millis, Options};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use error::ConfigError;
@@ -31,6 +32,9 @@ use crate::tls::{ClientsTls, TlsConfig};
 
 /// The defaults, commented: what `starling config default` prints.
 pub const DEFAULT_TOML: &str = include_str!("config/default.toml");
+
+/// The interval of the `periodic` flush policy.
+const FLUSH_PERIOD: Millis = Millis(1000);
 
 /// Everything a node needs to know before it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +153,56 @@ impl Config {
     #[must_use]
     pub fn clients_tls(&self) -> ClientsTls {
         self.tls.as_ref().map_or(ClientsTls::Off, |tls| tls.clients)
+    }
+
+    /// Returns the settings of the node.
+    pub(crate) fn of_node(&self, incarnation: Incarnation, origin: Origin) -> node::Config {
+        let members = self.members.iter().map(|member| node::MemberConfig {
+            id: member.id(),
+            datacenter: member.datacenter.clone(),
+            rack: member.rack.clone(),
+        });
+        let contacts = self.members.iter().map(|member| {
+            let (redis, peers) = (member.redis.to_string(), member.peers.to_string());
+            (member.id(), redis, peers)
+        });
+        node::Config {
+            me: self.me,
+            incarnation,
+            datacenter: self.own().datacenter.clone(),
+            members: members.collect(),
+            cluster: self.cluster,
+            secret: self.context_key(),
+            shard_count: self.shard_count,
+            replication: self.replication,
+            request_timeout_ms: self.request_timeout_ms,
+            exchange_interval_ms: self.exchange_interval_ms,
+            gossip: node::GossipConfig {
+                interval_ms: self.gossip_interval_ms,
+                fanout: self.gossip_fanout,
+                contacts: contacts.collect(),
+                origin,
+            },
+            coordination: self.coordination,
+            verification: self.verification,
+        }
+    }
+
+    /// Returns the settings of the store; `store` is the id that a new one gets.
+    pub(crate) fn of_store(&self, store: u128) -> Options {
+        Options {
+            cluster: u128::from(self.cluster),
+            store,
+            flush: match self.flush {
+                Flush::Always => FlushPolicy::Always,
+                Flush::Periodic => FlushPolicy::Interval(FLUSH_PERIOD),
+                Flush::Never => FlushPolicy::Os,
+            },
+            memory_bytes: self.store_memory_max,
+            free_bytes_min: self.disk_free_min,
+            log_bytes_max: if self.log_size_max == 0 { u64::MAX } else { self.log_size_max },
+            ..Options::default()
+        }
     }
 }
 

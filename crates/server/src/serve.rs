@@ -198,7 +198,8 @@ fn open(
     let store = store::open(config)?;
     let kept = saved_time::read(&config.data);
     let clocks = Clocks { now: clock::now(), wall: clock::wall(), kept };
-    let (of_node, incarnation) = (node_config(config, &identity, origin), identity.incarnation());
+    let incarnation = identity.incarnation();
+    let of_node = config.of_node(incarnation, origin);
     let node = Node::open(of_node.clone(), store, clocks)?;
     let of_host = host::Config {
         node: of_node,
@@ -227,38 +228,6 @@ fn open(
         },
     );
     Ok((Rc::new(host), peers.expect("the host has asked for its links")))
-}
-
-fn node_config(config: &Config, identity: &Identity, origin: Origin) -> node::Config {
-    let members = config.members.iter().map(|member| node::MemberConfig {
-        id: member.id(),
-        datacenter: member.datacenter.clone(),
-        rack: member.rack.clone(),
-    });
-    let contacts = config.members.iter().map(|member| {
-        let (redis, peers) = (member.redis.to_string(), member.peers.to_string());
-        (member.id(), redis, peers)
-    });
-    node::Config {
-        me: config.me,
-        incarnation: identity.incarnation(),
-        datacenter: config.own().datacenter.clone(),
-        members: members.collect(),
-        cluster: config.cluster,
-        secret: config.context_key(),
-        shard_count: config.shard_count,
-        replication: config.replication,
-        request_timeout_ms: config.request_timeout_ms,
-        exchange_interval_ms: config.exchange_interval_ms,
-        gossip: node::GossipConfig {
-            interval_ms: config.gossip_interval_ms,
-            fanout: config.gossip_fanout,
-            contacts: contacts.collect(),
-            origin,
-        },
-        coordination: config.coordination,
-        verification: config.verification,
-    }
 }
 
 /// The ports of a node. They are bound before any connection is accepted.

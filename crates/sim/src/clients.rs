@@ -47,7 +47,7 @@ impl World<'_> {
         // Clients send a TTL, so the expiry is relative to the node's clock.
         let ahead_ms = self.machines[at].time_ahead_ms(self.now);
         let call = actions::command(&action.later(ahead_ms), levels, staleness);
-        let direct = Call { session, ..call };
+        let direct = Call { session, order: self.setup.order, ..call };
         // A script spans all shards only without faults and with a single primary.
         let is_alone = self.setup.fault_every_ms.is_some() || !self.setup.has_one_primary();
         // Scripts read within their datacenter, so they are used only at local levels.

@@ -2,7 +2,7 @@
 //! datacenters. A call succeeds exactly when its level can be met. An acknowledged write is on as
 //! many disks as its level requires, and a refused one on none.
 
-use api::{CallError, Level, Outcome};
+use api::{Call, CallError, CallOrder, Level, Outcome};
 use storage::Crash;
 
 use crate::actions::{self, Action, Place};
@@ -84,7 +84,9 @@ impl<'a> Demonstration<'a> {
 
     fn ask(&mut self, at: usize, action: &Action, levels: (Level, Level)) -> Outcome {
         let call = actions::command(action, levels, None);
-        self.world.look(at, call).expect("every call is answered")
+        self.world
+            .look(at, Call { order: CallOrder::Near, ..call })
+            .expect("every call is answered")
     }
 
     /// Counts the live owners that have the write.

@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use api::Level;
 use storage::Crash;
 
 use crate::churn::DISTURB_EVERY_MS;
@@ -76,7 +77,8 @@ impl Plan {
     }
 
     /// A plan in which one node is down for thirty days. Meanwhile the others restart repeatedly,
-    /// and clients go on writing and deleting.
+    /// and clients go on writing and deleting. A month of heartbeats would take too long, so all
+    /// nodes are paused while nothing is scheduled.
     #[must_use]
     pub fn away(seed: u64) -> Self {
         const HOUR_MS: u64 = 3_600_000;
@@ -86,9 +88,8 @@ impl Plan {
             duration_ms: 32 * DAY_MS,
             ask_every_ms: 2 * HOUR_MS,
             fault_every_ms: None,
-            exchange_interval_ms: HOUR_MS / 6,
-            gossip_interval_ms: HOUR_MS / 6,
-            timeout_ms: 4 * HOUR_MS,
+            shards: 4,
+            levels: vec![(Level::Quorum, Level::Quorum)],
             ..Setup::default()
         };
         let mut plan = Self::draw(seed, setup);
@@ -97,7 +98,26 @@ impl Plan {
             let (from_ms, node) = (day * DAY_MS, if day % 2 == 0 { 2 } else { 3 });
             plan.crash(&Outage { from_ms, to_ms: from_ms + HOUR_MS, nodes: vec![node] });
         }
+        plan.pause_between_steps();
         plan
+    }
+
+    /// Pauses all nodes, except for some seconds around each command and each end of a fault.
+    fn pause_between_steps(&mut self) {
+        const AWAKE_MS: u64 = 4_000;
+        let ends = |step: &Step| match &step.act {
+            Act::Inject(fault) => [step.at_ms, step.at_ms + fault.span_ms()],
+            _ => [step.at_ms; 2],
+        };
+        let mut moments: Vec<u64> = self.steps.iter().flat_map(ends).collect();
+        moments.extend([0, self.setup.duration_ms]);
+        moments.sort_unstable();
+        for pair in moments.windows(2) {
+            let Some(span_ms) = (pair[1] - pair[0]).checked_sub(2 * AWAKE_MS) else { continue };
+            for node in 0..self.setup.node_count() {
+                self.inject(pair[0] + AWAKE_MS, Fault::Pause { node, span_ms });
+            }
+        }
     }
 
     /// Cuts nodes off from all others for a while.

@@ -1,7 +1,10 @@
 //! Profiles generate a setup from a seed. As in swarm testing, each setup enables only a random
 //! subset of faults, commands and levels.
+//!
+//! A profile draws a world and a variant of the configuration; [`Profile::setup`] decides for all
+//! of them which seeds keep the variant, and which run the configuration that ships.
 
-use api::{Level, Staleness};
+use api::{CallOrder, Level, Staleness};
 use fastrand::Rng;
 use node::{CoordinationConfig, QuorumMode};
 use storage::FlushPolicy;
@@ -47,10 +50,35 @@ impl Profile {
         Self::ALL.into_iter().find(|profile| profile.name == name)
     }
 
-    /// Draws the setup for a seed.
+    /// Draws the setup for a seed. Of any four seeds in a row, three run the configuration that
+    /// ships. The fourth runs a variant, and every other time its calls go to the nearest owner.
     #[must_use]
     pub fn setup(&self, seed: u64) -> Setup {
+        let variant = self.variant(seed);
+        match seed % 8 {
+            3 => variant,
+            7 => Setup { order: CallOrder::Primary, ..variant },
+            _ => variant.shipped(),
+        }
+    }
+
+    /// Draws the setup for a seed, always with a variant of the configuration.
+    #[must_use]
+    pub fn variant(&self, seed: u64) -> Setup {
         (self.draw)(&mut Rng::with_seed(seed ^ 0x5e7_0b5e_ed5e_7000))
+    }
+}
+
+/// What variants start from: few shards and a short timeout, so that calls meet, and calls at
+/// quorum that any owner runs.
+fn tight() -> Setup {
+    Setup {
+        shards: 4,
+        request_timeout_ms: 400,
+        exchange_interval_ms: 1_000,
+        levels: vec![(Level::Quorum, Level::Quorum)],
+        order: CallOrder::Near,
+        ..Setup::default()
     }
 }
 
@@ -100,7 +128,7 @@ fn narrow(rng: &mut Rng) -> Setup {
         mix: Mix::swarm(rng),
         levels: levels(rng),
         timeout_ms: 120_000,
-        ..Setup::default()
+        ..tight()
     }
 }
 
@@ -143,7 +171,7 @@ fn small(rng: &mut Rng) -> Setup {
         skew_ms: *pick(rng, &[0, 200]),
         shards: *pick(rng, &[1, 4]),
         mix: Mix::swarm(rng),
-        ..Setup::default()
+        ..tight()
     }
 }
 
@@ -184,7 +212,7 @@ fn members(rng: &mut Rng) -> Setup {
         levels: levels(rng),
         timeout_ms: 300_000,
         flush: FlushPolicy::Always,
-        ..Setup::default()
+        ..tight()
     }
 }
 
@@ -210,7 +238,7 @@ fn churn(rng: &mut Rng) -> Setup {
         has_churn: true,
         mix: Mix::accumulating(),
         timeout_ms: 300_000,
-        ..Setup::default()
+        ..tight()
     }
 }
 
@@ -272,11 +300,11 @@ fn clocks(rng: &mut Rng) -> Setup {
         drift_ppm: *pick(rng, &[0, 500, 10_000]),
         faults,
         mix: Mix::expiring(),
-        ..Setup::default()
+        ..tight()
     }
 }
 
-/// Enables primaries on top of several other profiles.
+/// Calls go to primaries, some as scripts, on top of several other profiles.
 fn ordered(rng: &mut Rng) -> Setup {
     let setup = match rng.u8(0..4) {
         // Many clients, few keys, and nothing that could excuse an old value.
@@ -292,16 +320,13 @@ fn ordered(rng: &mut Rng) -> Setup {
         1 => members(rng),
         _ => mixed(rng),
     };
-    let coordination = CoordinationConfig {
-        has_primaries: true,
-        spreads_primaries: rng.bool(),
-        ..setup.coordination
-    };
+    let coordination = CoordinationConfig { spreads_primaries: rng.bool(), ..setup.coordination };
     let levels = match rng.u8(0..3) {
         0 => setup.levels,
         _ => vec![(Level::LocalOne, Level::LocalQuorum)],
     };
-    Setup { coordination, levels, request_timeout_ms: 2_000, scripts: rng.bool(), ..setup }
+    let (order, scripts) = (CallOrder::Primary, rng.bool());
+    Setup { coordination, levels, order, request_timeout_ms: 2_000, scripts, ..setup }
 }
 
 /// Clients that edit one text, under the faults of `applications`.
@@ -312,11 +337,8 @@ fn editors(rng: &mut Rng) -> Setup {
 /// Applications that were written for one Redis, under the faults that lose nothing flushed.
 fn applications(rng: &mut Rng) -> Setup {
     let setup = if rng.u8(0..5) == 0 { calm(rng) } else { narrow(rng) };
-    let coordination = CoordinationConfig {
-        has_primaries: true,
-        spreads_primaries: rng.u8(0..4) == 0,
-        ..setup.coordination
-    };
+    let coordination =
+        CoordinationConfig { spreads_primaries: rng.u8(0..4) == 0, ..setup.coordination };
     Setup {
         workload: Workload::Applications,
         clients: 8,
@@ -325,6 +347,7 @@ fn applications(rng: &mut Rng) -> Setup {
         faults: swarm(rng, &["cut", "crash", "kill", "pause", "jump", "slow", "clog"]),
         flush: FlushPolicy::Always,
         request_timeout_ms: 2_000,
+        order: CallOrder::Primary,
         coordination,
         ..setup
     }
@@ -387,8 +410,8 @@ fn sellout(rng: &mut Rng) -> Setup {
         skew_ms: *pick(rng, &[0, 2_000]),
         request_timeout_ms: *pick(rng, &[200, 400]),
         flush: FlushPolicy::Always,
-        coordination: CoordinationConfig { has_primaries: true, ..CoordinationConfig::default() },
-        ..Setup::default()
+        order: CallOrder::Primary,
+        ..tight()
     }
 }
 

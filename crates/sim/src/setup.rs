@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use api::{Level, Staleness};
+use api::{CallOrder, Consistency, Level, Staleness};
 use causality::{Millis, NodeId};
-use node::CoordinationConfig;
+use node::{Config, CoordinationConfig, GossipConfig};
 use storage::FlushPolicy;
 
 use crate::actions::Mix;
@@ -90,6 +90,8 @@ pub struct Setup {
     pub workload: Workload,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
+    /// Where single calls run.
+    pub order: CallOrder,
     /// How stale reads may be; each read takes one of these, or none if there are none.
     pub staleness: Vec<Option<Staleness>>,
     /// The nodes' coordination settings.
@@ -135,11 +137,35 @@ impl Delay {
 }
 
 impl Setup {
+    /// Returns the same world with the configuration that ships: every setting is the default, and
+    /// the default levels are among those of the calls.
+    ///
+    /// Two limits stay as they are, since they stand for sizes that no run reaches: `log_bytes_max`
+    /// for the room on a disk, and `ops_given_max` for the writes of a long outage.
+    #[must_use]
+    pub fn shipped(mut self) -> Self {
+        let usual = Self::default();
+        // With churn the checkers rely on every call being at quorum.
+        if !self.has_churn && !self.levels.contains(&usual.levels[0]) {
+            self.levels.push(usual.levels[0]);
+        }
+        let ops_given_max = self.coordination.ops_given_max;
+        Self {
+            replication: usual.replication,
+            shards: usual.shards,
+            flush: usual.flush,
+            request_timeout_ms: usual.request_timeout_ms,
+            exchange_interval_ms: usual.exchange_interval_ms,
+            gossip_interval_ms: usual.gossip_interval_ms,
+            order: usual.order,
+            coordination: CoordinationConfig { ops_given_max, ..usual.coordination },
+            ..self
+        }
+    }
+
     /// Whether one node of each datacenter is primary of everything.
     pub(crate) fn has_one_primary(&self) -> bool {
-        self.coordination.has_primaries
-            && !self.coordination.spreads_primaries
-            && self.owner_count() as usize == self.node_count()
+        !self.coordination.spreads_primaries && self.owner_count() as usize == self.node_count()
     }
 
     /// How many nodes there are.
@@ -223,11 +249,13 @@ impl Setup {
 }
 
 impl Default for Setup {
+    /// Three nodes with the configuration that ships.
     fn default() -> Self {
+        let (consistency, store) = (Consistency::default(), storage::Options::default());
         Self {
             datacenters: vec![3],
-            replication: 3,
-            shards: 4,
+            replication: Config::REPLICATION,
+            shards: Config::SHARD_COUNT,
             clients: 4,
             sessions: 2,
             duration_ms: 6_000,
@@ -239,20 +267,21 @@ impl Default for Setup {
             notice_ms: 0,
             skew_ms: 0,
             drift_ppm: 0,
-            flush: FlushPolicy::Always,
-            log_bytes_max: u64::MAX,
-            request_timeout_ms: 400,
-            exchange_interval_ms: 1_000,
+            flush: store.flush,
+            log_bytes_max: store.log_bytes_max,
+            request_timeout_ms: Config::REQUEST_TIMEOUT_MS,
+            exchange_interval_ms: Config::EXCHANGE_INTERVAL_MS,
             faults: DEFAULT_FAULTS.into(),
             has_churn: false,
             mix: Mix::default(),
             scripts: false,
             workload: Workload::Calls,
-            levels: vec![(Level::Quorum, Level::Quorum)],
+            levels: vec![(consistency.read, consistency.write)],
+            order: consistency.order,
             staleness: Vec::new(),
             coordination: CoordinationConfig::default(),
             timeout_ms: 60_000,
-            gossip_interval_ms: 1_000,
+            gossip_interval_ms: GossipConfig::default().interval_ms,
             #[cfg(feature = "mutation")]
             mutation: None,
         }

@@ -44,7 +44,7 @@ impl World<'_> {
 
     /// Records when all owners are equal, undamaged and flushed.
     pub(crate) fn survey(&mut self) {
-        if !check::is_settled(self) {
+        if self.machines.iter().all(|machine| machine.paused > 0) || !check::is_settled(self) {
             return;
         }
         let count = self.history.records().len();

@@ -414,7 +414,7 @@ impl<'a> World<'a> {
             match crash {
                 Crash::Process => {
                     self.notice(at, other);
-                    if self.setup.coordination.has_primaries && !self.network.is_cut(at, other) {
+                    if !self.network.is_cut(at, other) {
                         let gone = self.machines[at].id;
                         self.event(other, Event::Gone(gone));
                     }

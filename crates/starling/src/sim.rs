@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
-use api::Level;
+use api::{CallOrder, Level};
 use clap::Args;
 use sim::{Delay, Noise, Outage, Plan, Profile, Report, Setup, Violation};
 
@@ -62,6 +62,9 @@ pub(crate) struct Sim {
     /// The level of writes
     #[arg(long, default_value = "local_quorum")]
     write: Level,
+    /// Where calls run: primary, near
+    #[arg(long, default_value = "primary", value_parser = parse_order)]
+    order: CallOrder,
     /// Seconds during which clients send commands
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     duration: u64,
@@ -186,7 +189,6 @@ impl Sim {
         Setup {
             datacenters: (0..self.dcs).map(in_datacenter).collect(),
             replication: self.rf,
-            shards: 16,
             clients: self.clients,
             sessions: self.clients,
             duration_ms: self.duration * 1_000,
@@ -196,8 +198,8 @@ impl Sim {
             far: Delay::between((self.dc_latency / 2).max(1), self.dc_latency),
             noise: Noise { lost_permille, ..Noise::default() },
             notice_ms: 1_000,
-            request_timeout_ms: 1_000,
             levels: vec![(self.read, self.write)],
+            order: self.order,
             ..Setup::default()
         }
     }
@@ -231,6 +233,10 @@ impl Sim {
 fn parse_profile(text: &str) -> Result<Profile, String> {
     let names: Vec<&str> = Profile::ALL.iter().map(|profile| profile.name).collect();
     Profile::named(text).ok_or_else(|| format!("expected one of {}", names.join(", ")))
+}
+
+fn parse_order(text: &str) -> Result<CallOrder, String> {
+    CallOrder::named(text).ok_or_else(|| "expected primary or near".into())
 }
 
 /// Parses a time span in seconds and the affected nodes; node 1 if none is named.

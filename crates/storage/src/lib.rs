@@ -16,7 +16,7 @@
 //! use storage::{DurableStore, EntryId, FlushPolicy, Millis, Options, Row, SimDisk, Store};
 //!
 //! let disk = SimDisk::new(1);
-//! let options = Options { flush: FlushPolicy::Always, ..Options::default() };
+//! let options = Options::default();
 //! let row = Row { shard: 7, group: b"key", column: b"" };
 //!
 //! let (mut store, _) = DurableStore::open(disk.process(), disk.process(), options.clone())?;

@@ -42,7 +42,7 @@ impl Default for Options {
         Self {
             cluster: 0,
             store: 0,
-            flush: FlushPolicy::Interval(Millis(1000)),
+            flush: FlushPolicy::Always,
             segment_bytes: 32 << 20,
             memory_bytes: 256 << 20,
             free_bytes_min: 256 << 20,

@@ -1,7 +1,7 @@
 //! The startup time, memory and idle cost of one node in a large cluster.
 
-use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
-use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Origin, Outbox};
+use causality::{ContextKey, Instant, Millis, NodeId};
+use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox};
 use storage::MemoryStore;
 
 use crate::Size;
@@ -90,22 +90,12 @@ fn config(nodes: u32, shards: u16) -> Config {
     };
     let contact = |id: u32| (NodeId(id), format!("10.0.0.1:{id}"), format!("10.0.0.2:{id}"));
     Config {
-        me: NodeId(1),
-        incarnation: Incarnation(1),
-        datacenter: member(1).datacenter,
         members: (1..=nodes).map(member).collect(),
-        cluster: 7,
-        secret: ContextKey::new([1; 16]),
         shard_count: shards,
-        replication: 3,
-        request_timeout_ms: 1_000,
-        exchange_interval_ms: 1_000,
         gossip: GossipConfig {
             contacts: (1..=nodes).map(contact).collect(),
-            origin: Origin::Founder,
             ..GossipConfig::default()
         },
-        coordination: node::CoordinationConfig::default(),
-        verification: node::VerificationConfig::default(),
+        ..Config::new(&member(1), ContextKey::new([1; 16]))
     }
 }

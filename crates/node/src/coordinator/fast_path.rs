@@ -108,7 +108,7 @@ impl Coordinator {
     /// Whether reads of a shard are answered here.
     fn may_read_here(&self, cx: &Context, shard: u16, order: CallOrder) -> bool {
         let is_first = || self.primaries.leads(cx.now, shard) && !self.is_in_transaction();
-        order == CallOrder::Near || !cx.has_primaries() || is_first()
+        order == CallOrder::Near || is_first()
     }
 
     /// Admits a session to a shard if this node serves it and has all that the session has seen.

@@ -24,7 +24,7 @@ use crate::mutation::Mutation;
 impl Coordinator {
     /// Forwards a call to the nearest owner, or to a fallback node if there is none.
     pub(super) fn forward(&mut self, cx: &mut Context, incoming: IncomingCall) {
-        let (shard, role) = (incoming.shard, role_without_primary(cx, &incoming.call));
+        let (shard, role) = (incoming.shard, role_without_primary(&incoming.call));
         if let Some(to) = self.forwards.next_owner(cx, &incoming, &[]) {
             self.forward_to(cx, to, incoming, role, Vec::new());
             return;
@@ -219,10 +219,10 @@ impl Coordinator {
 }
 
 /// The role for a call that is forwarded to any owner.
-const fn role_without_primary(cx: &Context, call: &Call) -> Role {
+const fn role_without_primary(call: &Call) -> Role {
     match call.order {
-        CallOrder::Primary if cx.has_primaries() => Role::NoPrimary,
-        _ => Role::Near,
+        CallOrder::Primary => Role::NoPrimary,
+        CallOrder::Near => Role::Near,
     }
 }
 

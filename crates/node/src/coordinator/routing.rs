@@ -272,7 +272,7 @@ pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
 fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     let (shard, call) = (incoming.shard, &incoming.call);
     let is_local = |level| is_met_by_primary(cx, shard, level);
-    let is_ordered = cx.has_primaries() && call.order == CallOrder::Primary;
+    let is_ordered = call.order == CallOrder::Primary;
     // Beyond the datacenter, one order for all keys would cost a round trip for each call.
     let spans_all = is_ordered
         && is_local(call.read)

@@ -36,7 +36,7 @@ impl Coordinator {
         call: &Call,
     ) -> bool {
         if let Operation::Atomic { command, is_write, spans_all } = &call.operation {
-            let is_split = cx.has_primaries() && !has_one_primary(cx);
+            let is_split = !has_one_primary(cx);
             let confined_to = (*spans_all && is_split).then_some(shard);
             // Its shards are not known in advance, and a partial run could not be rolled back.
             let mut shards = 0..cx.topology.shard_count();

@@ -42,7 +42,7 @@ pub(super) fn accounting(
     }
     if call.operation.is_write() && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
         let (sets, is_alone) = (cx.write_sets(shard), cx.topology.is_sole_owner(shard));
-        let is_ordered = call.order == CallOrder::Primary && (cx.has_primaries() || is_alone);
+        let is_ordered = call.order == CallOrder::Primary;
         // A sole owner meets every level that it accepts.
         let is_strong =
             is_alone && call.write != Level::Any || implies_local_quorum(call.write, sets);

@@ -43,7 +43,7 @@ pub(super) fn stream_replication(
         StreamReplication { writers, committed: Committed::Nothing, fenced_beside: None };
     match operation {
         StreamOperation::Read { reads: StreamReads::Complete, .. }
-            if cx.has_primaries() && !is_alone && !cx.is_mutated(Mutation::WatermarkIgnored) =>
+            if !is_alone && !cx.is_mutated(Mutation::WatermarkIgnored) =>
         {
             let last = is_only_primary.then(|| primaries.committed_through(cx, shard)).flatten();
             found.committed = last.map_or(Committed::Nothing, Committed::Through);

@@ -42,7 +42,7 @@ impl TrimmedStreams {
         self.due = cx.now.plus(1);
         let (shard, time) = (cx.topology.shard_of(&key), cx.time());
         let key = KeyAddress { keyspace, key: &key };
-        if !cx.serves(shard) || cx.has_primaries() && !primaries.leads(cx.now, shard) {
+        if !cx.serves(shard) || !primaries.leads(cx.now, shard) {
             return;
         }
         let Some(replica) = cx.replicas.get(shard) else { return };

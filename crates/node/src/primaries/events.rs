@@ -15,7 +15,7 @@ impl Primaries {
     /// Handles a message about primaries. Malformed ones are dropped: the protocol retries.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
         let Ok(message) = PrimaryMessage::from_bytes(bytes) else { return };
-        if !cx.has_primaries() || !cx.topology.is_near(from) {
+        if !cx.topology.is_near(from) {
             return;
         }
         match message {
@@ -73,7 +73,7 @@ impl Primaries {
 
     /// Sends the terms that this node follows to a peer, which may have just started.
     pub(crate) fn send_terms(&self, cx: &mut Context, peer: NodeId) {
-        if !cx.has_primaries() || !cx.topology.is_near(peer) {
+        if !cx.topology.is_near(peer) {
             return;
         }
         let mut terms: BTreeMap<Term, ShardSet> = BTreeMap::new();

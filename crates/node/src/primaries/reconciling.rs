@@ -18,7 +18,7 @@ impl Primaries {
 
     /// Fetches every shard's missing operations from a peer, if this node is primary of all shards.
     pub(crate) fn reconcile(&mut self, cx: &mut Context, peer: NodeId) {
-        let is_primary = cx.has_primaries() && self.leads_all(cx.now);
+        let is_primary = self.leads_all(cx.now);
         if !is_primary || !cx.topology.is_near(peer) || self.is_reconciling(cx.now) {
             return;
         }

@@ -40,7 +40,7 @@ impl Primaries {
         let is_bounded_read =
             matches!(call.staleness, Some(Staleness(_))) && !call.operation.is_write();
         let is_near = call.order == CallOrder::Near || is_bounded_read;
-        if !cx.has_primaries() || is_near || cx.is_mutated(Mutation::PrimaryBypassed) {
+        if is_near || cx.is_mutated(Mutation::PrimaryBypassed) {
             return Route::Near;
         }
         if let Some(beside) = beside(&call.operation).filter(|node| !cx.topology.is_near(*node)) {
@@ -129,7 +129,7 @@ fn without_primary(cx: &Context, shard: u16, call: &Call) -> Route {
 /// owner might then answer from stale data, and hand an id or a lock out twice.
 pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
     let operation = &call.operation;
-    let is_ordered = cx.has_primaries() && call.order == CallOrder::Primary;
+    let is_ordered = call.order == CallOrder::Primary;
     if !is_ordered || !operation.is_write() || operation.is_blind() && !operation.reads_content() {
         return false;
     }

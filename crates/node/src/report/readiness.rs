@@ -73,7 +73,7 @@ impl Node<dyn Store> {
         if self.cx.own_state() == MemberState::Joining {
             return Err(NotReady::Joining);
         }
-        if !self.coordinator.primaries.has_vote(&self.cx, now) {
+        if !self.coordinator.primaries.has_vote(now) {
             return Err(NotReady::PrimariesUnknown);
         }
         if !owned.iter().all(|shard| self.is_compared(*shard)) {

@@ -15,7 +15,6 @@ const NO_RIGHTS: Outcome = Outcome::Failed(CallError::NoRights);
 
 fn start(datacenters: &[u32], seed: u64) -> Net {
     let mut net = Net::start_with(datacenters, seed, |config| {
-        config.coordination.has_primaries = true;
         config.request_timeout_ms = 2_000;
     });
     net.run(1_500);
@@ -177,8 +176,7 @@ fn writes_that_cannot_keep_the_bound_are_refused() {
 #[test]
 fn fallback_nodes_do_not_count() {
     let mut net = Net::start_with(&[5], 7, |config| {
-        (config.coordination.has_primaries, config.coordination.quorum) =
-            (true, QuorumMode::Sloppy);
+        config.coordination.quorum = QuorumMode::Sloppy;
     });
     net.run(1_500);
     assert_eq!(net.ask(id(1), add(10)), Outcome::Integer(10));

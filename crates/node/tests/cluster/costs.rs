@@ -4,11 +4,9 @@ use api::{
     Amount, Bound, Call, CallOrder, Counted, Level, ListEnd, ListOperation, Operation, Order,
     Outcome, Pick, PushRule, Score, ScoreRule, ZsetOperation, ZsetRange,
 };
-use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
+use causality::{ContextKey, Instant, Millis, NodeId};
 use cells::Keyspace;
-use node::{
-    Clocks, Config, CoordinationConfig, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId,
-};
+use node::{Clocks, Config, Event, MemberConfig, Node, Outbox, RequestId};
 use storage::{EntryId, MemoryStore, Row, ScanControl, Store, StoreError};
 
 /// How many elements the large collections have.
@@ -113,21 +111,7 @@ impl SingleNode {
     fn start() -> Self {
         let me = NodeId(1);
         let member = MemberConfig { id: me, datacenter: "d".into(), rack: "r".into() };
-        let config = Config {
-            me,
-            incarnation: Incarnation(1),
-            datacenter: "d".into(),
-            members: vec![member],
-            cluster: 1,
-            secret: ContextKey::new([1; 16]),
-            shard_count: 16,
-            replication: 1,
-            request_timeout_ms: 500,
-            exchange_interval_ms: 1_000,
-            gossip: GossipConfig::default(),
-            coordination: CoordinationConfig::default(),
-            verification: node::VerificationConfig::default(),
-        };
+        let config = Config { shard_count: 16, ..Config::new(&member, ContextKey::new([1; 16])) };
         let store = CountingStore { inner: MemoryStore::new(), touched: 0 };
         let mut node = Node::open(config, store, Clocks::at(Millis(990_000))).unwrap();
         // Let startup peer discovery finish.

@@ -39,7 +39,7 @@ fn counts(net: &Net) -> ExchangeCounts {
 #[test]
 fn in_flight_writes_are_not_sent_twice() {
     for seed in 0..2 {
-        let mut net = Net::start(&[3], seed);
+        let mut net = Net::start_without_elections(&[3], seed, |_| {});
         write_for(&mut net, 3, 2_500);
         net.run(3_000);
         assert!(net.is_converged(), "seed {seed}");
@@ -51,7 +51,7 @@ fn in_flight_writes_are_not_sent_twice() {
 fn writes_lost_under_load_are_resent_once() {
     let (mut taken, mut known) = (0, 0);
     for seed in 0..8 {
-        let mut net = Net::start(&[3], seed);
+        let mut net = Net::start_without_elections(&[3], seed, |_| {});
         net.drop_replication(0.02);
         let writes = write_for(&mut net, 3, 2_500);
         net.run(3_000);
@@ -82,7 +82,7 @@ fn a_round_between_equal_nodes_is_one_small_message() {
 #[test]
 fn a_healed_partition_converges_within_one_round_plus_the_lag() {
     for seed in 0..8 {
-        let mut net = Net::start(&[3], seed);
+        let mut net = Net::start_without_elections(&[3], seed, |_| {});
         net.cut(id(3), id(1));
         net.cut(id(3), id(2));
         write_for(&mut net, 3, 300);
@@ -126,7 +126,8 @@ fn a_single_open_link_between_datacenters_suffices() {
 
 /// Node 3 misses many writes to few keys, so a snapshot is smaller than the log.
 fn start_far_behind(seed: u64) -> Net {
-    let mut net = Net::start_with(&[3], seed, |config| config.coordination.ops_given_max = 200);
+    let mut net =
+        Net::start_without_elections(&[3], seed, |config| config.coordination.ops_given_max = 200);
     net.isolate(id(3));
     for number in 0..6_000 {
         net.ask_later(id(1 + number % 2), call(&format!("k{}", number % 50), set(7)));

@@ -51,7 +51,7 @@ fn split(net: &Net, key: &str) -> (Vec<NodeId>, Vec<NodeId>) {
 #[test]
 fn hints_are_replayed_with_backoff() {
     for seed in 0..20 {
-        let mut net = Net::start_with(&[3], seed, without_exchange);
+        let mut net = Net::start_without_elections(&[3], seed, without_exchange);
         net.mute(id(3));
         for number in 0..50 {
             let key = format!("k{number}");

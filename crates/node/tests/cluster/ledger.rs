@@ -126,7 +126,7 @@ fn one_dead_link_does_not_hide_convergence() {
 
 #[test]
 fn reported_latencies_match_the_network_delay() {
-    let mut net = Net::start(&[3], 4);
+    let mut net = Net::start_without_elections(&[3], 4, |_| {});
     for n in 0..500 {
         write(&mut net, 1 + n % 3, &format!("k{n}"));
         net.run(3);

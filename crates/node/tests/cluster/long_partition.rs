@@ -20,16 +20,11 @@ fn at_one(key: &str, operation: Operation) -> Call {
 
 #[test]
 fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
-    // Long intervals between background rounds make a year cheap to simulate.
-    let mut net = Net::start_with(&[3], 7, |config| {
-        config.exchange_interval_ms = 6 * HOUR_MS;
-        config.gossip.interval_ms = 6 * HOUR_MS;
-        config.verification.period_ms = 0;
-    });
+    let mut net = Net::start_with(&[3], 7, |config| config.verification.period_ms = 0);
     for at in 0..60 {
         assert_eq!(net.ask(id(at % 3 + 1), call(&format!("k{at}"), set("old"))), Outcome::Done);
     }
-    net.run(DAY_MS);
+    net.run_in_bursts(DAY_MS, 6 * HOUR_MS);
     assert!(net.is_converged());
     net.isolate(id(3));
     // Writes on both sides of the partition must survive.
@@ -43,13 +38,13 @@ fn a_year_long_partition_resurrects_no_key_and_loses_no_write() {
         }
     }
     for month in 0..12 {
-        net.run(30 * DAY_MS);
+        net.run_in_bursts(30 * DAY_MS, 6 * HOUR_MS);
         net.restart(id(month % 2 + 1));
     }
-    net.run(5 * DAY_MS);
+    net.run_in_bursts(5 * DAY_MS, 6 * HOUR_MS);
     assert_eq!(net.ask(id(3), at_one("k0", Operation::Get)), Outcome::Value(b"old".to_vec()));
     net.heal();
-    net.run(5 * DAY_MS);
+    net.run_in_bursts(5 * DAY_MS, 6 * HOUR_MS);
     assert!(net.is_converged());
     for node in 1..=3 {
         let kept = net.ask(id(node), at_one("away", Operation::Get));

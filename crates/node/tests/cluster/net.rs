@@ -13,9 +13,12 @@ use wire::{Encoder, FrameLimit, Kind, Message, ProtocolVersion, ShardId};
 type Flight = (Millis, u64);
 
 pub struct Net {
+    loses_elections: bool,
     pub nodes: BTreeMap<NodeId, Node<MemoryStore>>,
     pub now: Millis,
     flights: BTreeMap<Flight, (NodeId, NodeId, Message)>,
+    /// The flights to frozen nodes.
+    waiting: BTreeMap<Flight, (NodeId, NodeId, Message)>,
     cuts: BTreeSet<(NodeId, NodeId)>,
     frozen: BTreeSet<NodeId>,
     /// Extra delay, by sender.
@@ -102,7 +105,21 @@ impl Net {
 
     /// Starts nodes with a modified configuration and waits until they serve reads.
     pub fn start_with(datacenters: &[u32], seed: u64, change: impl Fn(&mut Config)) -> Self {
-        let mut net = Self::found(datacenters, seed, change);
+        Self::found(datacenters, seed, change).formed()
+    }
+
+    /// Starts nodes over a network that loses all votes and claims. A primary's claims make its
+    /// followers catch up, which would hide a failure of any other way of repair.
+    pub fn start_without_elections(
+        datacenters: &[u32],
+        seed: u64,
+        change: impl Fn(&mut Config),
+    ) -> Self {
+        Self { loses_elections: true, ..Self::found(datacenters, seed, change) }.formed()
+    }
+
+    fn formed(self) -> Self {
+        let mut net = self;
         let start = net.now;
         // Founders serve reads only after contacting each other.
         let is_bootstrapped = |node: &Node<MemoryStore>| {
@@ -129,19 +146,11 @@ impl Net {
         let now = Millis(1_000_000);
         let config_of = |member: &MemberConfig| {
             let mut config = Config {
-                me: member.id,
-                incarnation: Incarnation(1),
-                datacenter: member.datacenter.clone(),
                 members: members.clone(),
-                cluster: 1,
-                secret: ContextKey::new([1; 16]),
                 shard_count: 16,
-                replication: 3,
                 request_timeout_ms: 500,
                 exchange_interval_ms: 1_000,
-                gossip: node::GossipConfig::default(),
-                coordination: node::CoordinationConfig::default(),
-                verification: node::VerificationConfig::default(),
+                ..Config::new(member, ContextKey::new([1; 16]))
             };
             change(&mut config);
             config
@@ -155,6 +164,7 @@ impl Net {
             nodes,
             now,
             flights: BTreeMap::new(),
+            waiting: BTreeMap::new(),
             cuts: BTreeSet::new(),
             frozen: BTreeSet::new(),
             slow: BTreeMap::new(),
@@ -166,6 +176,7 @@ impl Net {
             batches_sent_to: BTreeMap::new(),
             cross_datacenter_batches: 0,
             muted: BTreeSet::new(),
+            loses_elections: false,
             starved: BTreeSet::new(),
             snapshot_requests: BTreeSet::new(),
             walls_ahead_ms: BTreeMap::new(),
@@ -209,7 +220,9 @@ impl Net {
             }
         }
         let cuts = &self.cuts;
-        self.flights.retain(|_, (from, to, _)| !cuts.contains(&(*from, *to)));
+        for flights in [&mut self.flights, &mut self.waiting] {
+            flights.retain(|_, (from, to, _)| !cuts.contains(&(*from, *to)));
+        }
     }
 
     /// Destroys a node and its disk.
@@ -241,11 +254,13 @@ impl Net {
     /// Pauses a node's process; its links stay up.
     pub fn freeze(&mut self, node: NodeId) {
         self.frozen.insert(node);
+        self.waiting.extend(self.flights.extract_if(.., |_, (_, to, _)| *to == node));
     }
 
     /// Resumes a frozen node, which then receives its queued messages.
     pub fn thaw(&mut self, node: NodeId) {
         self.frozen.remove(&node);
+        self.flights.extend(self.waiting.extract_if(.., |_, (_, to, _)| *to == node));
     }
 
     /// Delays every message that a node sends.
@@ -459,6 +474,15 @@ impl Net {
         self.now = end;
     }
 
+    /// Lets a long time pass, of which the nodes run only the last three seconds of each period:
+    /// days of heartbeats would take minutes.
+    pub fn run_in_bursts(&mut self, span_ms: u64, period_ms: u64) {
+        for _ in 0..span_ms / period_ms {
+            self.now = self.now.plus(period_ms - 3_000);
+            self.run(3_000);
+        }
+    }
+
     /// Whether all owners of every shard have equal clocks and digests.
     pub fn is_converged(&mut self) -> bool {
         let summaries: Vec<_> = self.nodes.values().map(|node| node.shard_summaries()).collect();
@@ -470,8 +494,7 @@ impl Net {
     }
 
     fn next_due(&self) -> Millis {
-        let flight = self.flights.iter().find(|(_, (_, to, _))| !self.frozen.contains(to));
-        let flight = flight.map(|((at, _), _)| *at);
+        let flight = self.flights.keys().next().map(|(at, _)| *at);
         let running = self.nodes.iter().filter(|(id, _)| !self.frozen.contains(id));
         let wakes = running.filter_map(|(_, node)| node.next_deadline()).map(|at| Millis(at.0));
         wakes.chain(flight).min().expect("nodes always have a deadline").max(self.now)
@@ -479,9 +502,7 @@ impl Net {
 
     fn step(&mut self, now: Millis) {
         self.now = now;
-        let mut arrived = self.flights.range(..=(self.now, u64::MAX));
-        let first = arrived.find(|(_, (_, to, _))| !self.frozen.contains(to));
-        if let Some((&flight, _)) = first
+        if let Some((&flight, _)) = self.flights.range(..=(self.now, u64::MAX)).next()
             && let Some((from, to, message)) = self.flights.remove(&flight)
         {
             if let Some(node) = self.nodes.get_mut(&to) {
@@ -549,6 +570,9 @@ impl Net {
             if self.cuts.contains(&(to, peer)) {
                 continue;
             }
+            if self.loses_elections && matches!(message, Message::Primaries(_)) {
+                continue;
+            }
             if is_batch(&message) && self.rng.f64() < self.loss {
                 continue;
             }
@@ -608,6 +632,7 @@ impl Net {
             arrives = arrives.max(*last);
             *last = arrives;
         }
-        self.flights.insert((arrives, self.sent), (from, to, message));
+        let flights = if self.frozen.contains(&to) { &mut self.waiting } else { &mut self.flights };
+        flights.insert((arrives, self.sent), (from, to, message));
     }
 }

@@ -40,7 +40,6 @@ const PROXY: Fault = |net, round| {
 
 fn start(datacenters: &[u32], seed: u64) -> Net {
     let mut net = Net::start_with(datacenters, seed, |config| {
-        config.coordination.has_primaries = true;
         config.coordination.call_bytes_max = 1 << 20;
         config.request_timeout_ms = 2_000;
     });

@@ -94,7 +94,8 @@ fn read_by_call(
 /// Compares fast-path reads of a key with calls on every node. Returns the number of reads that the
 /// fast path served.
 fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
-    let consistency = Consistency { read: Level::One, ..Consistency::default() };
+    let consistency =
+        Consistency { read: Level::One, order: api::CallOrder::Near, ..Consistency::default() };
     let mut served = 0;
     for (node, item) in (1..=3).flat_map(|node| ITEMS.map(|item| (node, item))) {
         let (now, node, operation) = (net.instant(), id(node), PointOperation::Read(item));

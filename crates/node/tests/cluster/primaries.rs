@@ -8,7 +8,7 @@ use api::{
     Call, CallOrder, Lifetime, ListEnd, ListOperation, Operation, Outcome, PushRule, SetCondition,
 };
 use causality::{Millis, NodeId};
-use node::{Event, Mutation, Outbox, RequestId};
+use node::{Config, Event, Mutation, Outbox, RequestId};
 
 use crate::net::{Net, call, id};
 
@@ -51,8 +51,9 @@ fn push(values: impl Iterator<Item = u64>) -> Operation {
 impl Race {
     fn start(datacenters: &[u32], seed: u64) -> Self {
         let mut net = Net::start_with(datacenters, seed, |config| {
-            config.coordination.has_primaries = true;
-            config.request_timeout_ms = 2_000;
+            config.request_timeout_ms = Config::REQUEST_TIMEOUT_MS;
+            // With rarer exchanges a muted node takes itself for isolated, and serves stale reads.
+            config.exchange_interval_ms = Config::EXCHANGE_INTERVAL_MS;
             // With five nodes, shards have three owners or five.
             config.replication = if seed.is_multiple_of(2) { 5 } else { 3 };
         });
@@ -137,7 +138,8 @@ impl Race {
                 _ => panic!("{asked:?}: {outcome:?}"),
             };
             if !is_right {
-                self.violations.push(format!("{:?}: {asked:?} {outcome:?}", self.net.now));
+                self.violations
+                    .push(format!("{:?}: {asked:?} {outcome:?} at {node:?}", self.net.now));
             }
         }
     }
@@ -311,7 +313,6 @@ fn every_primary_mutation_is_caught() {
 /// replicates. The primary is then isolated. Returns its reply and the next primary's.
 fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
-        config.coordination.has_primaries = true;
         config.request_timeout_ms = 2_000;
     });
     net.mutate(mutation);
@@ -339,7 +340,6 @@ fn an_acknowledgement_counts_only_if_the_owner_has_all_earlier_writes() {
 /// Three nodes without a periodic exchange; the first is primary.
 fn without_exchange() -> Net {
     let mut net = Net::start_with(&[3], 1, |config| {
-        config.coordination.has_primaries = true;
         config.exchange_interval_ms = 10_000_000;
     });
     net.run(3_000);
@@ -423,7 +423,6 @@ fn a_new_incarnation_does_not_hide_a_gap_from_followers() {
 /// no primary. Returns that id and the reply to an increment sent right after the resume.
 fn ids_around_a_pause(mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
-        config.coordination.has_primaries = true;
         config.request_timeout_ms = 2_000;
     });
     net.mutate(mutation);

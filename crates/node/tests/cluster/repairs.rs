@@ -22,7 +22,7 @@ fn value(text: &str) -> Outcome {
 
 /// Three owners without a periodic exchange; only the first has the write.
 fn ahead(seed: u64, repair: ReadRepair, per_mille: u32) -> Net {
-    let mut net = Net::start_with(&[3], seed, |config| {
+    let mut net = Net::start_without_elections(&[3], seed, |config| {
         config.exchange_interval_ms = 10_000_000;
         config.coordination.read_repair = repair;
         config.coordination.read_repair_per_mille = per_mille;

@@ -131,7 +131,8 @@ fn hints_are_kept_until_they_are_acknowledged(
 
 /// Messages to an owner are dropped while its links stay up and no exchange runs.
 fn a_timed_out_write_is_hinted(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let mut net = Net::start_with(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
+    let mut net =
+        Net::start_without_elections(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
     net.mutate(mutation);
     let owners = net.owners("k");
     net.mute(owners[2]);

@@ -65,7 +65,7 @@ fn a_session_ahead_of_all_reachable_owners_fails_until_the_partition_heals() {
 
 #[test]
 fn a_session_ahead_of_a_primary_is_told_so_at_every_node() {
-    let mut net = Net::start_with(&[3, 3], 1, |config| config.coordination.has_primaries = true);
+    let mut net = Net::start(&[3, 3], 1);
     net.run(1_500);
     (1..=3).for_each(|one| (4..=6).for_each(|other| net.cut(id(one), id(other))));
     let ordered = |operation| Call { order: CallOrder::Primary, ..at_one("k", operation, SESSION) };

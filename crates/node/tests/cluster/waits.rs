@@ -9,7 +9,7 @@ use crate::net::{Net, call, id};
 const SESSION: SessionId = SessionId(1);
 
 fn start() -> Net {
-    let mut net = Net::start_with(&[3], 1, |config| config.coordination.has_primaries = true);
+    let mut net = Net::start(&[3], 1);
     net.run(3_000);
     net
 }

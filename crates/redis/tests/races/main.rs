@@ -5,29 +5,14 @@ mod document;
 mod table;
 mod world;
 
-use node::CoordinationConfig;
-use table::Race;
 use world::World;
-
-/// How the names of the rows begin that need primaries.
-const BOUNDED: &str = "bounded counters";
 
 #[test]
 fn concurrent_writes_converge_as_documented() {
-    check(CoordinationConfig::default(), |race| !race.name.starts_with(BOUNDED));
-}
-
-#[test]
-fn they_converge_in_the_same_way_with_primaries() {
-    let ordered = CoordinationConfig { has_primaries: true, ..CoordinationConfig::default() };
-    check(ordered, |_| true);
-}
-
-fn check(coordination: CoordinationConfig, is_wanted: fn(&Race) -> bool) {
     for seed in 0..3 {
-        let mut world = World::start(seed, coordination);
+        let mut world = World::start(seed);
         let mut wrong = String::new();
-        for race in table::races().into_iter().filter(is_wanted) {
+        for race in table::races() {
             let play = |world: &mut World, node: usize, lines: &[String]| {
                 for line in lines {
                     let reply = world.ask(node, line);
@@ -62,7 +47,7 @@ fn check(coordination: CoordinationConfig, is_wanted: fn(&Race) -> bool) {
 /// It has no row, since it would flush the other rows' keys.
 #[test]
 fn a_flush_leaves_neither_a_renewed_session_nor_an_endless_limiter() {
-    let mut world = World::start(0, CoordinationConfig::default());
+    let mut world = World::start(0);
     for line in ["SET session ann EX 1000", "INCR hits", "EXPIREAT hits 4000000000"] {
         world.ask(1, line);
     }
@@ -82,7 +67,7 @@ fn a_flush_leaves_neither_a_renewed_session_nor_an_endless_limiter() {
 /// Expired versions leave no row, so only the log tells such an expiry from a removal.
 #[test]
 fn after_a_long_partition_a_shortened_expiry_is_not_taken_for_a_removal() {
-    let mut world = World::start(0, CoordinationConfig::default());
+    let mut world = World::start(0);
     let ask = |world: &mut World, node, lines: &str| {
         lines.split(", ").for_each(|line| assert_ne!(world.ask(node, line), "0", "{line}"));
     };

@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use api::{Call, Outcome};
-use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
-use node::{
-    Clocks, Config, CoordinationConfig, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId,
-};
+use causality::{ContextKey, Instant, Millis, NodeId};
+use node::{Clocks, Config, Event, MemberConfig, Node, Outbox, RequestId};
 use redis::{ClientId, ClusterView, Now, Session, Step};
 use resp::{Protocol, Replies, ReplyLimits, Writer};
 use storage::MemoryStore;
@@ -39,7 +37,7 @@ fn datacenter(node: NodeId) -> &'static str {
 }
 
 impl World {
-    pub(crate) fn start(seed: u64, coordination: CoordinationConfig) -> Self {
+    pub(crate) fn start(seed: u64) -> Self {
         let member = |node: usize| MemberConfig {
             id: id(node),
             datacenter: datacenter(id(node)).into(),
@@ -50,19 +48,10 @@ impl World {
         let clocks = Clocks::at(now);
         let open = |member: &MemberConfig| {
             let config = Config {
-                me: member.id,
-                incarnation: Incarnation(1),
-                datacenter: member.datacenter.clone(),
                 members: members.clone(),
-                cluster: 1,
-                secret: ContextKey::new([1; 16]),
                 shard_count: SHARD_COUNT,
                 replication: 2,
-                request_timeout_ms: 500,
-                exchange_interval_ms: 1_000,
-                gossip: GossipConfig::default(),
-                coordination,
-                verification: node::VerificationConfig::default(),
+                ..Config::new(member, ContextKey::new([1; 16]))
             };
             (member.id, Node::open(config, MemoryStore::new(), clocks).expect("empty stores"))
         };
@@ -84,7 +73,7 @@ impl World {
         };
         world.link(|_, _| true, Event::LinkUp);
         // Nothing is answered before the founders have met, and have elected their primaries.
-        world.run(if coordination.has_primaries { 2_000 } else { 100 });
+        world.run(2_000);
         world
     }
 

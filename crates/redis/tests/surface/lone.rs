@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use api::{Call, CallError, Operation, Outcome, PointCall, PointResult};
-use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
+use causality::{ContextKey, Instant, Millis, NodeId};
 use cells::Keyspace;
-use node::{Clocks, Config, Event, GossipConfig, MemberConfig, Node, Outbox, RequestId};
+use node::{Clocks, Config, Event, MemberConfig, Node, Outbox, RequestId};
 use redis::{ClientHub, Execution, Guard, World};
 use storage::MemoryStore;
 
@@ -48,19 +48,9 @@ impl Lone {
         let me = NodeId(1);
         let member = MemberConfig { id: me, datacenter: "d".into(), rack: "r".into() };
         let config = Config {
-            me,
-            incarnation: Incarnation(1),
-            datacenter: "d".into(),
-            members: vec![member],
-            cluster: 1,
-            secret: ContextKey::new([1; 16]),
             shard_count: 16,
-            replication: 1,
-            request_timeout_ms: 500,
-            exchange_interval_ms: 1_000,
-            gossip: GossipConfig::default(),
             coordination,
-            verification: node::VerificationConfig::default(),
+            ..Config::new(&member, ContextKey::new([1; 16]))
         };
         let started = now.minus(5_000);
         let mut node =

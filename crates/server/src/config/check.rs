@@ -233,7 +233,6 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?,
         read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
         read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,
-        has_primaries: true,
         spreads_primaries: spreads_primaries(settings)?,
         ..CoordinationConfig::default()
     })

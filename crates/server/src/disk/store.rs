@@ -6,15 +6,12 @@
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
 
-use storage::{BackgroundTask, DurableStore, FlushPolicy, Millis, Options, RealDisk, Report};
+use storage::{BackgroundTask, DurableStore, RealDisk, Report};
 
-use crate::config::{Config, Flush};
+use crate::config::Config;
 use crate::disk::identity;
 use crate::serve::ServeError;
 use crate::tls::random;
-
-/// The interval of the `periodic` flush policy.
-const PERIOD: Millis = Millis(1000);
 
 /// Opens the store of a node.
 pub(crate) fn open(config: &Config) -> Result<DurableStore, ServeError> {
@@ -22,7 +19,8 @@ pub(crate) fn open(config: &Config) -> Result<DurableStore, ServeError> {
     let helper = start_helper();
     let opened = || RealDisk::open(&path).map_err(identity::unusable(&path));
     let disk = || opened().map(|disk| disk.with_background_thread(helper.clone()));
-    let (store, report) = DurableStore::open(disk()?, disk()?, options(config))?;
+    let (store, report) =
+        DurableStore::open(disk()?, disk()?, config.of_store(u128::from_le_bytes(random())))?;
     refuse_damage(config, &report)?;
     Ok(store)
 }
@@ -33,22 +31,6 @@ fn start_helper() -> Sender<BackgroundTask> {
     let (helper, chores) = channel::<BackgroundTask>();
     thread::spawn(move || chores.into_iter().for_each(|chore| chore()));
     helper
-}
-
-fn options(config: &Config) -> Options {
-    Options {
-        cluster: u128::from(config.cluster),
-        store: u128::from_le_bytes(random()),
-        flush: match config.flush {
-            Flush::Always => FlushPolicy::Always,
-            Flush::Periodic => FlushPolicy::Interval(PERIOD),
-            Flush::Never => FlushPolicy::Os,
-        },
-        memory_bytes: config.store_memory_max,
-        free_bytes_min: config.disk_free_min,
-        log_bytes_max: if config.log_size_max == 0 { u64::MAX } else { config.log_size_max },
-        ..Options::default()
-    }
 }
 
 /// Logs damage, and fails if no checkpoint covers it.

@@ -7,7 +7,7 @@ use crate::world::World;
 
 pub(super) fn check(world: &World<'_>, read: &Record) -> Result<(), String> {
     let (setup, place) = (world.setup, read.action.place());
-    let is_promised = setup.coordination.has_primaries
+    let is_promised = setup.order == api::CallOrder::Primary
         && setup.datacenters.len() == 1
         && setup.fault_every_ms.is_none();
     let (Some(Seen::Numbers(shown)), true) = (&read.seen, is_promised) else { return Ok(()) };

@@ -42,13 +42,14 @@ pub(super) fn check(world: &World<'_>, read: &Record) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use api::Level;
+    use api::{CallOrder, Level};
 
     use crate::{Outage, Plan, Setup, measure};
 
     fn oldest_missed_ms(read: Level) -> Option<u64> {
         let setup = Setup {
             levels: vec![(read, Level::Quorum)],
+            order: CallOrder::Near,
             fault_every_ms: None,
             faults: Vec::new(),
             ..Setup::default()

@@ -3,7 +3,7 @@
 use api::{Level, Outcome};
 use causality::{Millis, NodeId};
 use fastrand::Rng;
-use node::{CoordinationConfig, MemberChange, RequestId};
+use node::{MemberChange, RequestId};
 use placement::MemberState;
 
 use crate::actions::{self, Action, Place};
@@ -97,10 +97,7 @@ fn setup(seed: u64, mutation: Option<node::Mutation>) -> Setup {
         shards: 8,
         faults: vec!["members"],
         near: if seed % 2 == 1 { stalling } else { Delay::between(1, 29) },
-        request_timeout_ms: 2_000,
-        exchange_interval_ms: 500,
         gossip_interval_ms: 100,
-        coordination: CoordinationConfig { has_primaries: true, ..CoordinationConfig::default() },
         mutation: mutation.map(Mutation::Node),
         ..Setup::default()
     }

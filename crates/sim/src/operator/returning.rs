@@ -20,7 +20,6 @@ fn setup(founder_count: u32) -> Setup {
         shards: 8,
         faults: vec!["members"],
         request_timeout_ms: 800,
-        exchange_interval_ms: 500,
         ..Setup::default()
     }
 }

@@ -15,7 +15,7 @@ fn plan(number: u64) -> (Plan, &'static str) {
     let name = PROFILES[usize::try_from(number % count).expect("a small number")];
     let profile = Profile::named(name).expect("the profile exists");
     let seed = number / count;
-    (Plan::draw(seed, profile.setup(seed)), name)
+    (Plan::draw(seed, profile.variant(seed)), name)
 }
 
 /// Runs a plan with a mutation; returns how it was caught, if it was.
@@ -88,7 +88,7 @@ fn membership_mutations_are_caught() {
 fn check_caught_in(name: &str, mutation: Mutation, known: u64, count: u64) {
     let mut seeds = std::iter::once(known).chain(0..count);
     let profile = Profile::named(name).expect("the profile exists");
-    let draw = |seed| Plan::draw(seed, profile.setup(seed));
+    let draw = |seed| Plan::draw(seed, profile.variant(seed));
     let caught = seeds.find_map(|seed| how_caught(draw(seed), mutation).map(|how| (seed, how)));
     let (seed, how) = caught.unwrap_or_else(|| panic!("{mutation:?} survived all seeds ({name})"));
     println!("{mutation:?}: caught by seed {seed} ({name}): {how}");

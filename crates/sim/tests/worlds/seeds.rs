@@ -4,7 +4,10 @@
 //! to replay it; add `STARLING_TRACE=1` for every event. `STARLING_FIRST_SEED` sets the first seed
 //! (default 0).
 
-use sim::{Change, Plan, Profile, Report, Violation, replay, run_plan, shrink};
+use api::Consistency;
+use causality::{ContextKey, NodeId};
+use node::{Config, CoordinationConfig, MemberConfig};
+use sim::{Change, Plan, Profile, Report, Setup, Violation, replay, run_plan, shrink};
 
 /// How many seeds of each profile are run twice, to check that the runs are the same.
 const REPEATED_SEEDS: u64 = 5;
@@ -32,8 +35,11 @@ fn fail(name: &str, failed: &Plan, found: &Violation) -> ! {
 }
 
 fn pass(name: &str, seed: u64) -> Report {
-    let plan = Plan::draw(seed, profile(name).setup(seed));
-    run_plan(&plan).unwrap_or_else(|violation| fail(name, &plan, &violation))
+    pass_plan(name, &Plan::draw(seed, profile(name).setup(seed)))
+}
+
+fn pass_plan(name: &str, plan: &Plan) -> Report {
+    run_plan(plan).unwrap_or_else(|violation| fail(name, plan, &violation))
 }
 
 fn check(name: &str, count: u64, promised_percent: usize) {
@@ -183,6 +189,29 @@ fn calm() {
 }
 
 #[test]
+fn three_seeds_of_four_run_the_configuration_that_ships() {
+    let member = MemberConfig { id: NodeId(1), datacenter: "d".into(), rack: "r".into() };
+    let usual = Config::new(&member, ContextKey::new([1; 16]));
+    let consistency = Consistency::default();
+    let is_shipped = |setup: &Setup| {
+        let ops_given_max = setup.coordination.ops_given_max;
+        (setup.shards, setup.replication) == (usual.shard_count, usual.replication)
+            && setup.request_timeout_ms == usual.request_timeout_ms
+            && setup.exchange_interval_ms == usual.exchange_interval_ms
+            && setup.gossip_interval_ms == usual.gossip.interval_ms
+            && setup.coordination == CoordinationConfig { ops_given_max, ..usual.coordination }
+            && setup.flush == storage::Options::default().flush
+            && setup.order == consistency.order
+            && (setup.has_churn || setup.levels.contains(&(consistency.read, consistency.write)))
+    };
+    assert!(is_shipped(&Setup::default()));
+    for profile in Profile::ALL {
+        let count = (0..400).filter(|seed| is_shipped(&profile.setup(*seed))).count();
+        assert!((300..400).contains(&count), "{}: {count} of 400", profile.name);
+    }
+}
+
+#[test]
 fn different_seeds_give_different_runs() {
     assert_ne!(pass("small", 1).trace_hash, pass("small", 2).trace_hash);
 }
@@ -196,7 +225,7 @@ fn tracing_does_not_change_a_run() {
     assert!(lines > 100);
 }
 
-/// Seeds that once failed.
+/// Seeds that once failed with a variant of the configuration.
 #[test]
 fn named_seeds() {
     let named = [
@@ -431,7 +460,7 @@ fn named_seeds() {
         ("applications", 4_000_003_347),
     ];
     for (name, seed) in named {
-        pass(name, seed);
+        pass_plan(name, &Plan::draw(seed, profile(name).variant(seed)));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use api::{Call, Outcome};
-use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
+use causality::{ContextKey, Instant, Millis, NodeId};
 use node::{Clocks, Config, CoordinationConfig, Event, MemberConfig, Node, Outbox, RequestId};
 use peak_alloc::PeakAlloc;
 use redis::{
@@ -239,20 +239,11 @@ fn lone_node() -> (Node<MemoryStore>, ClusterView) {
         has_one_datacenter: true,
         command_reads_max: coordination.command_reads_max,
     };
+    let member = MemberConfig { id: ME, datacenter: "d".into(), rack: "r".into() };
     let config = Config {
-        me: ME,
-        incarnation: Incarnation(1),
-        datacenter: "d".into(),
-        members: vec![MemberConfig { id: ME, datacenter: "d".into(), rack: "r".into() }],
-        cluster: 1,
-        secret: ContextKey::new([1; 16]),
         shard_count: view.shard_count,
-        replication: 1,
-        request_timeout_ms: 500,
-        exchange_interval_ms: 1_000,
-        gossip: node::GossipConfig::default(),
         coordination,
-        verification: node::VerificationConfig::default(),
+        ..Config::new(&member, ContextKey::new([1; 16]))
     };
     let started = NOW.minus(5_000);
     let mut node =
