@@ -71,6 +71,7 @@ const TABLE: &[(&str, May)] = &[
         ]),
     ),
     // Drivers and tools.
+    ("histories", Use(&["resp"])),
     ("server", AllBut("sim")),
     ("sim", AllBut("server")),
     ("starling", All),

@@ -15,6 +15,7 @@ const PURE_CRATES: &[&str] = &[
     "cells",
     "codec",
     "gossip",
+    "histories",
     "host",
     "http",
     "lua",

@@ -1,0 +1,160 @@
+//! The sequential model of one key: a string, a counter, or a queue, which is a list or what a
+//! stream's group has not delivered yet.
+//!
+//! [`Key::run`] is what one server does. [`Key::merged`] is what a write that was decided elsewhere
+//! does when it arrives late.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The element that a move with an unknown end has pushed; it equals every other.
+pub(crate) const ANY: &str = "?";
+
+/// A condition on a key, or a change. A result is `None` if no reply tells it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Step<'a> {
+    /// The key has this value, or none.
+    Is(Option<&'a str>),
+    IsNot(Option<&'a str>),
+    /// The counter is within these bounds, both included.
+    IsWithin(i64, i64),
+    /// The queue has exactly these elements.
+    Holds(Vec<&'a str>),
+    /// Sets a value, which may expire from some time on.
+    Write(&'a str, Option<Duration>),
+    /// Deletes the key, which had this value.
+    Delete(&'a str),
+    /// Adds to the counter, which gives a sum.
+    Add(i64, Option<i64>),
+    /// Pushes an element, which gives a length.
+    Push(&'a str, Option<i64>),
+    /// Appends an entry, which gets an id.
+    Append(&'a str, Option<(u64, u64)>),
+    /// Takes this element from the head.
+    Pop(&'a str),
+    PopAny,
+}
+
+/// The state of a key.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key<'a> {
+    /// The last is shown; the others are siblings that late writes have covered.
+    versions: Vec<(&'a str, Option<Duration>)>,
+    sum: i64,
+    elements: Vec<&'a str>,
+    /// Elements that came late, and may be anywhere in the queue; sorted.
+    strays: Vec<&'a str>,
+    last_id: (u64, u64),
+}
+
+impl Step<'_> {
+    pub(crate) const fn is_write(&self) -> bool {
+        !matches!(self, Self::Is(_) | Self::IsNot(_) | Self::IsWithin(..) | Self::Holds(_))
+    }
+}
+
+impl<'a> Key<'a> {
+    /// Runs a step no later than `now`; returns whether it fits. If not, the state is of no use.
+    pub(crate) fn run(&mut self, step: &Step<'a>, now: Duration) -> bool {
+        match *step {
+            Step::Is(value) if self.versions.is_empty() => {
+                value.map_or(Ok(0), str::parse) == Ok(self.sum)
+            }
+            Step::Is(value) => self.shown(now).any(|shown| shown == value),
+            Step::IsNot(value) => self.shown(now).any(|shown| shown != value),
+            Step::IsWithin(least, most) => (least..=most).contains(&self.sum),
+            Step::Holds(ref all) => {
+                let mut rest = self.clone();
+                all.iter().all(|element| rest.pop(element)) && rest.length() == 0
+            }
+            Step::Write(value, expiry) => {
+                self.versions = vec![(value, expiry)];
+                true
+            }
+            Step::Delete(_) => {
+                self.versions.clear();
+                true
+            }
+            Step::Add(by, sum) => {
+                self.sum += by;
+                sum.is_none_or(|sum| sum == self.sum)
+            }
+            Step::Push(element, length) => {
+                self.elements.push(element);
+                length.is_none_or(|length| usize::try_from(length) == Ok(self.length()))
+            }
+            Step::Append(element, id) => {
+                self.elements.push(element);
+                id.is_none_or(|id| std::mem::replace(&mut self.last_id, id) < id)
+            }
+            Step::Pop(element) => self.pop(element),
+            Step::PopAny => self.elements.first().copied().is_some_and(|head| self.pop(head)),
+        }
+    }
+
+    /// Every other state that a late write can leave.
+    pub(crate) fn merged(&self, step: &Step<'a>) -> Vec<Self> {
+        let with = |change: &dyn Fn(&mut Self)| {
+            let mut key = self.clone();
+            change(&mut key);
+            key
+        };
+        match *step {
+            Step::Write(value, expiry) => vec![with(&|key| key.versions.push((value, expiry)))],
+            // It removes the version that it saw, and the siblings if it saw those too.
+            Step::Delete(value) => {
+                let found = self.versions.iter().position(|(held, _)| *held == value);
+                let ranges = found.into_iter().flat_map(|at| (0..=at).map(move |from| (from, at)));
+                ranges.map(|(from, at)| with(&|key| drop(key.versions.drain(from..=at)))).collect()
+            }
+            Step::Add(by, _) => vec![with(&|key| key.sum += by)],
+            Step::Push(element, _) | Step::Append(element, _) => {
+                let at = self.strays.partition_point(|stray| *stray < element);
+                vec![with(&|key| key.strays.insert(at, element))]
+            }
+            // Pops may arrive in another order than they ran.
+            Step::Pop(_) | Step::PopAny => {
+                let ordered =
+                    (0..self.elements.len()).map(|at| with(&|key| _ = key.elements.remove(at)));
+                let strays =
+                    (0..self.strays.len()).map(|at| with(&|key| _ = key.strays.remove(at)));
+                ordered.chain(strays).collect()
+            }
+            Step::Is(_) | Step::IsNot(_) | Step::IsWithin(..) | Step::Holds(_) => Vec::new(),
+        }
+    }
+
+    fn pop(&mut self, element: &str) -> bool {
+        if self.elements.first().is_some_and(|head| [element, ANY].contains(head)) {
+            self.elements.remove(0);
+            return true;
+        }
+        let find = |wanted| self.strays.iter().position(|stray| *stray == wanted);
+        find(element).or_else(|| find(ANY)).map(|at| self.strays.remove(at)).is_some()
+    }
+
+    const fn length(&self) -> usize {
+        self.elements.len() + self.strays.len()
+    }
+
+    /// The values that a read may find. Expiry changes no state: the next primary's clock may be
+    /// behind, and show the value again.
+    fn shown(&self, now: Duration) -> impl Iterator<Item = Option<&'a str>> {
+        let is_sure = |(_, expiry): &(_, Option<Duration>)| expiry.is_none_or(|from| now < from);
+        let last_sure = self.versions.iter().rposition(is_sure);
+        let values = self.versions[last_sure.unwrap_or(0)..].iter().map(|(value, _)| Some(*value));
+        values.chain(last_sure.is_none().then_some(None))
+    }
+}
+
+impl fmt::Display for Key<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.versions.last() {
+            Some((value, _)) => f.write_str(value),
+            None if self.sum != 0 => write!(f, "{}", self.sum),
+            None if self.length() == 0 => f.write_str("nothing"),
+            None if self.strays.is_empty() => write!(f, "{:?}", self.elements),
+            None => write!(f, "{:?} and somewhere {:?}", self.elements, self.strays),
+        }
+    }
+}

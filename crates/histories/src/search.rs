@@ -1,0 +1,278 @@
+//! The search for an order of one group's calls: Wing and Gong's (1993), which tries every call that
+//! may be next and backtracks, with Lowe's (2017) memory of the positions that it has been in.
+//!
+//! Open calls would double the positions each, so it departs from theirs in three ways:
+//!
+//! - A call that changes nothing is taken as soon as it fits, without trying others first.
+//! - An open write is tried only when an answered call needs it. One that merges can always wait
+//!   that long, because it does the same later.
+//! - Of open writes that are alike, only the earliest is tried.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use crate::history::OpenCalls;
+use crate::model::{Key, Step};
+use crate::steps::{Operation, Steps};
+
+/// How many states the search of one group may make before it gives up.
+const WORK_MAX: usize = 300_000;
+
+/// How many calls an explanation shows in each of its lists.
+const SHOWN_MAX: usize = 12;
+
+/// How a search ends; the texts explain how far it came.
+pub(crate) enum Outcome {
+    Ordered,
+    Violated(String),
+    GaveUp(String),
+}
+
+/// The keys, and the open writes that have taken effect in them.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct State<'a> {
+    used: BTreeSet<usize>,
+    keys: BTreeMap<&'a str, Key<'a>>,
+}
+
+/// The answered calls that are in order so far, and the state after them.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Position<'a> {
+    /// Every call from here on is left.
+    next: usize,
+    /// The calls before `next` that are left too.
+    skipped: Vec<usize>,
+    state: State<'a>,
+}
+
+/// What the search does at a position: the second only when the first led nowhere.
+enum Attempt {
+    Plain,
+    WithOpenWrites,
+}
+
+/// An open call, or one write of it that merges by itself.
+struct OpenWrite<'a> {
+    begun: Duration,
+    steps: Steps<'a>,
+    /// The previous one with the same steps.
+    twin: Option<usize>,
+}
+
+struct Search<'s, 'a> {
+    answered: &'s [Operation<'a>],
+    open: Vec<OpenWrite<'a>>,
+    open_calls: OpenCalls,
+    work: usize,
+}
+
+/// Searches an order. Both lists are sorted by when their calls began.
+pub(crate) fn search<'a>(
+    answered: &[Operation<'a>],
+    open: &[Operation<'a>],
+    open_calls: OpenCalls,
+) -> Outcome {
+    let mut search = Search { answered, open: open_writes(open, open_calls), open_calls, work: 0 };
+    let mut seen = BTreeSet::new();
+    let mut stack = vec![(Position::default(), 0, Attempt::Plain)];
+    // Each call that was ever taken, with the one before it in that order; counted from 1.
+    let mut trail: Vec<(usize, usize)> = Vec::new();
+    let mut furthest = (Position::default(), 0);
+    while let Some((position, last, attempt)) = stack.pop() {
+        if position.done_count() == answered.len() {
+            return Outcome::Ordered;
+        }
+        if position.done_count() > furthest.0.done_count() {
+            furthest = (position.clone(), last);
+        }
+        let moves = search.moves(&position, &attempt);
+        if search.work > WORK_MAX {
+            break;
+        }
+        let is_forced = matches!(moves[..], [(call, _)] if !answered[call].is_write());
+        if matches!(attempt, Attempt::Plain) && !is_forced && !open.is_empty() {
+            stack.push((position.clone(), last, Attempt::WithOpenWrites));
+        }
+        for (call, state) in moves.into_iter().rev() {
+            let next = position.after(call, state);
+            if seen.insert(next.clone()) {
+                trail.push((call, last));
+                stack.push((next, trail.len(), Attempt::Plain));
+            }
+        }
+    }
+    let entry = |number: usize| Some(trail[number.checked_sub(1)?]);
+    let order = std::iter::successors(entry(furthest.1), |(_, before)| entry(*before));
+    let text = search.explain(&furthest.0, &order.map(|(call, _)| call).collect::<Vec<_>>(), open);
+    match search.work > WORK_MAX {
+        true => Outcome::GaveUp(format!("the search gave up: {text}")),
+        false => Outcome::Violated(text),
+    }
+}
+
+impl<'a> Position<'a> {
+    const fn done_count(&self) -> usize {
+        self.next - self.skipped.len()
+    }
+
+    fn after(&self, call: usize, state: State<'a>) -> Self {
+        let left = self.skipped.iter().copied().chain(self.next..call);
+        let skipped = left.filter(|other| *other != call).collect();
+        Self { next: self.next.max(call + 1), skipped, state }
+    }
+}
+
+impl<'a> State<'a> {
+    fn after(&self, steps: &Steps<'a>, now: Duration) -> Option<Self> {
+        let mut state = self.clone();
+        let fits =
+            steps.iter().all(|(key, step)| state.keys.entry(key).or_default().run(step, now));
+        fits.then_some(state)
+    }
+}
+
+impl<'a> Search<'_, 'a> {
+    /// The calls that may be next, the first to end first: no call that is left ended before they
+    /// began.
+    fn candidates(&self, position: &Position<'a>) -> Vec<usize> {
+        let (mut calls, mut horizon) = (Vec::new(), Duration::MAX);
+        for call in position.skipped.iter().copied().chain(position.next..self.answered.len()) {
+            if self.answered[call].call.begun > horizon {
+                break;
+            }
+            horizon = horizon.min(self.ended(call));
+            calls.push(call);
+        }
+        calls.sort_by_key(|call| self.ended(*call));
+        calls
+    }
+
+    /// The calls that fit next, each with a state that it can leave.
+    fn moves(&mut self, position: &Position<'a>, attempt: &Attempt) -> Vec<(usize, State<'a>)> {
+        let candidates = self.candidates(position);
+        let horizon = self.ended(candidates[0]);
+        let mut moves = Vec::new();
+        for call in candidates {
+            self.work += 1;
+            let operation = &self.answered[call];
+            let states = match attempt {
+                Attempt::Plain => {
+                    Vec::from_iter(position.state.after(&operation.steps, self.ended(call)))
+                }
+                Attempt::WithOpenWrites => self.with_open_writes(&position.state, call, horizon),
+            };
+            if !operation.is_write() && !states.is_empty() {
+                // The open writes that it saw may still be lost, so they stay open.
+                return vec![(call, position.state.clone())];
+            }
+            moves.extend(states.into_iter().map(|state| (call, state)));
+        }
+        moves
+    }
+
+    /// The states after a call and the open writes before it, which began by `horizon`.
+    fn with_open_writes(
+        &mut self,
+        from: &State<'a>,
+        call: usize,
+        horizon: Duration,
+    ) -> Vec<State<'a>> {
+        let (operation, now) = (&self.answered[call], self.ended(call));
+        let merges = self.open_calls == OpenCalls::Merge;
+        let is_relevant = |write: &OpenWrite<'a>| {
+            let shares_key = operation.steps.iter().any(|(key, _)| *key == write.steps[0].0);
+            write.begun <= horizon && (shares_key || !merges)
+        };
+        let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut queue = VecDeque::from([(from.clone(), true)]);
+        while let Some((state, may_grow)) = queue.pop_front().filter(|_| self.work <= WORK_MAX) {
+            let after = state.after(&operation.steps, now);
+            let fits = after.is_some();
+            found.extend(after);
+            if fits && !operation.is_write() {
+                break;
+            }
+            if fits && merges || !may_grow {
+                continue;
+            }
+            for (index, write) in self.open.iter().enumerate() {
+                let is_next = write.twin.is_none_or(|twin| state.used.contains(&twin));
+                if state.used.contains(&index) || !is_next || !is_relevant(write) {
+                    continue;
+                }
+                // A late value covers the others, so nothing is gained by a write after it.
+                let may_grow = !(merges && matches!(write.steps[0].1, Step::Write(..)));
+                for mut next in write.results(&state, self.open_calls, now) {
+                    self.work += 1;
+                    next.used.insert(index);
+                    if seen.insert(next.clone()) {
+                        queue.push_back((next, may_grow));
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    /// Tells the end of the longest order, which `order` has backwards, and what cannot follow.
+    fn explain(&self, position: &Position<'a>, order: &[usize], open: &[Operation<'a>]) -> String {
+        let candidates = self.candidates(position);
+        let mut text = format!("no order has {}", self.answered[candidates[0]].call);
+        let mut list = |title: String, calls: Vec<&Operation<'a>>| {
+            _ = write!(text, "\n  {title}");
+            calls.iter().for_each(|one| _ = write!(text, "\n    {}", one.call));
+        };
+        let answered = |calls: &[usize]| -> Vec<_> {
+            calls.iter().take(SHOWN_MAX).map(|call| &self.answered[*call]).collect()
+        };
+        let (count, total) = (order.len(), self.answered.len());
+        let end = answered(order).into_iter().rev().collect();
+        list(format!("the longest order has {count} of {total} calls, and ends with"), end);
+        let keys = position.state.keys.iter().map(|(name, key)| format!("{name} = {key}"));
+        list(format!("it leaves {}", keys.collect::<Vec<_>>().join(", ")), Vec::new());
+        list("other calls under way:".to_owned(), answered(&candidates[1..]));
+        let begun = open.partition_point(|one| one.call.begun <= self.ended(candidates[0]));
+        let latest = open[begun.saturating_sub(SHOWN_MAX)..begun].iter().collect();
+        list(format!("writes with an unknown end: {begun}"), latest);
+        text
+    }
+
+    fn ended(&self, call: usize) -> Duration {
+        self.answered[call].ended.expect("the call was answered")
+    }
+}
+
+impl<'a> OpenWrite<'a> {
+    /// The states that it can leave.
+    fn results(&self, state: &State<'a>, open_calls: OpenCalls, now: Duration) -> Vec<State<'a>> {
+        if open_calls == OpenCalls::RunWhole {
+            return Vec::from_iter(state.after(&self.steps, now));
+        }
+        let (name, step) = &self.steps[0];
+        let with = |key| {
+            let mut state = state.clone();
+            state.keys.insert(name, key);
+            state
+        };
+        state.keys.get(name).unwrap_or(&Key::default()).merged(step).into_iter().map(with).collect()
+    }
+}
+
+fn open_writes<'a>(open: &[Operation<'a>], open_calls: OpenCalls) -> Vec<OpenWrite<'a>> {
+    let mut writes: Vec<OpenWrite<'a>> = Vec::new();
+    for operation in open {
+        let parts = match open_calls {
+            OpenCalls::RunWhole => vec![operation.steps.clone()],
+            OpenCalls::Merge => {
+                let steps = operation.steps.iter().filter(|(_, step)| step.is_write());
+                steps.map(|step| vec![step.clone()]).collect()
+            }
+        };
+        for steps in parts {
+            let twin = writes.iter().rposition(|other| other.steps == steps);
+            writes.push(OpenWrite { begun: operation.call.begun, steps, twin });
+        }
+    }
+    writes
+}
