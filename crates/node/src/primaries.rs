@@ -69,6 +69,8 @@ pub struct PrimaryCounts {
     pub waited: u64,
     /// Calls that were forwarded to the primary.
     pub forwarded: u64,
+    /// Calls that were for the primary and ran without one; what they read may have been stale.
+    pub unordered: u64,
 }
 
 /// What a node knows of the primary of one shard.

@@ -132,10 +132,11 @@ families! { |it|
             ("handed_over", it.status.primaries.handed_over),
         ]);
     Counter "starling_calls_for_primary"
-        "Calls that had to wait until there was a primary, and those forwarded to it."
+        "Calls that waited for a primary, were forwarded to it, or ran without one."
         => by("outcome", [
             ("waited", it.status.primaries.waited),
             ("forwarded", it.status.primaries.forwarded),
+            ("unordered", it.status.primaries.unordered),
         ]);
     Counter "starling_relayed_copies"
         "Copies of writes for remote owners: passed on by a relay, or sent after all."

@@ -15,7 +15,7 @@ use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::{RequestId, Requester};
 use crate::mutation::Mutation;
-use crate::primaries::route::{Route, needs_primary};
+use crate::primaries::route::{Route, is_for_primary, needs_primary};
 
 /// For how long a call waits for a primary; then it runs as if there were none, if it may.
 const TIMEOUT_MS: u64 = 1_500;
@@ -123,6 +123,9 @@ impl Coordinator {
         if incoming.call.session.is_some() {
             incoming.needs = self.sessions.needs_of(cx, incoming.call.session, shard, is_here);
         }
+        if route == Route::Near && is_for_primary(cx, &incoming.call) {
+            self.primaries.counts.unordered += 1;
+        }
         match route {
             Route::Here => return self.coordinate(cx, incoming, AckPolicy::WithPrimary),
             Route::Near if is_here => {
@@ -160,6 +163,7 @@ impl Coordinator {
                 && cx.serves(incoming.shard)
                 && !needs_primary(cx, incoming.shard, &incoming.call)
             {
+                self.primaries.counts.unordered += 1;
                 self.coordinate(cx, incoming, AckPolicy::NoPrimary);
             } else {
                 self.parked.push(Parked { incoming, since });

@@ -17,6 +17,7 @@ use crate::cluster::liveness::Liveness;
 use crate::cluster::transfers::Progress;
 use crate::context::shard_state::ReplicaHealth;
 use crate::maintenance::tasks::BackgroundTask;
+use crate::primaries::PrimaryCounts;
 use crate::primaries::has_one_primary;
 
 impl Node<dyn Store> {
@@ -119,6 +120,12 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn primary_of(&self, now: Instant, shard: u16) -> Option<NodeId> {
         self.coordinator.primaries.primary_of(now, shard)
+    }
+
+    /// Statistics of primaries since the node started.
+    #[must_use]
+    pub const fn primary_counts(&self) -> PrimaryCounts {
+        self.coordinator.primaries.counts
     }
 
     /// Returns a number that changes whenever a shard gets another primary.

@@ -4,7 +4,7 @@
 //! with an unknown result.
 
 use api::streams::StreamOperation;
-use api::{Call, CallOrder, Level, Operation, Staleness};
+use api::{Call, CallOrder, Level, Operation};
 use causality::NodeId;
 
 use super::{Primaries, SILENCE_MS, has_one_primary, is_majority, near, near_peers};
@@ -37,10 +37,7 @@ pub(crate) enum Route {
 impl Primaries {
     /// Returns where a call runs, by what is known of its shard's primary.
     pub(crate) fn route_to_primary(&self, cx: &Context, shard: u16, call: &Call) -> Route {
-        let is_bounded_read =
-            matches!(call.staleness, Some(Staleness(_))) && !call.operation.is_write();
-        let is_near = call.order == CallOrder::Near || is_bounded_read;
-        if is_near || cx.is_mutated(Mutation::PrimaryBypassed) {
+        if !is_for_primary(cx, call) {
             return Route::Near;
         }
         if let Some(beside) = beside(&call.operation).filter(|node| !cx.topology.is_near(*node)) {
@@ -102,6 +99,14 @@ impl Primaries {
         };
         (0..cx.topology.shard_count()).map(owners).collect()
     }
+}
+
+/// Whether a call runs at the primary when there is one.
+pub(crate) fn is_for_primary(cx: &Context, call: &Call) -> bool {
+    let is_bounded_read = call.staleness.is_some() && !call.operation.is_write();
+    call.order == CallOrder::Primary
+        && !is_bounded_read
+        && !cx.is_mutated(Mutation::PrimaryBypassed)
 }
 
 /// The node in whose datacenter an operation must run, if it names one.
