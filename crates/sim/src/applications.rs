@@ -1,7 +1,7 @@
 //! Applications written for a single Redis server, run through the production Redis layer. They use
 //! ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a stream, each job at
-//! a random node. The invariants that they rely on are in [`promises`]. Other workloads
-//! use several datacenters: [`sessions`] and [`stock`].
+//! a random node. Their history is searched for an order, and [`promises`] has what holds between
+//! datacenters. Other workloads use several datacenters: [`sessions`] and [`stock`].
 
 mod editors;
 mod jobs;
@@ -13,10 +13,12 @@ use std::collections::BTreeMap;
 
 use api::Outcome;
 use fastrand::Rng;
+use histories::Call;
 use node::{Event, RequestId};
 use redis::{Blocked, ClientId, Pending, Session, Step};
 use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer};
 
+use crate::check::since_start;
 use crate::surface;
 use crate::world::World;
 use jobs::Job;
@@ -76,7 +78,8 @@ impl World<'_> {
     /// Starts a job at a node, or retries the client's blocked command.
     pub(crate) fn run_application(&mut self, client: u32, at: usize, rng: &mut Rng) {
         let Some(connection) = self.applications.connections.get_mut(&client) else {
-            let job = Job::draw(rng, client, &self.applications.promises, self.setup);
+            let place = (self.machines[at].datacenter, at);
+            let job = Job::draw(rng, client, place, &mut self.applications.promises, self.setup);
             return self.begin_job(client, at, job);
         };
         if let Some(blocked) = connection.blocked.take() {
@@ -106,13 +109,16 @@ impl World<'_> {
         self.network.end_stalls();
         self.applications.connections.clear();
         self.applications.promises.is_over = true;
+        self.applications.promises.has_lost_disks = self.data_loss_count > 0;
+        self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
         for at in self.members().into_iter().cycle().take(LAST_READS_COUNT as usize) {
             let left = self.applications.promises.left(self.setup);
             if left.is_empty() || self.violation.is_some() {
                 return;
             }
             for (client, job, _) in left {
-                if !self.applications.connections.contains_key(&client) {
+                let is_near = job.datacenter().is_none_or(|of| of == self.machines[at].datacenter);
+                if is_near && !self.applications.connections.contains_key(&client) {
                     self.begin_job(client, at, job);
                 }
             }
@@ -127,6 +133,11 @@ impl World<'_> {
         let Applications { connections, promises, last } = &mut self.applications;
         *last += 1;
         promises.begin(job);
+        if let Job::Ordered(job) = job {
+            let (begun, calls) = (since_start(self.now), &mut self.order.history.calls);
+            promises.recorded.insert(client, calls.len());
+            calls.push(Call { node: at + 1, begun, commands: job.commands(), ..Call::default() });
+        }
         let (id, clock) =
             (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.monotonic(self.now));
         let connection = Connection {
@@ -188,11 +199,17 @@ impl World<'_> {
         else {
             return;
         };
-        let words: Vec<Vec<String>> = replies.iter().map(promises::words).collect();
+        let words: Vec<Vec<String>> = replies.iter().map(histories::words).collect();
         self.log(at, || format!("client {client}: {commands:?} -> {words:?}"));
+        if let Job::Ordered(job) = job {
+            let promises = &mut self.applications.promises;
+            promises.jobs.end(job, &replies);
+            let call = &mut self.order.history.calls[promises.recorded[&client]];
+            (call.ended, call.replies) = (Some(since_start(self.now)), replies.clone());
+        }
         // Message loss never stops, so recovery needs only its last reply to succeed.
-        let mut needed =
-            replies.iter().skip(if job == Job::Recover { commands.len() - 1 } else { 0 });
+        let is_last_enough = matches!(job, Job::Recover | Job::Ordered(_));
+        let mut needed = replies.iter().skip(if is_last_enough { commands.len() - 1 } else { 0 });
         if replies.len() == commands.len()
             && !needed.any(is_error)
             && let Err(text) = self.applications.promises.check(client, job, &words, self.setup)

@@ -5,10 +5,10 @@ mod equal;
 mod fallback_actors;
 mod ledger;
 mod levels;
+mod linearizable;
 mod lost;
 mod monotonic;
 mod names;
-mod order;
 mod quorums;
 mod quotas;
 mod removal;
@@ -29,6 +29,7 @@ use crate::run::Violation;
 use crate::world::{START, World};
 
 pub(crate) use converged::{digest, is_settled, unsettled_reason};
+pub(crate) use linearizable::{Order, since_start};
 pub(crate) use staleness::behind_ms;
 
 /// The number of attempts for each final read.
@@ -136,8 +137,7 @@ impl Checkers {
         world.judge("bounded staleness", staleness::check(world, record))?;
         world.judge(REMOVAL, removal::check_read(world, record))?;
         world.judge("monotonic reads", self.monotonic.check(world, record))?;
-        world.judge(RESURRECTED, resurrected::check_read(world, record))?;
-        world.judge("per-key ordering", order::check(world, record))
+        world.judge(RESURRECTED, resurrected::check_read(world, record))
     }
 }
 

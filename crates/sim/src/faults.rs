@@ -7,12 +7,14 @@ use std::cell::{Cell, RefCell};
 use fastrand::Rng;
 use storage::Crash;
 
+use crate::aimed::Aim;
 use crate::machine::Backup;
 use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::{STARTUP, World};
 
-/// The faults that are enabled by default; `members`, `date`, `kill` and `split` are opt-in.
+/// The faults that are enabled by default; `members`, `date`, `kill`, `split` and `primary` are
+/// opt-in.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
     "full", "flush",
@@ -58,6 +60,8 @@ pub(crate) enum Fault {
     Full { node: usize, room: u64, span_ms: u64 },
     /// A disk's `fsync` returns an error.
     Flush { node: usize, span_ms: u64 },
+    /// Whichever node is primary then gets a fault.
+    Aimed { aim: Aim, seed: u64 },
     /// A node joins, leaves, is replaced or removed.
     Members { change: Change, seed: u64 },
 }
@@ -125,6 +129,11 @@ impl Fault {
                 let change = [Join, Join, Leave, Replace, Remove][rng.usize(0..5)];
                 Self::Members { change, seed: rng.u64(..) }
             }
+            "primary" => {
+                use Aim::{Estrange, Kill, Pause, Reject, RestartFollower};
+                let aim = [Kill, Pause, Estrange, RestartFollower, Reject][rng.usize(0..5)];
+                Self::Aimed { aim, seed: rng.u64(..) }
+            }
             name => panic!("unknown fault `{name}`"),
         }
     }
@@ -149,7 +158,9 @@ impl Fault {
             | Self::Rot { span_ms, .. }
             | Self::Full { span_ms, .. }
             | Self::Flush { span_ms, .. } => span_ms,
-            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => 0,
+            Self::Tear { .. } | Self::Double { .. } | Self::Aimed { .. } | Self::Members { .. } => {
+                0
+            }
         }
     }
 
@@ -210,6 +221,7 @@ impl Fault {
             }
             Self::Full { node, room, .. } => world.machines[node].fill(room),
             Self::Flush { node, .. } => world.machines[node].stop_flushing(),
+            Self::Aimed { aim, seed } => world.aim(aim, &mut Rng::with_seed(seed)),
             Self::Members { change, seed } => {
                 world.begin_change(change, &mut Rng::with_seed(seed));
             }
@@ -260,7 +272,8 @@ impl Fault {
             }
             Self::Rot { node, .. } => world.release(node),
             Self::Full { node, .. } | Self::Flush { node, .. } => world.machines[node].heal(),
-            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => {}
+            Self::Tear { .. } | Self::Double { .. } | Self::Aimed { .. } | Self::Members { .. } => {
+            }
         }
     }
 }
@@ -304,12 +317,8 @@ fn draw_cut(rng: &mut Rng, setup: &Setup) -> Vec<(usize, usize)> {
 
 /// The links that separate the rest of a datacenter from its primary and from all other nodes.
 fn links_of_split(world: &World<'_>, datacenter: usize) -> Vec<(usize, usize)> {
-    let is_primary = |at: &usize| {
-        let machine = &world.machines[*at];
-        let now = machine.clock.monotonic(world.now);
-        machine.process.as_ref().is_some_and(|node| node.primary_of(now, 0) == Some(node.id()))
-    };
-    let rest: Vec<usize> = world.setup.nodes_of(datacenter).filter(|at| !is_primary(at)).collect();
+    let rest: Vec<usize> =
+        world.setup.nodes_of(datacenter).filter(|at| !world.is_primary(*at)).collect();
     both_ways(links_out_of(&rest, world.setup))
 }
 

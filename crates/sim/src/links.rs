@@ -41,7 +41,7 @@ impl World<'_> {
         }
     }
 
-    fn break_link(&mut self, left: usize, right: usize) {
+    pub(crate) fn break_link(&mut self, left: usize, right: usize) {
         self.network.reset(left, right);
         for (at, other) in [(left, right), (right, left)] {
             if self.believed.remove(&(at, other)) {

@@ -23,7 +23,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -37,6 +37,8 @@ impl Profile {
         Self { name: "clocks", draw: clocks },
         Self { name: "ordered", draw: ordered },
         Self { name: "applications", draw: applications },
+        Self { name: "ordeal", draw: ordeal },
+        Self { name: "failover", draw: failover },
         Self { name: "sessions", draw: sessions },
         Self { name: "stock", draw: stock },
         Self { name: "sellout", draw: sellout },
@@ -350,6 +352,45 @@ fn applications(rng: &mut Rng) -> Setup {
         order: CallOrder::Primary,
         coordination,
         ..setup
+    }
+}
+
+/// The same applications under every fault there is.
+fn ordeal(rng: &mut Rng) -> Setup {
+    let setup = applications(rng);
+    let mut faults = swarm(rng, &["cut", "kill", "pause", "split", "primary"]);
+    let others = [DEFAULT_FAULTS.as_slice(), &["date", "members"]].concat();
+    faults.extend((0..rng.u8(1..=4)).map(|_| *pick(rng, &others)));
+    let datacenters = [vec![3], vec![3], vec![3], vec![5], vec![3, 3], vec![4, 3], vec![3, 2, 1]];
+    let datacenters = pick(rng, &datacenters).clone();
+    if datacenters.contains(&1) {
+        faults.retain(|fault| *fault != "members");
+    }
+    Setup {
+        datacenters,
+        replication: 3,
+        clients: 24,
+        duration_ms: 2 * setup.duration_ms,
+        fault_every_ms: Some(*pick(rng, &[600, 1_500, 3_000])),
+        timeout_ms: 300_000,
+        faults,
+        ..setup
+    }
+}
+
+/// The same applications on three nodes, with many clients, while primaries keep changing.
+fn failover(rng: &mut Rng) -> Setup {
+    Setup {
+        datacenters: vec![3],
+        replication: 3,
+        clients: 64,
+        duration_ms: 12_000,
+        ask_every_ms: 4,
+        fault_every_ms: Some(*pick(rng, &[400, 1_000])),
+        faults: [vec!["primary"; 4], swarm(rng, &["split", "cut", "clog"])].concat(),
+        noise: Noise { lost_permille: *pick(rng, &[0, 0, 20, 150]), ..noise(rng) },
+        near: Delay::between(1, *pick(rng, &[2, 10])),
+        ..applications(rng)
     }
 }
 

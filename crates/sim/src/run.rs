@@ -28,6 +28,12 @@ pub struct Report {
     pub promised_count: usize,
     /// Commands that were sent.
     pub attempted_count: usize,
+    /// Answered calls for which the search for linearizability has found an order.
+    pub ordered_count: usize,
+    /// Writes with an unknown end in that search.
+    pub open_count: usize,
+    /// Answered calls that it left out, because a fault excuses them.
+    pub excused_count: usize,
     /// The changes of members that were accepted.
     pub changes: Vec<Change>,
     /// Events that nodes handled.
@@ -108,8 +114,12 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     if setup.workload != Workload::Calls {
         world.end_applications();
     }
+    let verdict = world.check_order();
     world.verdict()?;
     Ok(Report {
+        ordered_count: verdict.ordered_count,
+        open_count: verdict.open_count,
+        excused_count: verdict.excused_count,
         promised_count: world.history.success_count() + done_count,
         attempted_count: world.history.records().len() + begun_count,
         changes: world.orders.accepted.clone(),

@@ -100,6 +100,8 @@ pub struct Setup {
     pub timeout_ms: u64,
     /// How often nodes gossip.
     pub gossip_interval_ms: u64,
+    /// What the checkers demand beyond what is promised.
+    pub goal: Option<Goal>,
     /// The deliberate bug that is enabled, if any.
     #[cfg(feature = "mutation")]
     pub mutation: Option<crate::mutation::Mutation>,
@@ -118,6 +120,23 @@ pub enum Workload {
     Stock,
     /// Editors of one text.
     Editors,
+}
+
+/// A guarantee that is not given yet. Runs that demand one are expected to fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// A transaction is all or nothing, also on a disk that is full or fails.
+    WholeTransactions,
+    /// A write with an unknown end runs at one moment, under its condition, or never.
+    NoLateWrite,
+    /// A write that is answered with `ERR` has not taken effect.
+    NoMisleadingError,
+    /// Keys without hash tags can still be used together after a node has joined.
+    GrowthKeepsAtomicity,
+    /// One restored disk loses no acknowledged write.
+    RestoredFollowerNoticed,
+    /// No datacenter sees half of another's transaction.
+    WholeInEveryDatacenter,
 }
 
 impl Delay {
@@ -282,6 +301,7 @@ impl Default for Setup {
             coordination: CoordinationConfig::default(),
             timeout_ms: 60_000,
             gossip_interval_ms: GossipConfig::default().interval_ms,
+            goal: None,
             #[cfg(feature = "mutation")]
             mutation: None,
         }

@@ -10,7 +10,7 @@ use node::{Event, Node, Outbox, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
-use crate::check::{self, Checkers, Observed};
+use crate::check::{self, Checkers, Observed, Order};
 use crate::clients::Open;
 use crate::clock::Clock;
 use crate::describe;
@@ -68,6 +68,7 @@ pub(crate) struct World<'a> {
     pub(crate) believed: BTreeSet<(usize, usize)>,
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
+    pub(crate) order: Order,
     pub(crate) event_count: u64,
     /// `None` unless the run is measured.
     pub(crate) meter: Option<Meter>,
@@ -109,6 +110,7 @@ impl<'a> World<'a> {
             believed: BTreeSet::new(),
             sessions: Sessions::default(),
             applications: Applications::default(),
+            order: Order::default(),
             event_count: 0,
             meter: None,
             violation: None,
@@ -162,7 +164,7 @@ impl<'a> World<'a> {
     }
 
     /// Starts a fault, and schedules its end.
-    fn inject(&mut self, fault: Rc<Fault>) {
+    pub(crate) fn inject(&mut self, fault: Rc<Fault>) {
         let span_ms = fault.span_ms();
         self.trace.log(self.now, "fault", || format!("{fault:?} for {span_ms} ms"));
         fault.inject(self);
@@ -386,6 +388,7 @@ impl<'a> World<'a> {
     }
 
     pub(crate) fn observe(&mut self, observed: Observed<'_>) {
+        self.watch_order(observed);
         if self.violation.is_none()
             && let Some(mut checkers) = self.checkers.take()
         {

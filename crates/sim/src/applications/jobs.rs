@@ -1,31 +1,22 @@
 //! What applications do, as the commands that they send.
 
 use fastrand::Rng;
+use histories::Slots;
 
 use super::editors;
 use super::promises::Promises;
 use super::sessions::SessionJob;
 use super::stock::StockJob;
-use crate::setup::{Setup, Workload};
+use crate::setup::{Goal, Setup, Workload};
 
 const TRANSFER: &str = "redis.call('DECR',KEYS[1]);return{redis.call('INCR',KEYS[2])}";
 
 /// A short sequence of commands, sent on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
-    /// Takes the next id.
-    Id,
-    /// Tries to take a lock that other clients try at about the same time.
-    Lock(usize),
-    /// Puts an element into the queue.
-    Push(usize),
-    /// Pops an element from the queue, blocking if it is empty.
-    Pop,
-    /// Like `Pop`, but moves the element to another list.
-    Move,
-    /// Increments a counter under `WATCH`.
-    Watch,
-    /// Moves money between two accounts in a transaction.
+    /// A job on keys that only one datacenter uses, whose history must be linearizable.
+    Ordered(histories::Job),
+    /// Moves money between two accounts that all datacenters use, in a transaction.
     Transfer(u8, u8),
     /// Like `Transfer`, but in a script.
     ScriptedTransfer(u8, u8),
@@ -48,7 +39,14 @@ pub(super) enum Job {
 }
 
 impl Job {
-    pub(super) fn draw(rng: &mut Rng, client: u32, promises: &Promises, setup: &Setup) -> Self {
+    /// Draws a job for a client of a datacenter and a node there.
+    pub(super) fn draw(
+        rng: &mut Rng,
+        client: u32,
+        place: (usize, usize),
+        promises: &mut Promises,
+        setup: &Setup,
+    ) -> Self {
         let number = promises.begun_count;
         match setup.workload {
             Workload::Editors if promises.editors.has_copy(client) && rng.u8(..4) > 0 => {
@@ -60,19 +58,25 @@ impl Job {
             Workload::Calls | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
-        match rng.u8(..if setup.has_one_primary() { 20 } else { 15 }) {
-            0 => Self::Id,
-            1 => Self::Lock(number / 40),
-            2 | 3 => Self::Push(number),
-            4 => Self::Pop,
-            5 => Self::Watch,
-            6..=9 => Self::Append(number),
-            10..=12 => Self::Read(count),
-            13 | 14 => Self::Consume(count),
-            15 => Self::Move,
-            16 => Self::Transfer(from, to),
-            17 => Self::ScriptedTransfer(from, to),
-            _ => Self::Audit,
+        let may_spread = setup.has_changes() && setup.goal != Some(Goal::GrowthKeepsAtomicity);
+        promises.has_tags = may_spread || !setup.has_one_primary();
+        let slots = if promises.has_tags { Slots::One } else { Slots::Many };
+        match rng.u8(..40) {
+            0..=3 => Self::Append(number),
+            4..=6 => Self::Read(count),
+            7 | 8 => Self::Consume(count),
+            9 => Self::Transfer(from, to),
+            10 => Self::ScriptedTransfer(from, to),
+            11 => Self::Audit,
+            _ => Self::Ordered(promises.jobs.draw(rng, place, slots)),
+        }
+    }
+
+    /// The datacenter whose nodes must run the job, if it matters.
+    pub(super) const fn datacenter(self) -> Option<usize> {
+        match self {
+            Self::Ordered(job) => Some(job.datacenter()),
+            _ => None,
         }
     }
 
@@ -80,20 +84,14 @@ impl Job {
         // `pcall` ignores the error if the group already exists.
         let create = "EVAL redis.pcall('XGROUP','CREATE',KEYS[1],'g','0','MKSTREAM') 1 log";
         let consume = |count| format!("XREADGROUP GROUP g c{client} COUNT {count} STREAMS log >");
+        let bank = if promises.has_tags { "{bank}" } else { "bank" };
         let lines = match self {
-            Self::Id => "INCR ids".to_owned(),
-            Self::Lock(number) => format!("SET lock{number} {client} NX"),
-            Self::Push(number) => format!("RPUSH queue {number}"),
-            Self::Pop => "BLPOP queue 0".to_owned(),
-            Self::Move => "BLMOVE queue taken LEFT RIGHT 0".to_owned(),
-            Self::Watch => "WATCH version\nGET version\nMULTI\nINCR version\nEXEC".to_owned(),
-            Self::Transfer(from, to) => {
-                format!("MULTI\nDECR account{from}\nINCR account{to}\nEXEC")
-            }
+            Self::Ordered(job) => return job.commands(),
+            Self::Transfer(from, to) => format!("MULTI\nDECR {bank}{from}\nINCR {bank}{to}\nEXEC"),
             Self::ScriptedTransfer(from, to) => {
-                format!("EVAL {TRANSFER} 2 account{from} account{to}")
+                format!("EVAL {TRANSFER} 2 {bank}{from} {bank}{to}")
             }
-            Self::Audit => "MGET account0 account1 account2 account3".to_owned(),
+            Self::Audit => format!("MGET {bank}0 {bank}1 {bank}2 {bank}3"),
             Self::Append(number) => format!("XADD log * n {number}"),
             Self::Read(count) => {
                 format!("XREAD COUNT {count} STREAMS log {}", promises.last_read(client))

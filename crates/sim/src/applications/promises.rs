@@ -1,19 +1,18 @@
-//! The invariants that applications rely on, checked against their successful replies.
+//! What applications rely on where there is no order to search: on keys that all datacenters use.
 //!
-//! - One datacenter, any faults: no id, lock, element or group entry is handed out twice.
-//! - One datacenter, no faults: `WATCH` notices every write, and no audit sees half a transfer.
-//! - Always: a reader of the stream sees every acknowledged entry exactly once, wherever it reads;
-//!   the group delivers each at least once; in the end no money has appeared or gone.
+//! - A reader of the stream sees every acknowledged entry exactly once, wherever it reads, and the
+//!   group delivers each at least once, unless the entry's disks were lost.
+//! - In the end no money has appeared or gone, unless a disk failed in the middle of a transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use resp::Reply;
+use histories::Jobs;
 
 use super::editors::Editors;
 use super::jobs::Job;
 use super::sessions::Sessions;
 use super::stock::Stock;
-use crate::setup::{Setup, Workload};
+use crate::setup::{Goal, Setup, Workload};
 
 /// The replies that clients have received.
 #[derive(Debug, Default)]
@@ -23,9 +22,18 @@ pub(super) struct Promises {
     /// The cluster has converged, and no more faults follow.
     pub(super) is_over: bool,
     pub(super) editors: Editors,
+    /// Whether any disk has lost data, and whether so many that acknowledged writes may be gone.
+    pub(super) has_lost_disks: bool,
+    pub(super) has_lost_writes: bool,
+    /// Whether keys that are used together need a hash tag.
+    pub(super) has_tags: bool,
+    pub(super) jobs: Jobs,
+    /// By client: the index of its latest call in the history.
+    pub(super) recorded: BTreeMap<u32, usize>,
+    /// The reads of `jobs` that have succeeded since the faults ended.
+    last_reads: Vec<histories::Job>,
     is_audited: bool,
-    /// Descriptions of the results that only one client may get.
-    given: BTreeSet<String>,
+    entry_ids: BTreeSet<String>,
     /// The values of the entries whose `XADD` was answered, and of those that the group delivered.
     appended: BTreeSet<String>,
     consumed: BTreeSet<String>,
@@ -35,18 +43,6 @@ pub(super) struct Promises {
     unacknowledged: BTreeMap<u32, String>,
     sessions: Sessions,
     stock: Stock,
-}
-
-/// A reply as a flat list of strings; nulls are left out.
-pub(super) fn words(reply: &Reply) -> Vec<String> {
-    match reply {
-        Reply::Array(replies) => replies.iter().flat_map(words).collect(),
-        Reply::Integer(number) => vec![number.to_string()],
-        Reply::Simple(text) | Reply::Bulk(text) | Reply::Error(text) => {
-            vec![String::from_utf8_lossy(text).into_owned()]
-        }
-        _ => Vec::new(),
-    }
 }
 
 /// The ids and values of the stream entries in a reply, after its first string.
@@ -75,30 +71,23 @@ impl Promises {
         setup: &Setup,
     ) -> Result<(), String> {
         self.done_count += 1;
-        let is_ordered = setup.datacenters.len() == 1;
-        let is_calm = is_ordered && setup.fault_every_ms.is_none();
         let reply = replies.last().expect("a job has commands");
         self.is_audited |= self.is_over && job == Job::Audit;
         match job {
             Job::Session(job) => return self.sessions.check(job, reply),
             Job::Stock(job) => return self.stock.check(job, reply),
+            Job::Ordered(job) if self.is_over => self.last_reads.push(job),
             _ => {}
         }
         let Some(last) = reply.last() else { return Ok(()) };
         match job {
-            Job::Id if is_ordered => self.give(format!("id {last}")),
-            Job::Lock(number) if is_ordered => self.give(format!("lock {number}")),
-            Job::Pop | Job::Move if is_ordered => self.give(format!("element {last}")),
-            Job::Watch if is_calm && sum(reply) != sum(&replies[1]) + 1 => {
-                Err(format!("a watched counter went from {:?} to {last}", replies[1]))
-            }
-            Job::Watch if is_ordered => self.give(format!("version {last}")),
-            Job::Audit if (is_calm || self.is_over) && sum(reply) != 0 => {
+            Job::Audit if self.are_transfers_whole(setup) && sum(reply) != 0 => {
                 Err(format!("the accounts hold {reply:?}"))
             }
             Job::Append(number) => {
                 self.appended.insert(number.to_string());
-                self.give(format!("entry id {last}"))
+                let is_new = self.entry_ids.insert(last.clone());
+                is_new.then_some(()).ok_or_else(|| format!("entry id {last} was given twice"))
             }
             Job::Read(_) => entries(reply).try_for_each(|(id, value)| {
                 let (last, values) = self.read.entry(client).or_default();
@@ -110,8 +99,7 @@ impl Promises {
                 let ids: Vec<&str> = entries(reply).map(|(id, _)| id.as_str()).collect();
                 self.unacknowledged.insert(client, ids.join(" "));
                 self.consumed.extend(entries(reply).map(|(_, value)| value.clone()));
-                let mut once = entries(reply).filter(|_| is_ordered && job != Job::Recover);
-                once.try_for_each(|(_, value)| self.give(format!("entry {value} of the group")))
+                Ok(())
             }
             Job::Open if self.is_over => self.editors.proofread(&reply[0]),
             Job::Open => {
@@ -128,17 +116,19 @@ impl Promises {
 
     /// The outstanding obligations: the client and job to run, and the message if they stay unmet.
     pub(super) fn left(&self, setup: &Setup) -> Vec<(u32, Job, String)> {
-        let missed = |seen| self.appended.difference(seen).next();
+        let missed = |seen| self.appended.difference(seen).next().filter(|_| !self.has_lost_writes);
         let readers = self.read.iter().filter_map(|(client, (_, seen))| {
             Some((*client, Job::Read(0), format!("client {client} missed entry {}", missed(seen)?)))
         });
         let group = missed(&self.consumed)
             .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
-        let has_accounts = setup.workload == Workload::Applications && setup.has_one_primary();
+        let has_accounts = setup.workload == Workload::Applications;
         let audit = (!self.is_audited && has_accounts)
             .then(|| (u32::MAX - 1, Job::Audit, "no audit succeeded".to_owned()));
         let last =
             self.sessions.left().map(Job::Session).chain(self.stock.left(setup).map(Job::Stock));
+        let unread = self.jobs.last_reads().filter(|job| !self.last_reads.contains(job));
+        let last = last.chain(unread.map(Job::Ordered));
         let last = (0..u32::MAX - 1).rev().zip(last);
         let last = last.map(|(client, job)| (client, job, format!("{job:?} never succeeded")));
         let text = (setup.workload == Workload::Editors && !self.editors.is_proofread())
@@ -154,7 +144,12 @@ impl Promises {
         self.unacknowledged.get(&client).map_or("0", String::as_str)
     }
 
-    fn give(&mut self, what: String) -> Result<(), String> {
-        self.given.replace(what).map_or(Ok(()), |what| Err(format!("{what} was handed out twice")))
+    fn are_transfers_whole(&self, setup: &Setup) -> bool {
+        let may_break_off = |fault| ["full", "flush", "tear"].contains(fault);
+        match setup.goal {
+            Some(Goal::WholeInEveryDatacenter) => true,
+            Some(Goal::WholeTransactions) => self.is_over,
+            _ => self.is_over && !self.has_lost_disks && !setup.faults.iter().any(may_break_off),
+        }
     }
 }

@@ -116,6 +116,16 @@ fn applications() {
 }
 
 #[test]
+fn ordeal() {
+    check("ordeal", 20, 40);
+}
+
+#[test]
+fn failover() {
+    check("failover", 10, 40);
+}
+
+#[test]
 fn editors() {
     check("editors", 20, 40);
 }

@@ -1,0 +1,66 @@
+//! Faults that are aimed at a primary. Faults drawn before a run rarely hit it in the ways that
+//! terms, leases and votes are there for.
+
+use fastrand::Rng;
+use node::Event;
+use storage::Crash;
+
+use crate::faults::Fault;
+use crate::world::World;
+
+/// What happens to the primary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Aim {
+    /// Its process is killed.
+    Kill,
+    /// It is paused.
+    Pause,
+    /// It is cut off from one follower.
+    Estrange,
+    /// Another node of its datacenter restarts at once, and so forgets its vote.
+    RestartFollower,
+    /// A firewall rejects connections to it for a moment, so that the others take it for dead.
+    Reject,
+}
+
+impl World<'_> {
+    /// The machine that takes itself for the primary of a datacenter's first shard.
+    pub(crate) fn primary_in(&self, datacenter: usize) -> Option<usize> {
+        self.setup.nodes_of(datacenter).find(|at| self.is_primary(*at))
+    }
+
+    pub(crate) fn is_primary(&self, at: usize) -> bool {
+        let machine = &self.machines[at];
+        let now = machine.clock.monotonic(self.now);
+        machine.process.as_ref().is_some_and(|node| node.primary_of(now, 0) == Some(node.id()))
+    }
+
+    /// Starts a fault at a primary, if there is one with a follower.
+    pub(crate) fn aim(&mut self, aim: Aim, rng: &mut Rng) {
+        let datacenter = rng.usize(..self.setup.datacenters.len());
+        let Some(primary) = self.primary_in(datacenter) else { return };
+        let others: Vec<usize> =
+            self.setup.nodes_of(datacenter).filter(|at| *at != primary).collect();
+        let Some(follower) = rng.choice(others.iter().copied()) else { return };
+        let (moment_ms, long_ms) = (rng.u64(1..50), rng.u64(1_000..5_000));
+        let kill = |at, span_ms| Fault::Crash { nodes: vec![at], kind: Crash::Process, span_ms };
+        let fault = match aim {
+            Aim::Kill => kill(primary, if rng.bool() { moment_ms } else { long_ms }),
+            Aim::Pause => Fault::Pause { node: primary, span_ms: long_ms },
+            Aim::Estrange => Fault::Cut {
+                ways: vec![(primary, follower), (follower, primary)],
+                span_ms: long_ms,
+            },
+            Aim::RestartFollower => kill(follower, moment_ms),
+            Aim::Reject => Fault::cut_off(&[primary], self.setup, moment_ms),
+        };
+        self.inject(fault.into());
+        if matches!(aim, Aim::Reject) {
+            self.order.excuse_reads_for_a_lease(self.now);
+            for other in others {
+                self.break_link(primary, other);
+                self.event(other, Event::Gone(self.machines[primary].id));
+            }
+        }
+    }
+}

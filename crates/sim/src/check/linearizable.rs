@@ -1,0 +1,146 @@
+//! The calls that one datacenter answers on keys of its own have an order in which one server could
+//! have run them, whatever the faults. `histories` searches it; this says what faults excuse.
+//!
+//! - A call that ran without a primary may read stale data, and so may one at a primary that a
+//!   firewall has made look dead.
+//! - An acknowledged write is on a majority of the datacenter's owners. It may be gone if as many
+//!   disks are emptied before they are equal again, or if one goes back in time unnoticed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use api::{CallOrder, Level};
+use causality::Millis;
+use histories::{Call, History, OpenCalls, Verdict};
+use resp::Reply;
+use storage::FlushPolicy;
+
+use super::Observed;
+use crate::actions::{Action, Seen};
+use crate::history::Record;
+use crate::setup::Goal;
+use crate::world::{START, World};
+
+/// A forwarded call that has waited so long for a primary may run without one.
+const PRIMARY_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// How long a primary answers reads after its last confirmed claim.
+const LEASE: Duration = Duration::from_millis(600);
+
+/// The applications' calls, and what has happened to their nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Order {
+    pub(crate) history: History,
+    /// By machine: how many calls it has let run without a primary, and when.
+    unordered: BTreeMap<usize, (u64, Vec<Duration>)>,
+    /// The machines that have lost data since all owners were last equal.
+    emptied: BTreeSet<usize>,
+    /// When a live primary was taken for dead.
+    rejections: Vec<Duration>,
+}
+
+impl Order {
+    /// Notes that a primary may have a successor before its lease is over.
+    pub(crate) fn excuse_reads_for_a_lease(&mut self, now: Millis) {
+        self.rejections.push(since_start(now));
+    }
+}
+
+/// The time of a history.
+pub(crate) const fn since_start(time: Millis) -> Duration {
+    Duration::from_millis(time.0 - START.0)
+}
+
+impl World<'_> {
+    pub(crate) fn watch_order(&mut self, observed: Observed<'_>) {
+        let now = since_start(self.now);
+        match observed {
+            Observed::Turned { at } => {
+                let Some(node) = &self.machines[at].process else { return };
+                let count = node.primary_counts().unordered;
+                let (known, times) = self.order.unordered.entry(at).or_default();
+                if std::mem::replace(known, count) != count && count > 0 {
+                    times.push(now);
+                }
+            }
+            Observed::DataLost { at } => {
+                self.order.emptied.insert(at);
+                if self.may_have_lost_writes(at) {
+                    self.order.history.losses.push(now);
+                }
+            }
+            Observed::Settled => self.order.emptied.clear(),
+            Observed::Sent { .. } | Observed::Arrived { .. } | Observed::Answered { .. } => {}
+        }
+    }
+
+    /// Judges the history of the run.
+    pub(crate) fn check_order(&mut self) -> Verdict {
+        let mut history = std::mem::take(&mut self.order.history);
+        if self.setup.datacenters.len() == 1 && self.setup.order == CallOrder::Primary {
+            history.calls.extend(self.history.records().iter().filter_map(|one| self.call_of(one)));
+        }
+        for call in &mut history.calls {
+            let ended = call.ended.unwrap_or(call.begun);
+            let times = self.order.unordered.get(&(call.node - 1)).map_or(&[][..], |(_, all)| all);
+            let next = times.get(times.partition_point(|time| *time < call.begun));
+            let mut rejections = self.order.rejections.iter();
+            call.is_unordered |= rejections.any(|at| *at <= ended && call.begun <= *at + LEASE);
+            call.is_unordered |=
+                next.is_some_and(|time| *time <= ended) || ended >= call.begun + PRIMARY_TIMEOUT;
+        }
+        if self.setup.goal == Some(Goal::NoMisleadingError) {
+            let is_error =
+                |reply: &Reply| reply.as_bytes().is_some_and(|it| it.starts_with(b"ERR"));
+            history.calls.retain(|call| !call.replies.last().is_some_and(is_error));
+        }
+        history.clock_error = Duration::from_millis(self.setup.clock_error_ms(self.now));
+        let verdict = history.judge(match self.setup.goal {
+            Some(Goal::NoLateWrite) => OpenCalls::RunWhole,
+            _ => OpenCalls::Merge,
+        });
+        if let Some(text) = verdict.failure() {
+            self.fail("linearizability", text.to_owned());
+        }
+        verdict
+    }
+
+    fn may_have_lost_writes(&self, at: usize) -> bool {
+        let (setup, datacenter) = (self.setup, self.machines[at].datacenter);
+        let is_restored =
+            setup.faults.contains(&"restore") && setup.goal != Some(Goal::RestoredFollowerNoticed);
+        let is_near = |other: &&usize| self.machines[**other].datacenter == datacenter;
+        let owner_count = setup.owner_counts().nth(datacenter).unwrap_or(0) as usize;
+        is_restored
+            || setup.flush != FlushPolicy::Always
+            || self.order.emptied.iter().filter(is_near).count() > owner_count / 2
+    }
+
+    /// A single call on a register, as the command with the same meaning.
+    fn call_of(&self, record: &Record) -> Option<Call> {
+        let (command, reply) = match (&record.action, &record.seen) {
+            (Action::Write { place, number }, _) => {
+                (format!("SET {place} {number}"), Reply::Simple("OK".into()))
+            }
+            (
+                Action::Read { place } | Action::ReadSiblings { place },
+                Some(Seen::Numbers(shown)),
+            ) if shown.len() <= 1 && record.staleness.is_none() => {
+                let value = shown.first().map(|number| Reply::Bulk(number.to_string().into()));
+                (format!("GET {place}"), value.unwrap_or(Reply::Null))
+            }
+            _ => return None,
+        };
+        // Below a majority a write keeps its place only as long as the primary lives.
+        let is_low = self.setup.copies(record.levels.1) < self.setup.copies(Level::LocalQuorum);
+        let may_fail_over = self.setup.fault_every_ms.is_some();
+        Some(Call {
+            node: record.node + 1,
+            begun: since_start(record.asked),
+            ended: record.answer.as_ref().map(|(time, _)| since_start(*time)),
+            commands: vec![command],
+            replies: record.succeeded_at().map(|_| reply).into_iter().collect(),
+            is_unordered: record.is_sloppy || is_low && may_fail_over && !record.action.is_read(),
+        })
+    }
+}
