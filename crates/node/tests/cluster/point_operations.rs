@@ -104,9 +104,10 @@ fn compare(net: &mut Net, key: &str, session: SessionId) -> usize {
             PointResult::Read(found) => found.map(<[u8]>::to_vec),
             other => panic!("{other:?} is not a read"),
         });
+        // A declined read becomes a call, as in the server; a sampled one is declined until it has.
+        let by_call = read_by_call(net, node, key, item, session);
         let Some(found) = seen else { continue };
         served += 1;
-        let by_call = read_by_call(net, node, key, item, session);
         assert_eq!(by_call, answer(item, found), "{key} {item:?} at {node:?}");
     }
     served
