@@ -22,6 +22,9 @@
 //! majority, and knows it. Without a reachable majority there is no primary, and calls run as if
 //! their order were [`CallOrder::Near`](api::CallOrder::Near), apart from those that
 //! [`route::needs_primary`] names.
+//!
+//! Messages may be late, repeated or wrong. Each handler first drops what does not fit this node's
+//! state, and asserts only what follows from that state, so no peer can reach an assertion.
 
 mod claims;
 mod election;
@@ -178,14 +181,43 @@ pub(crate) struct Primaries {
 }
 
 impl ShardPrimary {
-    /// The earliest time at which this node may vote for a node other than the term's holder.
-    fn free_from(&self, sure_from: Instant) -> Instant {
-        let free = match self.vacancy {
+    /// The time from which the term's holder has no lease that rests on this node.
+    fn free_from(&self) -> Instant {
+        match self.vacancy {
             _ if self.term.count == 0 => Instant(0),
             Vacancy::Gone(since) | Vacancy::Released(since, _) => since,
             Vacancy::No => self.heard.plus(SILENCE_MS),
-        };
-        free.max(sure_from)
+        }
+    }
+
+    /// Whether this node may vote for a candidate, which may be itself, in a later term. Two
+    /// majorities share an owner, so this rule alone keeps two leases from overlapping.
+    fn may_vote_for(&self, cx: &Context, candidate: NodeId) -> bool {
+        // A node asks for votes only when it is not primary.
+        let is_holder_again = self.term.node == candidate;
+        // Of its own term this node need not wait for silence: it knows that it has no lease.
+        let has_stepped_down = self.term.node == cx.config.me
+            && matches!(self.role, Role::Owner | Role::Candidate { .. });
+        let is_vacant = self.free_from() <= cx.now;
+        is_holder_again || has_stepped_down || is_vacant
+    }
+
+    /// Asserts what the role implies for the term and the lease.
+    fn assert_consistent(&self, me: NodeId) {
+        match &self.role {
+            // The term may be this node's own: it has stepped down, or has restarted.
+            Role::Owner => {}
+            Role::Candidate { count, votes, .. } => {
+                assert!(*count > self.term.count, "learning of a term ends a candidacy");
+                assert_eq!(votes.first(), Some(&me), "a candidate votes for itself");
+            }
+            Role::CatchingUp { .. } | Role::Primary { .. } => {
+                assert!(self.term.count > 0 && self.term.node == me, "it holds the latest term");
+                assert_eq!(self.vacancy, Vacancy::No, "releasing a shard ends the role");
+            }
+        }
+        let may_run_calls = matches!(self.role, Role::Primary { handing_to: None, .. });
+        assert!(may_run_calls || self.lease_end == Instant(0), "only a primary has a lease");
     }
 
     /// The node that seems to be primary.
@@ -211,6 +243,8 @@ impl Primaries {
         self.state(shard).is_some_and(|state| now < state.lease_end)
     }
 
+    /// Notes an owner's acknowledgement. One that was overtaken moves the mark back, which only
+    /// delays the readers of streams until the next.
     pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {
         let Some(state) = self.state_mut(shard) else { return };
         match state.acknowledged.iter_mut().find(|(node, _)| *node == owner) {

@@ -66,6 +66,7 @@ impl Coordinator {
     }
 
     fn finish(&mut self, cx: &mut Context, waiting: Box<PendingCall>) {
+        assert!(waiting.requirement.is_met(), "a call goes on only when its level is met");
         match waiting.phase {
             Phase::Replicating(outcome) => {
                 let ReplyTo { requester, is_sloppy, .. } = waiting.reply_to;
@@ -100,10 +101,18 @@ impl Coordinator {
         mut batch: Batch,
         is_in_order: bool,
     ) {
-        if cx.is_mutated(Mutation::AcknowledgementOfAnyCall) {
+        let is_mutated = cx.is_mutated(Mutation::AcknowledgementOfAnyCall);
+        if is_mutated {
             batch.request = self.calls.oldest().unwrap_or(batch.request);
         }
-        let ack_policy = self.calls.ack_policy(batch.request);
+        // Most writes are answered before their last owner acknowledges, and hints have no call.
+        let Some(waiting) = self.calls.waiting.get(batch.request) else { return };
+        let is_its_write =
+            waiting.shard == batch.shard.0 && matches!(waiting.phase, Phase::Replicating(_));
+        if !is_its_write && !is_mutated {
+            return;
+        }
+        let ack_policy = waiting.reply_to.ack_policy;
         if self.primaries.is_counted(cx, owner, batch, ack_policy, is_in_order) {
             self.owner_answered(cx, owner, batch.request);
         }

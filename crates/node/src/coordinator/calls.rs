@@ -82,11 +82,6 @@ impl Calls {
         led.map(|(_, waiting)| waiting.shard)
     }
 
-    /// Whose acknowledgements count for a call.
-    pub(crate) fn ack_policy(&self, request: wire::RequestId) -> AckPolicy {
-        self.waiting.get(request).map_or(AckPolicy::All, |waiting| waiting.reply_to.ack_policy)
-    }
-
     /// The oldest pending call.
     pub(crate) fn oldest(&self) -> Option<wire::RequestId> {
         self.waiting.iter().next().map(|(request, _)| request)
@@ -99,6 +94,7 @@ impl Calls {
         }
         self.deadlines.remove(waiting.reply_to.deadline, request);
         self.bytes -= waiting.size;
+        assert!(self.waiting.len() > 0 || self.bytes == 0, "a waiting call keeps its size");
         if waiting.is_behind() {
             self.behind.remove(&(waiting.shard, request));
         }

@@ -83,6 +83,7 @@ impl Coordinator {
         {
             let mut forwarded = self.forwards.remove(request).expect("its hedge is noted");
             forwarded.hedge_at = None;
+            assert!(!forwarded.role.is_ordered(), "only its primary can answer an ordered call");
             let next = self.forwards.next_owner(cx, &forwarded.incoming, &forwarded.tried);
             if let Some(to) = next.filter(|_| cx.now < forwarded.incoming.deadline)
                 && self.forwards.budget.take()
@@ -100,6 +101,7 @@ impl Coordinator {
     /// Retries a call that had no effect at the next owner, or replies with `outcome`. A call for
     /// the primary is parked until the primary is known again.
     fn forward_to_next(&mut self, cx: &mut Context, forwarded: Box<Forwarded>, outcome: Outcome) {
+        assert!(forwarded.attempts.is_empty(), "a call moves on only when nobody may still run it");
         if forwarded.role.is_ordered() {
             match outcome {
                 Outcome::Failed(CallError::Busy) => {
@@ -141,6 +143,7 @@ impl Coordinator {
             return;
         };
         let request = self.forwards.answered_forward(cx, request);
+        // The answer may come after the timeout, or after that of a hedged request.
         let Some(mut forwarded) = self.forwards.remove(request) else { return };
         if had_no_effect(&outcome) {
             forwarded.attempts.retain(|(to, _)| *to != from);
@@ -207,9 +210,9 @@ impl Coordinator {
             }
             let outcome = Outcome::Failed(CallError::Unanswered);
             let is_write = forwarded.incoming.call.operation.is_write();
-            if is_write && !cx.is_mutated(Mutation::LostWriteRetried)
-                || self.pipelines.is_before_write(forwarded.incoming.requester)
-            {
+            let may_have_run = is_write && !cx.is_mutated(Mutation::LostWriteRetried);
+            // A repeated read could see a write that its session sent after it.
+            if may_have_run || self.pipelines.is_before_write(forwarded.incoming.requester) {
                 self.reply(forwarded.incoming.requester, outcome, false);
             } else {
                 self.forward_to_next(cx, forwarded, outcome);

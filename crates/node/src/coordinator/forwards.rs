@@ -99,6 +99,7 @@ struct PeerSequence {
 
 impl Forwards {
     pub(super) fn insert(&mut self, request: wire::RequestId, forwarded: Box<Forwarded>) {
+        assert!(!forwarded.attempts.is_empty(), "a forwarded call waits for somebody");
         self.deadlines.insert(forwarded.timeout_at(), request);
         self.by_owner.extend(forwarded.attempts.iter().map(|(to, _)| (*to, request)));
         forwarded.hedge_at.inspect(|at| self.hedges.insert(*at, request));

@@ -96,6 +96,14 @@ impl Access {
     }
 }
 
+impl Pipeline {
+    fn holds_up(&self, position: Position, access: Access) -> bool {
+        let is_behind =
+            self.held.first_key_value().is_some_and(|(first, _)| *first < position.number);
+        is_behind || self.groups.iter().any(|group| group.access.conflicts_with(access))
+    }
+}
+
 impl Pipelines {
     /// The number and the bytes of the held calls.
     pub(super) const fn load(&self) -> (usize, usize) {
@@ -114,10 +122,7 @@ impl Pipelines {
     /// Whether a call could overtake an earlier one.
     #[inline]
     pub(super) fn must_hold(&self, position: Position, access: Access) -> bool {
-        self.open.get(&position.session).is_some_and(|pipeline| {
-            pipeline.held.first_key_value().is_some_and(|(first, _)| *first < position.number)
-                || pipeline.groups.iter().any(|group| group.access.conflicts_with(access))
-        })
+        self.open.get(&position.session).is_some_and(|pipeline| pipeline.holds_up(position, access))
     }
 
     pub(super) fn hold(&mut self, position: Position, incoming: IncomingCall) {
@@ -128,7 +133,9 @@ impl Pipelines {
     fn insert(&mut self, held: Held) {
         self.held_count += 1;
         self.held_bytes += held.size;
-        self.open.entry(held.position.session).or_default().held.insert(held.position.number, held);
+        let pipeline = self.open.entry(held.position.session).or_default();
+        let before = pipeline.held.insert(held.position.number, held);
+        assert!(before.is_none(), "a position is given out once");
     }
 
     /// Records that a call is in flight; returns the id of its sequence.
@@ -140,8 +147,10 @@ impl Pipelines {
         is_write: bool,
     ) -> u64 {
         let last_write = if is_write { position.number } else { 0 };
-        self.in_flight.insert(requester, (position, access.shard));
+        let before = self.in_flight.insert(requester, (position, access.shard));
+        assert!(before.is_none(), "a call is in flight once");
         let pipeline = self.open.entry(position.session).or_default();
+        assert!(!pipeline.holds_up(position, access), "no call overtakes an earlier one");
         pipeline.needs_backoff = false;
         if let Some(group) = pipeline.groups.iter_mut().find(|group| group.access == access) {
             group.count += 1;
@@ -160,6 +169,9 @@ impl Pipelines {
         };
         let pipeline = self.open.get_mut(&session).expect("it has a call in flight");
         pipeline.deadline = pipeline.deadline.max(deadline);
+        // Two groups on one shard would conflict, so the shard names the call's group.
+        let count = pipeline.groups.iter().filter(|group| group.access.shard == shard).count();
+        assert_eq!(count, 1, "a call in flight is in one group");
         pipeline.groups.retain(|group| {
             group.count -= usize::from(group.access.shard == shard);
             group.count > 0
@@ -194,6 +206,8 @@ impl Pipelines {
         let pipeline = self.open.get_mut(&position.session).expect("it has a call in flight");
         pipeline.needs_backoff = true;
         for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
+            // It is exclusive already if another call of the sequence was refused before.
+            assert_ne!(group.access.mode, Mode::Read, "only a sequence is retried in order");
             group.access.mode = Mode::Exclusive;
         }
         self.hold(position, incoming);
@@ -222,7 +236,10 @@ impl Pipelines {
 
     /// Holds a released call until another call of its session has ended.
     pub(super) fn put_back(&mut self, held: Held) {
-        self.ready.remove(&held.position.session);
+        let session = held.position.session;
+        let is_awaiting = self.open.get(&session).is_some_and(|open| !open.groups.is_empty());
+        assert!(is_awaiting, "only the end of a call in flight releases it again");
+        self.ready.remove(&session);
         self.insert(held);
     }
 }

@@ -28,6 +28,8 @@ impl Coordinator {
         IncomingCall { requester, shard, call, needs, deadline, .. }: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
+        let is_as_primary = ack_policy == AckPolicy::WithPrimary;
+        assert!(!is_as_primary || self.primaries.leads(cx.now, shard), "it begins under a lease");
         // Takes may fill the node while they wait for rights.
         if self.is_full(cx) && !matches!(requester, Requester::Mover(_)) {
             self.fail(requester, CallError::Busy);

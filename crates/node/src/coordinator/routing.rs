@@ -278,11 +278,12 @@ fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     let is_local = |level| is_met_by_primary(cx, shard, level);
     let is_ordered = call.order == CallOrder::Primary;
     // Beyond the datacenter, one order for all keys would cost a round trip for each call.
-    let spans_all = is_ordered
+    let has_one_order = is_ordered
         && is_local(call.read)
         && is_local(call.write)
-        && cx.topology.has_same_candidates()
-        || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
+        && cx.topology.has_same_candidates();
+    let spans_all =
+        has_one_order || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
     let mode = match route {
         Route::Primary(node) if needs_no_read_phase(cx, shard, call) => Mode::Sequence(node),
         _ if spans_all || call.operation.is_write() => Mode::Exclusive,

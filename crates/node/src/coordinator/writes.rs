@@ -122,6 +122,8 @@ impl Coordinator {
         ops: Ops,
         mut waiting: Box<PendingCall>,
     ) {
+        assert!(matches!(waiting.phase, Phase::Replicating(_)), "a call that has minted has run");
+        assert!(!ops.is_empty(), "owners acknowledge operations");
         let (shard, request) = (waiting.shard, cx.new_request());
         if kind == ReplicaKind::Owned {
             track(cx, shard, request, &ops);

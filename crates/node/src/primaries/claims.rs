@@ -44,6 +44,9 @@ const ASK_AGAIN_MS: u64 = 300;
 /// With up to this many owners, an operation's minter and the primary together are a majority.
 const MINTER_AND_PRIMARY_OF: usize = 3;
 
+/// The confirmation of a sole owner, which needs none.
+const UNBOUNDED: Instant = Instant(u64::MAX);
+
 const _: () = assert!(LEASE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
 
 /// The terms that are claimed, each with its shards.
@@ -59,6 +62,7 @@ impl Primaries {
         let mut terms = Terms::new();
         for (shard, state) in (0..).zip(&mut self.shards) {
             if state.is_primary() {
+                state.assert_consistent(cx.config.me);
                 state.heard = cx.now;
                 match terms.iter_mut().find(|(count, _)| *count == state.term.count) {
                     Some((_, shards)) => shards.insert(shard),
@@ -70,6 +74,7 @@ impl Primaries {
             return;
         }
         let number = cx.new_request();
+        assert!(self.claims.back().is_none_or(|(last, _)| *last < number), "claims are ordered");
         self.claims.push_back((number, cx.now));
         if self.claims.len() > CLAIMS_MAX {
             self.claims.pop_front();
@@ -109,9 +114,10 @@ impl Primaries {
             if term > state.term {
                 self.follow(cx, shard, term);
             } else if !matches!(state.vacancy, Vacancy::Released(..)) {
+                // A release is final, though a claim may arrive after it. A process that was taken
+                // for gone has just shown that it is not.
                 (state.heard, state.vacancy) = (cx.now, Vacancy::No);
             }
-            self.highest = self.highest.max(term.count);
         }
         let unserved = self.unserved.get(&cx.config.me).cloned().unwrap_or_default();
         if self.knows_own_votes(cx) {
@@ -170,6 +176,8 @@ impl Primaries {
         lost: &[(u16, Term)],
     ) {
         lost.iter().for_each(|(shard, term)| self.learn_term(cx, *shard, *term));
+        // A confirmation counts from when its claim was made, since it may have been long on its
+        // way. Those of forgotten claims, and of an earlier process, are dropped.
         let claim = self.claims.iter().find(|(claim, _)| *claim == number);
         let Some((_, made)) = claim.copied() else { return };
         let confirmed = self.confirmed.entry(from).or_default();
@@ -185,11 +193,11 @@ impl Primaries {
             let since = same.map_or_else(|| self.confirmed_since(cx, shard), |(_, since)| since);
             last = Some((shard, since));
             let Some(state) = self.state_mut(shard) else { continue };
-            let had_no_end = state.lease_end == Instant(u64::MAX);
             if let Role::Primary { confirmed, .. } = &mut state.role {
                 // The shard may have gained other owners, which need time to confirm a claim.
-                let at_least = if had_no_end { cx.now } else { *confirmed };
+                let at_least = if *confirmed == UNBOUNDED { cx.now } else { *confirmed };
                 *confirmed = since.max(at_least);
+                assert!(*confirmed < UNBOUNDED || is_sole(cx, shard), "a shared lease ends");
             }
             self.update_lease(cx, shard);
         }
@@ -199,7 +207,7 @@ impl Primaries {
     /// The time of the latest claim that a majority has confirmed; unbounded for a sole owner.
     pub(super) fn confirmed_since(&self, cx: &Context, shard: u16) -> Instant {
         if is_sole(cx, shard) {
-            return Instant(u64::MAX);
+            return UNBOUNDED;
         }
         let confirmed = |node: NodeId| {
             let moment = self.confirmed.get(&node).copied();
@@ -224,6 +232,7 @@ impl Primaries {
             Role::Primary { confirmed, handing_to: None, .. } => confirmed.plus(lease_ms),
             _ => Instant(0),
         };
+        state.assert_consistent(cx.config.me);
     }
 
     /// Updates the time at which this node steps down unless claims are confirmed.
@@ -270,7 +279,6 @@ impl Primaries {
 
     /// Follows a term that a peer has reported, if it is later than the known one.
     pub(super) fn learn_term(&mut self, cx: &mut Context, shard: u16, term: Term) {
-        self.highest = self.highest.max(term.count);
         if self.state(shard).is_some_and(|state| term > state.term) {
             self.follow(cx, shard, term);
         }
@@ -278,8 +286,11 @@ impl Primaries {
 
     /// Follows the holder of a term in a shard from now on.
     pub(super) fn follow(&mut self, cx: &mut Context, shard: u16, term: Term) {
+        self.highest = self.highest.max(term.count);
         let Some(state) = self.state_mut(shard) else { return };
         let before = std::mem::replace(&mut state.term, term);
+        // The same term is followed again when its request for votes is repeated.
+        assert!(term >= before, "terms never go back");
         // A primary that hands a shard over answers everything, and one voted out may not. The news
         // of a handover may come from the successor first; one just heard is not voted out.
         let will_answer = match state.vacancy {
@@ -290,6 +301,7 @@ impl Primaries {
         };
         (state.heard, state.vacancy) = (cx.now, Vacancy::No);
         self.leave(cx, shard);
+        assert!(!self.leads(cx.now, shard), "a lease ends before another term is followed");
         if before.count > 0 && before.node != term.node && !will_answer {
             cx.emit(Effect::PrimaryReplaced { former: before.node, shard });
         }
@@ -306,6 +318,7 @@ impl Primaries {
     ) {
         for shard in shards.iter() {
             let role = self.state(shard).map(|state| &state.role);
+            // The clocks of an earlier claim lack what this term or incarnation began with.
             let is_of_this_term =
                 matches!(role, Some(Role::Primary { first_claim, .. }) if *first_claim <= claim);
             if is_of_this_term && self.in_sync.insert((owner, shard)) {
@@ -369,8 +382,13 @@ impl Primaries {
                 self.claim_soon(cx.now);
             }
         }
-        let is_in_sync = ack_policy == AckPolicy::NoPrimary
-            || self.in_sync.contains(&(owner, shard))
+        let has_caught_up = self.in_sync.contains(&(owner, shard));
+        let is_primary = self.state(shard).is_some_and(ShardPrimary::is_primary);
+        // The lease may have run out: an owner that acknowledges in order follows no other term.
+        assert!(is_primary || !has_caught_up, "followers count only for a primary");
+        // Without a primary there is no order that a follower could have caught up with.
+        let is_in_sync = has_caught_up
+            || ack_policy == AckPolicy::NoPrimary
             || cx.is_mutated(Mutation::GapsCount);
         if is_in_order && !is_in_sync {
             self.early.insert((owner, shard, request));

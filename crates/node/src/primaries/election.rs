@@ -34,14 +34,12 @@ impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
         self.time_out_elections(cx.now);
-        if self.is_leaving || cx.is_starting() {
+        if self.is_leaving || cx.is_starting() || !self.has_vote(cx.now) {
             return;
         }
-        let (sure_from, me) = (self.sure_from, cx.config.me);
-        let is_open = |state: &ShardPrimary| {
-            let is_free = state.term.node == me || state.free_from(sure_from) <= cx.now;
-            matches!(state.role, Role::Owner) && is_free && sure_from <= cx.now
-        };
+        let me = cx.config.me;
+        let is_open =
+            |state: &ShardPrimary| matches!(state.role, Role::Owner) && state.may_vote_for(cx, me);
         let stands = |shard: &u16| cx.serves(*shard) && self.is_my_turn(cx, *shard);
         let shards: ShardSet = self.shards_where(is_open).iter().filter(stands).collect();
         if shards.is_empty() {
@@ -52,6 +50,7 @@ impl Primaries {
         for shard in shards.iter() {
             let Some(state) = self.state_mut(shard) else { continue };
             state.role = Role::Candidate { count, since: cx.now, votes: smallvec![me] };
+            state.assert_consistent(me);
         }
         for peer in near_peers(cx) {
             let owned = shards.iter().filter(|shard| cx.topology.is_owner(*shard, peer));
@@ -77,7 +76,7 @@ impl Primaries {
             before = if successor == cx.config.me { 0 } else { before + 2 };
         }
         let turn_ms = if state.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
-        let free = state.free_from(self.sure_from);
+        let free = state.free_from().max(self.sure_from);
         let free = if state.term.node == cx.config.me { state.heard } else { free };
         free.plus(before * turn_ms) <= cx.now
     }
@@ -121,24 +120,20 @@ impl Primaries {
         count: u64,
         shards: &ShardSet,
     ) {
-        let (sure_from, me) = (self.sure_from, cx.config.me);
         let knows_own_votes = self.knows_own_votes(cx);
         let term = Term { count, node: from };
         let (mut granted, mut highest) = (ShardSet::default(), 0);
         let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
         for shard in shards.iter() {
-            if !cx.topology.is_owner(shard, me) {
+            if !cx.topology.is_owner(shard, cx.config.me) {
                 continue;
             }
-            let Some(state) = self.state_mut(shard) else { continue };
-            let has_stepped_down =
-                state.term.node == me && matches!(state.role, Role::Owner | Role::Candidate { .. });
-            let is_free = state.term.node == from
-                || has_stepped_down
-                || state.free_from(sure_from) <= cx.now
-                // Matters only under `Mutation::VotesForgotten`.
-                || state.term.count == 0;
-            if knows_own_votes && (term == state.term || term > state.term && is_free) {
+            let Some(state) = self.state(shard) else { continue };
+            // A repeated request gets the same answer; the first may have been lost.
+            let is_promised = term == state.term;
+            // Terms are ordered by count and then by node, so two candidates never share one.
+            let may_promise = term > state.term && state.may_vote_for(cx, from);
+            if knows_own_votes && (is_promised || may_promise) {
                 if let Role::Candidate { count, .. } = &state.role {
                     given_up.entry(*count).or_default().insert(shard);
                 }
@@ -186,17 +181,17 @@ impl Primaries {
     fn count_votes(&mut self, cx: &mut Context, shards: &ShardSet) {
         for shard in shards.iter() {
             let Some(state) = self.state(shard) else { continue };
+            // Votes that come after the majority, or after the timeout, find no candidate.
             let Role::Candidate { count, since, votes } = &state.role else { continue };
+            state.assert_consistent(cx.config.me);
             let (term, since) = (Term { count: *count, node: cx.config.me }, *since);
+            // An owner with another view may be counted in another majority too.
             let has_voted = |node| votes.contains(&node) && cx.shares_view(node);
-            if !is_majority(cx, shard, has_voted) {
-                continue;
-            }
-            // Its own vote follows the same rules. A holder that voted for it has stepped down.
-            let is_free = state.term.node == cx.config.me
-                || state.free_from(self.sure_from) <= cx.now
-                || votes.contains(&state.term.node);
-            if term <= state.term || !is_free {
+            // The holder may have been heard again since this node asked, and its own vote is cast
+            // only now. A holder that has voted for it has stepped down.
+            let has_own_vote =
+                state.may_vote_for(cx, cx.config.me) || votes.contains(&state.term.node);
+            if !has_own_vote || !is_majority(cx, shard, has_voted) {
                 continue;
             }
             let answered = smallvec![cx.config.me];
@@ -249,16 +244,18 @@ impl Primaries {
         }
     }
 
-    /// Makes this node primary; a majority has followed it from `since` on.
+    /// Makes this node primary. The lease runs from `since`, when the votes were requested: each
+    /// voter's silence began later, however long the votes and the fetches took.
     pub(super) fn lead(&mut self, cx: &mut Context, shard: u16, since: Instant) {
         let first_claim = cx.new_request();
         let since = self.confirmed_since(cx, shard).max(since);
         let Some(state) = self.state_mut(shard) else { return };
+        assert!(!state.is_primary(), "a term is won once");
         state.role = Role::Primary { confirmed: since, first_claim, handing_to: None };
         state.heard = cx.now;
         let count = state.term.count;
         self.highest = self.highest.max(count);
-        self.in_sync.retain(|(_, held)| *held != shard);
+        assert!(self.in_sync.iter().all(|(_, of)| *of != shard), "followers catch up in each term");
         self.next_claim = cx.now;
         self.version += 1;
         self.counts.won += 1;

@@ -15,7 +15,7 @@ impl Primaries {
     /// Handles a message about primaries. Malformed ones are dropped: the protocol retries.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
         let Ok(message) = PrimaryMessage::from_bytes(bytes) else { return };
-        if !cx.topology.is_near(from) {
+        if from == cx.config.me || !cx.topology.is_near(from) || !message.has_valid_terms() {
             return;
         }
         match message {
@@ -91,6 +91,7 @@ impl Primaries {
             let (count, me, now) = (self.highest + 1, cx.config.me, cx.now);
             let Some(state) = self.state_mut(shard) else { return };
             if is_sole(cx, shard) && !state.is_primary() {
+                assert!(count > state.term.count, "no known term is above the highest");
                 state.term = Term { count, node: me };
                 (state.heard, state.vacancy) = (cx.now, Vacancy::No);
                 self.lead(cx, shard, now);

@@ -98,6 +98,8 @@ impl Primaries {
             let count = state.term.count;
             state.vacancy = Vacancy::Released(cx.now, Some(to));
             state.role = Role::Owner;
+            // The successor's voters do not wait for silence, so the lease must have ended by now.
+            state.assert_consistent(me);
             self.counts.handed_over += 1;
             released.entry((count, to)).or_default().insert(shard);
         }
@@ -114,6 +116,7 @@ impl Primaries {
     /// Records that a primary has released shards.
     pub(super) fn on_released(&mut self, now: Instant, term: Term, to: NodeId, shards: &ShardSet) {
         for shard in shards.iter() {
+            // The release of an earlier term may arrive after its holder has won another.
             if let Some(state) = self.state_mut(shard).filter(|state| state.term == term) {
                 state.vacancy = Vacancy::Released(now, (to != NO_NODE).then_some(to));
             }

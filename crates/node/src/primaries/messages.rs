@@ -48,6 +48,22 @@ coded_enum!(PrimaryMessage {
     6 => Terms { terms },
 });
 
+impl PrimaryMessage {
+    /// Whether an election can have given every count in it. A far higher one would leave no room
+    /// for later terms.
+    pub(super) fn has_valid_terms(&self) -> bool {
+        let is_valid = |count: u64| (1..=u64::MAX / 2).contains(&count);
+        match self {
+            Self::VoteRequest { count, .. } | Self::Released { count, .. } => is_valid(*count),
+            Self::Voted { count, highest, .. } => is_valid(*count.max(highest)),
+            Self::Claimed { terms, .. } => terms.iter().all(|(count, _)| is_valid(*count)),
+            Self::Confirmed { lost, .. } => lost.iter().all(|(_, term)| is_valid(term.count)),
+            Self::Terms { terms } => terms.iter().all(|(term, _)| is_valid(term.count)),
+            Self::Covered { .. } => true,
+        }
+    }
+}
+
 /// The number of a term, and the node that holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term {

@@ -14,6 +14,7 @@ mod damage;
 mod exchange;
 mod hedges;
 mod hints;
+mod hostile_peers;
 mod incarnations;
 mod ledger;
 mod leftovers;

@@ -483,6 +483,11 @@ impl Net {
         }
     }
 
+    /// The messages that are on their way, each with its sender and its receiver.
+    pub fn in_flight(&self) -> impl Iterator<Item = &(NodeId, NodeId, Message)> {
+        self.flights.values()
+    }
+
     /// Whether all owners of every shard have equal clocks and digests.
     pub fn is_converged(&mut self) -> bool {
         let summaries: Vec<_> = self.nodes.values().map(|node| node.shard_summaries()).collect();
