@@ -29,9 +29,7 @@ fn evicted_count(client: &mut Client) -> i64 {
 #[test]
 fn an_expiry_is_notified_once_at_every_node() {
     let up = start::up(&["--nodes", "3"]);
-    for node in 1..=3 {
-        configure(&mut up.client(node), &[("notify-keyspace-events", "Ex")]);
-    }
+    configure(&mut up.client(3), &[("notify-keyspace-events", "Ex")]);
     let mut listeners: Vec<Client> = (1..=3).map(|node| up.client(node)).collect();
     for listener in &mut listeners {
         listener.call(&["SUBSCRIBE", "__keyevent@0__:expired"]).unwrap();

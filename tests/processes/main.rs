@@ -15,6 +15,7 @@ mod hostile;
 mod large_keys;
 mod local_cluster;
 mod members;
+mod notifications;
 mod ordering;
 mod races;
 mod rolling;

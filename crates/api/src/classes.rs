@@ -103,6 +103,7 @@ fn class(operation: &Operation) -> Class {
         | O::Type
         | O::Version
         | O::Watch
+        | O::Name(_)
         | O::SetContains { .. }
         | O::SetCount
         | O::MapCount => (Read, Metadata),

@@ -6,6 +6,7 @@
 mod batch;
 pub mod bounded;
 mod call;
+mod changes;
 mod classes;
 mod conditions;
 mod error;
@@ -15,6 +16,7 @@ pub mod hexadecimal;
 mod keyspace;
 mod level;
 mod lists;
+mod notices;
 mod operation;
 mod outcome;
 mod point;
@@ -28,6 +30,7 @@ mod zset;
 
 pub use batch::{Batch, Check, IdempotencyKey, Part};
 pub use call::{Call, CallOrder};
+pub use changes::{ChangeKind, KeyChange, Listeners};
 pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;
 pub use eviction::EvictionPolicy;
@@ -37,6 +40,7 @@ pub use keyspace::{
 };
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};
+pub use notices::{BlockedKey, BusyScript, ChannelKind, KeyHash, Publication, ReadyKey, Wakes};
 pub use operation::{Operation, Paged};
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};

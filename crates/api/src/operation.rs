@@ -6,8 +6,8 @@ use codec::coded_enum;
 use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
-    Batch, Comparison, FieldsOperation, Lifetime, ListOperation, Pick, Presence, SetCondition,
-    ShardOperation, StringOperation, TextOperation, ZsetOperation,
+    Batch, ChangeKind, Comparison, FieldsOperation, Lifetime, ListOperation, Pick, Presence,
+    SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
 };
 
 /// An operation on a key.
@@ -196,6 +196,9 @@ pub enum Operation {
     /// Runs several operations on keys of one shard, in isolation. Returns `Batch`, or `Nothing` if
     /// a check failed.
     Batch(Batch),
+    /// In a batch: the earlier parts on the key are together one change, of this kind. Returns
+    /// `Done`.
+    Name(ChangeKind),
     /// An operation on a whole shard.
     OnShard {
         /// The shard.
@@ -250,6 +253,7 @@ coded_enum!(Operation {
     202 => Version,
     203 => Atomic { is_write, spans_all, command },
     204 => Watch,
+    210 => Name(kind),
 });
 
 impl Operation {

@@ -3,15 +3,14 @@
 //! Invariant: a call is in the table of open calls from entering the inbox until its outcome
 //! arrives. Nothing waits for a client that has disconnected.
 
+mod changes;
 mod connection;
 pub(crate) mod eviction;
 mod held_replies;
 mod info;
-mod invalidations;
 mod open_calls;
 mod output;
 mod parsing;
-mod peer_messages;
 mod queries;
 mod replies;
 mod state;
@@ -23,13 +22,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{Call, Outcome};
+use api::{Call, KeyHash, Wakes};
 use causality::{Millis, NodeId};
 use node::{Event, Micros, Reply, RequestId, WaitProgress};
-use redis::{
-    Blocked, ClientAction, ClientHub, ClientId, ClusterView, KeyHash, Liveness, ReadyKey, Share,
-    Wakes, Work,
-};
+use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, Share, Work};
+use wire::ClientMessage;
 
 use crate::evictable::EvictableConnections;
 use crate::platform::{Socket, unless};
@@ -43,7 +40,6 @@ use replies::Ticket;
 use transactions::TransactionQueue;
 
 pub(crate) use held_replies::Served;
-pub(crate) use peer_messages::{PEER_MESSAGE_TAG, PeerMessage};
 
 /// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,9 +67,7 @@ pub(crate) struct Clients {
     /// The work that clients may still cause before they must wait for the next turn.
     between_turns: Cell<Share>,
     transactions: RefCell<TransactionQueue>,
-    /// The notifications of transactions that ran here and are not answered yet.
-    notifications: RefCell<BTreeMap<node::TransactionId, transactions::Notifications>>,
-    subscriptions: RefCell<invalidations::Subscriptions>,
+    subscriptions: RefCell<changes::Subscriptions>,
     /// A pool of input buffers.
     inputs: RefCell<Vec<Vec<u8>>>,
     pub(crate) held_replies: HeldReplies,
@@ -87,9 +81,11 @@ impl Clients {
         for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
+        let hub = Rc::new(hub);
+        shared.metadata.parameters.follow_in(&hub);
         Self {
             view: RefCell::new(Rc::new(view)),
-            hub: Rc::new(hub),
+            hub,
             connected: RefCell::default(),
             last_id: Cell::new(0),
             open_calls: RefCell::default(),
@@ -97,7 +93,6 @@ impl Clients {
             queue: RefCell::default(),
             between_turns: Cell::default(),
             transactions: RefCell::default(),
-            notifications: RefCell::default(),
             subscriptions: RefCell::default(),
             inputs: RefCell::default(),
             held_replies: HeldReplies::new(Rc::clone(&shared.inbox)),
@@ -146,14 +141,9 @@ impl Clients {
         }
         for Reply { request, outcome, is_sloppy } in outcomes {
             let open_call = self.open_calls.borrow_mut().take(request);
-            if let Some(OpenCall { client, ticket, call, ready_keys, events, work }) = open_call {
+            if let Some(OpenCall { client, ticket, call, work }) = open_call {
                 if is_sloppy {
                     client.note_sloppy();
-                }
-                let happened = events.iter().filter(|event| event.has_happened(&outcome));
-                happened.for_each(|event| self.hub.publish_event(event));
-                if !matches!(outcome, Outcome::Failed(_)) {
-                    ready_keys.iter().for_each(|key| self.feed(key));
                 }
                 if let Some((ticket, calls)) = client.answer(ticket, call, outcome, (work, slice)) {
                     self.ask(&client, ticket, calls, self.shared.platform.steady());
@@ -251,23 +241,18 @@ impl Clients {
                 None
             }
             ClientAction::Feed(key) => {
-                self.feed(&key);
+                self.hub.feed(self.view().me, &key, self.shared.platform.now());
                 None
             }
             ClientAction::RetryAt(node, key) => {
-                self.send_to_peers(Some(node), &PeerMessage::ReadyKey(key));
+                self.send_to_peers(Some(node), &ClientMessage::Ready(key));
                 None
             }
             ClientAction::Publish(message) => {
-                self.send_to_peers(None, &PeerMessage::Publication(message.publication.clone()));
+                self.send_to_peers(None, &ClientMessage::Published(message.publication.clone()));
                 None
             }
         }
-    }
-
-    /// Wakes the client that has waited longest for a key.
-    fn feed(&self, key: &ReadyKey) {
-        self.hub.feed(self.view().me, key, self.shared.platform.now());
     }
 
     /// Updates the replica count of a client's `WAIT`, and unblocks the client if it is enough.
@@ -293,30 +278,30 @@ impl Clients {
     fn announce_to(&self, to: Option<NodeId>, keys: &[(KeyHash, Millis)]) {
         let lease = Millis(LEASE_INTERVALS * self.hub.recheck_interval_ms(keys.len()));
         for keys in keys.chunks(ANNOUNCED_COUNT_MAX) {
-            self.send_to_peers(to, &PeerMessage::BlockedKeys(keys.to_vec(), lease));
+            self.send_to_peers(to, &ClientMessage::Blocked { keys: keys.to_vec(), lease });
         }
     }
 
     /// Sends a message to one node, or to all that are up.
-    fn send_to_peers(&self, to: Option<NodeId>, peer_message: &PeerMessage) {
+    fn send_to_peers(&self, to: Option<NodeId>, message: &ClientMessage) {
         let view = self.view();
         let is_meant = |id: NodeId| to.map_or(id != view.me, |to| to == id);
         let up = view.nodes.iter().filter(|node| node.liveness == Liveness::Up);
         let messages: Vec<_> = up
             .filter(|node| is_meant(node.id))
-            .map(|node| (node.id, peer_message.message()))
+            .map(|node| (node.id, message.clone().into()))
             .collect();
         self.shared.peers.send(messages);
     }
 
-    /// Handles a message from another node; a malformed one is ignored. [`Self::deliver`] follows.
-    pub(crate) fn on_peer_message(&self, from: NodeId, bytes: &[u8]) {
-        match PeerMessage::decode(bytes) {
-            Some(PeerMessage::Publication(publication)) => self.hub.deliver_locally(publication),
-            Some(PeerMessage::BlockedKeys(keys, lease)) => {
+    /// Handles a message from another node. [`Self::deliver`] follows.
+    pub(crate) fn on_peer_message(&self, from: NodeId, message: ClientMessage) {
+        match message {
+            ClientMessage::Published(publication) => self.hub.deliver_locally(publication),
+            ClientMessage::Blocked { keys, lease } => {
                 self.hub.add_remote_waiters(from, &keys, self.shared.platform.now().plus(lease.0));
             }
-            Some(PeerMessage::ReadyKey(ready)) => {
+            ClientMessage::Ready(ready) => {
                 let woken = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
                 if let Some(client) = woken.and_then(|id| self.connected.borrow().get(&id).cloned())
                 {
@@ -328,11 +313,13 @@ impl Clients {
                     self.announce_to(Some(from), &[(KeyHash::of(&ready.0), since)]);
                 }
             }
-            Some(PeerMessage::Busy(script, took)) => {
+            ClientMessage::Busy(script, took) => {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, self.shared.platform.now());
             }
-            Some(PeerMessage::Changed(notice)) => self.on_invalidation(from, &notice),
-            Some(PeerMessage::Subscribed { .. }) | None => {}
+            ClientMessage::Changed { number, read, changes } => {
+                self.on_changes(from, number, read, &changes)
+            }
+            ClientMessage::Subscribed { .. } => {}
         }
     }
 
@@ -418,16 +405,11 @@ impl Clients {
         if calls.is_empty() {
             return self.queue(client);
         }
-        let is_awaited = self.hub.has_waiters();
-        let publishes_events = self.hub.publishes_events();
         let mut open_calls = self.open_calls.borrow_mut();
         for (index, call) in calls.into_iter().enumerate() {
-            let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
-            let events = if publishes_events { redis::events_of(&call) } else { Vec::new() };
             let client = Rc::clone(client);
             let work = Span::default();
-            let request =
-                open_calls.put(OpenCall { client, ticket, call: index, ready_keys, events, work });
+            let request = open_calls.put(OpenCall { client, ticket, call: index, work });
             self.shared.inbox.push_at(arrived, Event::Called { request, call });
         }
     }

@@ -1,9 +1,11 @@
-//! Metadata that the cluster stores in itself: users, and the default consistency of keyspaces.
+//! Metadata that the cluster stores in itself: users, the default consistency of keyspaces, and
+//! Redis's parameters.
 //!
 //! ```text
 //! keyspace 0, key `users`: a map of name -> rules           clients reach keyspaces from 1 on
 //! keyspace 0, key `keyspaces`: a map of db0.read -> quorum  one field per setting
-//! DIR/users, DIR/keyspaces                                  local copies, to start without peers
+//! keyspace 0, key `parameters`: a map of maxmemory -> 1000  as `CONFIG SET` takes them
+//! DIR/users, DIR/keyspaces, DIR/parameters                  local copies, to start without peers
 //! ```
 //!
 //! A change is written at LOCAL_QUORUM, applies here at once, and on other nodes when they reload:
@@ -13,6 +15,7 @@
 mod accounts;
 mod keyspaces;
 pub(crate) mod logins;
+mod parameters;
 pub(crate) mod passwords;
 
 use std::cell::{Cell, RefCell};
@@ -28,6 +31,7 @@ use crate::signal::Signal;
 use crate::turns::caller::Caller;
 use accounts::Accounts;
 use keyspaces::Keyspaces;
+use parameters::Parameters;
 
 /// The reload interval, and the shorter one before the first success.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -37,6 +41,7 @@ const INTERVAL_FIRST: Duration = Duration::from_millis(200);
 pub(crate) struct Metadata {
     pub(crate) accounts: Accounts,
     pub(crate) keyspaces: Keyspaces,
+    pub(crate) parameters: Parameters,
     /// Whether the records have been loaded from the cluster since startup.
     is_loaded: Cell<bool>,
     /// Signals that another node has changed a record.
@@ -53,6 +58,7 @@ impl Metadata {
         Self {
             accounts: Accounts::new(config, record("users")),
             keyspaces: Keyspaces::new(record("keyspaces")),
+            parameters: Parameters::new(record("parameters")),
             is_loaded: Cell::new(false),
             changed_elsewhere: Signal::default(),
             changed_here,
@@ -73,7 +79,12 @@ impl Metadata {
         let mut interval = INTERVAL_FIRST;
         loop {
             // A failed reload is retried in the next round.
-            if self.accounts.reload().await.and(self.keyspaces.reload().await).is_ok() {
+            let parameters = self.parameters.reload().await;
+            if parameters
+                .and(self.accounts.reload().await)
+                .and(self.keyspaces.reload().await)
+                .is_ok()
+            {
                 interval = INTERVAL;
                 self.is_loaded.set(true);
             }

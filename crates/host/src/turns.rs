@@ -192,7 +192,7 @@ impl<'a> Turns<'a> {
             self.group_commit.ended(took, self.held.count());
             node.store_mut().end_flush(ended)?;
         }
-        self.clients.send_invalidations(&mut node, now, None);
+        self.clients.listen_to(&mut node, now);
         let served = self.clients.held_replies.begin_turn();
         let ((mut arrivals, mut out), mut for_driver) = (take(&mut self.spare), Vec::new());
         if self.may_take() {
@@ -206,14 +206,14 @@ impl<'a> Turns<'a> {
         if self.clients.has_running_transaction() {
             self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
-        self.clients.send_invalidations(&mut node, now, None);
+        node.release_changes(&mut out);
         if node.has_ready_calls() && self.shared.inbox.is_empty() {
             self.shared.inbox.push(Event::Woken);
         }
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.0 = arrivals;
         self.persist_notes(&mut out)?;
-        let notes_count = out.waits.len() + out.answered.len();
+        let notes_count = out.waits.len() + out.changes.len();
         let outputs_count =
             out.sends.len() + out.replies.len() + notes_count + served.replies_count();
         self.send_ahead(&node, now, &mut out);
@@ -226,9 +226,14 @@ impl<'a> Turns<'a> {
         drop(node);
         self.send_outputs(flushed);
         for (from, message) in for_driver {
-            self.shared.on_status_message(from, message);
+            match message {
+                Message::Clients(message) => self.clients.on_peer_message(from, message),
+                message => self.shared.on_status_message(from, message),
+            }
         }
         self.clients.deliver();
+        // The fast path may write before the next turn.
+        self.clients.listen_to(&mut self.shared.node.borrow_mut(), now);
         self.end_phase(Phase::Sending);
         Ok(())
     }
@@ -309,9 +314,8 @@ impl<'a> Turns<'a> {
             if let Event::Called { request, .. } = &event {
                 self.clients.note_begun(*request, at);
             }
-            if let Event::Received { from, message: Message::StatusRequest { bytes, .. } } = &event
-            {
-                self.clients.on_subscription(node, now, *from, bytes);
+            if let Event::Received { from, message: Message::Clients(message) } = &event {
+                self.clients.on_subscription(node, now, *from, message);
             }
             match event {
                 Event::Received { from, message } if let Some(size) = driver_size(&message) => {
@@ -426,10 +430,11 @@ impl<'a> Turns<'a> {
     /// Sends the output of turns, with one write for each peer and each client.
     fn send_outputs(&mut self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
+        // Whoever has the reply to a write has been told of its changes.
+        turns.iter().for_each(|out| self.clients.spread_changes(&out.changes));
         self.shared.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
         for out in &turns {
             out.waits.iter().for_each(|progress| self.clients.count_replicas(*progress));
-            out.answered.iter().for_each(|(id, is_done)| self.clients.on_answered(*id, *is_done));
         }
         let replies = turns.iter_mut().flat_map(|out| out.replies.drain(..));
         self.clients.answer(served, replies.filter_map(|one| self.shared.caller.take(one)));
@@ -478,6 +483,7 @@ fn driver_size(message: &Message) -> Option<usize> {
         Message::StatusRequest { bytes, .. } | Message::StatusResponse { bytes, .. } => {
             Some(bytes.len())
         }
+        Message::Clients(message) => Some(message.size()),
         _ => None,
     }
 }

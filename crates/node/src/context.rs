@@ -11,6 +11,7 @@ use replica::Replica;
 use storage::{ByShard, Store};
 use wire::Message;
 
+use crate::changes::Changes;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::topology::Topology;
@@ -50,6 +51,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) transfers: Transfers,
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,
+    pub(crate) changes: Changes,
     pub(crate) ledger: Ledger,
     pub(crate) counts: Counts,
     /// Set by the test suite only.

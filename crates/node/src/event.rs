@@ -1,6 +1,6 @@
 //! A node's inputs and outputs.
 
-use api::{Call, Outcome, SessionId};
+use api::{Call, KeyChange, Outcome, SessionId};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
 use wire::Message;
@@ -15,7 +15,7 @@ pub struct RequestId(pub u64);
 
 /// Names a transaction until it is answered; chosen by the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TransactionId(pub(crate) u64);
+pub(crate) struct TransactionId(pub(crate) u64);
 
 /// An input to the node.
 #[derive(Debug)]
@@ -75,8 +75,8 @@ pub struct Outbox {
     pub replies: Vec<Reply>,
     /// Updated counts of waits. Like replies, they are valid only once the turn is flushed.
     pub waits: Vec<WaitProgress>,
-    /// Transactions answered in this turn, here or to a peer, and whether each met its level.
-    pub answered: Vec<(TransactionId, bool)>,
+    /// What has happened to keys, in order. Like replies, valid only once the turn is flushed.
+    pub changes: Vec<KeyChange>,
     /// Transactions that the driver must run in this turn.
     pub commands: Vec<AtomicCommand>,
     /// Notices for the operator.
@@ -99,7 +99,7 @@ impl Outbox {
             sends,
             replies,
             waits,
-            answered,
+            changes,
             commands,
             notices,
             incarnation,
@@ -113,7 +113,8 @@ impl Outbox {
         replies.clear();
         replies.shrink_to(count_max);
         waits.clear();
-        answered.clear();
+        changes.clear();
+        changes.shrink_to(count_max);
         notices.clear();
         (*incarnation, *is_checkpoint_due, *saved_time, *failed_shard) = (None, false, None, None);
     }
@@ -122,8 +123,7 @@ impl Outbox {
 /// A transaction that the driver must run now.
 #[derive(Debug)]
 pub struct AtomicCommand {
-    /// Its id in [`Outbox::answered`].
-    pub id: TransactionId,
+    pub(crate) id: TransactionId,
     /// The command, as encoded by the surface that received it.
     pub command: Vec<u8>,
     /// The only shard that it may use: it was sent to the primary of all shards, and there is none

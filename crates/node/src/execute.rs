@@ -11,6 +11,7 @@ mod maps;
 pub(crate) mod outcomes;
 mod pages;
 mod receipts;
+pub(crate) mod said;
 mod sets;
 mod shards;
 mod sketches;
@@ -21,22 +22,23 @@ mod zsets;
 
 use api::bounded::BoundedOperation;
 use api::streams::StreamOperation;
-use api::{Call, CallError, Operation, Outcome, StringOperation};
-use cells::KeyAddress;
+use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
+use cells::{KeyAddress, OwnedOp};
 use replica::Reader;
 
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::ReplicaKind;
-use crate::mutation::calls::{call_time, is_pretended, mutated_call};
+use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
 use bounded::{Accounting, accounting};
 use contexts::Contexts;
 use outcomes::{Evaluated, Executed, mint, replica_error, stored_count};
 use receipts::execute_once;
+use said::{Before, Said, is_visible, say};
 use shards::execute_on_shard;
 use streams::{StreamReplication, stream_replication};
 
@@ -119,7 +121,7 @@ fn execute_on_key(
 ) -> Result<Executed, CallError> {
     let call = &*mutated_call(cx, call);
     let is_pretended = is_pretended(cx, &call.operation);
-    let (time, read_time) = (cx.time(), call_time(cx));
+    let read_time = call_time(cx);
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
@@ -138,12 +140,14 @@ fn execute_on_key(
     let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
     reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
-    let mut is_uneven = false;
+    let (mut is_uneven, mut said) = (false, Said::new());
     let outcome = match inputs {
-        Inputs::None => run(&mut reader, &call.operation, &mut draft, contexts),
-        Inputs::Stream(one, replication) => streams::run(&mut reader, one, replication, &mut draft),
+        Inputs::None => run(&mut reader, &call.operation, &mut draft, &mut said, contexts),
+        Inputs::Stream(one, replication) => {
+            streams::run(&mut reader, one, replication, &mut draft, &mut said)
+        }
         Inputs::Bounded(one, mut accounting) => {
-            let outcome = bounded::run(&mut reader, one, &mut accounting, &mut draft);
+            let outcome = bounded::run(&mut reader, one, &mut accounting, &mut draft, &mut said);
             is_uneven = accounting.is_uneven;
             outcome
         }
@@ -168,31 +172,58 @@ fn execute_on_key(
     if is_uneven {
         cx.effects.push(Effect::RightsUneven((call.keyspace, call.key.clone())));
     }
-    if is_pretended || draft.is_empty() {
+    if is_pretended || draft.is_empty() && said.is_empty() {
+        unearned_event(cx, &call.operation).inspect(|kind| cx.changes.say(key, *kind));
         return Ok((outcome, Vec::new()));
     }
     if call.operation.on_stream().is_some() && leaves_trimmed(&draft) {
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
-    let ops = mint(replica, &mut cx.store, time, key, draft);
-    let ops = ops.map_err(|error| replica_error(&error))?;
+    let ops = commit(cx, primaries, (shard, kind), key, draft, said)?;
+    let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
     Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
+}
+
+/// Mints a draft, and says what that has changed. What a fallback replica changes is said by the
+/// owners when it reaches them.
+fn commit(
+    cx: &mut Context,
+    primaries: &Primaries,
+    (shard, kind): (u16, ReplicaKind),
+    key: KeyAddress<'_>,
+    draft: Draft,
+    mut said: Said,
+) -> Result<Vec<OwnedOp>, CallError> {
+    let is_heard = cx.changes.listeners.is_any() && kind == ReplicaKind::Owned;
+    // A write without an event, such as an acknowledgement in a stream, still ages what is cached.
+    said.extend((is_heard && said.is_empty() && is_visible(&draft)).then_some(ChangeKind::Other));
+    let before = is_heard.then(|| Before::of(cx, primaries, shard, key));
+    let time = cx.time();
+    let replica = match kind {
+        ReplicaKind::Owned => cx.replicas.get_mut(shard),
+        ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
+    };
+    let ops = mint(replica.ok_or(CallError::NoOwner)?, &mut cx.store, time, key, draft);
+    let ops = ops.map_err(|error| replica_error(&error))?;
+    before.inspect(|before| say(cx, (shard, key), *before, &said));
+    Ok(ops)
 }
 
 fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
+    said: &mut Said,
     contexts: Contexts<'_>,
 ) -> Evaluated {
     match operation {
         Operation::Get | Operation::Set { .. } | Operation::Increment { .. } => {
-            strings::run(cells, operation, draft)
+            strings::run(cells, operation, draft, said)
         }
         Operation::Siblings => strings::siblings(cells, contexts),
         Operation::String(StringOperation::Resolve { value, lifetime, context }) => {
             let seen = contexts.open(context)?;
-            strings::resolve(cells, value.as_deref(), *lifetime, &seen, draft)
+            strings::resolve(cells, value.as_deref(), *lifetime, &seen, draft, said)
         }
         Operation::Delete
         | Operation::Exists
@@ -200,12 +231,13 @@ fn run(
         | Operation::ExpireAt { .. }
         | Operation::ExpireIf { .. }
         | Operation::Persist
-        | Operation::ExpiryOf => keys::run(cells, operation, draft),
+        | Operation::ExpiryOf => keys::run(cells, operation, draft, said),
         Operation::Atomic { .. }
         | Operation::OnShard { .. }
         | Operation::Batch(_)
         | Operation::Stream(_)
         | Operation::Bounded(_)
+        | Operation::Name(_)
         | Operation::Watch
         | Operation::Version => Ok(Outcome::Failed(CallError::EmptyKey)),
         Operation::SetAdd { .. }
@@ -215,7 +247,7 @@ fn run(
         | Operation::SetCount
         | Operation::SetReplace { .. }
         | Operation::SetPick { .. }
-        | Operation::SetPop { .. } => sets::run(cells, operation, draft),
+        | Operation::SetPop { .. } => sets::run(cells, operation, draft, said),
         Operation::MapSet { .. }
         | Operation::MapReplace { .. }
         | Operation::MapGet { .. }
@@ -225,15 +257,15 @@ fn run(
         | Operation::MapSetAbsent { .. }
         | Operation::MapIncrement { .. }
         | Operation::MapIncrementDecimal { .. }
-        | Operation::MapPick { .. } => maps::run(cells, operation, draft),
+        | Operation::MapPick { .. } => maps::run(cells, operation, draft, said),
         Operation::Page { of, after, limit } => pages::run(cells, *of, after.as_deref(), *limit),
-        Operation::String(operation) => strings::run_more(cells, operation, draft),
-        Operation::Fields(operation) => fields::run(cells, operation, draft),
-        Operation::List(operation) => lists::run(cells, operation, draft),
+        Operation::String(operation) => strings::run_more(cells, operation, draft, said),
+        Operation::Fields(operation) => fields::run(cells, operation, draft, said),
+        Operation::List(operation) => lists::run(cells, operation, draft, said),
         Operation::SketchAdd { .. } | Operation::SketchGet | Operation::SketchMerge { .. } => {
-            sketches::run(cells, operation, draft)
+            sketches::run(cells, operation, draft, said)
         }
-        Operation::Text(operation) => texts::run(cells, operation, draft, contexts),
-        Operation::Zset(operation) => zsets::run(cells, operation, draft),
+        Operation::Text(operation) => texts::run(cells, operation, draft, said, contexts),
+        Operation::Zset(operation) => zsets::run(cells, operation, draft, said),
     }
 }

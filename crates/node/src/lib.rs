@@ -8,6 +8,7 @@
 //! policy requires) before the messages and replies of that turn leave the node.
 
 mod anti_entropy;
+mod changes;
 mod cluster;
 mod config;
 mod context;
@@ -50,9 +51,7 @@ pub use context::{Delivered, LeftoverCounts};
 pub use coordinator::forwards::HedgeCounts;
 pub use coordinator::transactions::RunTime;
 pub use error::OpenError;
-pub use event::{
-    AtomicCommand, Event, KeyOf, Outbox, Reply, RequestId, TransactionId, WaitProgress,
-};
+pub use event::{AtomicCommand, Event, KeyOf, Outbox, Reply, RequestId, WaitProgress};
 pub use fallbacks::actor::is_fallback_actor;
 pub use fallbacks::late::is_late_actor;
 pub use ledger::histogram::{Histogram, Micros};

@@ -36,6 +36,10 @@ pub enum Mutation {
     ReadAnsweredEarly,
     /// A read ignores the operations that other owners have sent.
     ReadResponsesIgnored,
+    /// `LPUSHX`, `LINSERT` and `HSETNX` say an event even if they write nothing.
+    EventOfIdlePush,
+    /// `SET NX GET` and an empty `SETRANGE` say an event even if they write nothing.
+    EventOfIdleSet,
     /// Owners that were too busy to apply a write count for its level.
     BusyCounts,
     /// An owner acknowledges operations that it dropped.

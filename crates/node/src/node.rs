@@ -5,7 +5,7 @@
 
 mod admin;
 mod calls;
-mod changed_keys;
+mod changes;
 #[cfg(feature = "mutation")]
 mod damage;
 mod effects;
@@ -44,6 +44,8 @@ pub struct Node<S: ?Sized> {
     startup: Startup,
     /// When the background tasks ran last.
     timers_ran: Instant,
+    /// When the stream of changes is next told of expiries.
+    expiries_due: Instant,
     /// Must be the last field, because the store may be unsized.
     pub(crate) cx: Context<S>,
 }
@@ -86,6 +88,7 @@ impl Node<dyn Store> {
         std::mem::swap(&mut self.cx.out, out);
         step(self);
         self.coordinator.deliver_replies(&mut self.cx);
+        self.cx.changes.release(&mut self.cx.out.changes);
         std::mem::swap(&mut self.cx.out, out);
     }
 

@@ -315,6 +315,13 @@ impl Primaries {
         self.state(shard)?.holder(now)
     }
 
+    /// Whether this node is the one that announces a shard's expiries in its datacenter: the
+    /// primary, or else the first owner in reach.
+    pub(crate) fn announces_expiries(&self, cx: &Context, shard: u16) -> bool {
+        let first = || near(&cx.topology.owners(shard)).filter(|one| cx.is_reachable(*one)).min();
+        self.primary_of(cx.now, shard).or_else(first) == Some(cx.config.me)
+    }
+
     /// The node that was primary of a shard last, as far as this node knows.
     fn last_primary_of(&self, shard: u16) -> Option<NodeId> {
         let state = self.state(shard)?;

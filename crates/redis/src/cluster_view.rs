@@ -40,6 +40,8 @@ pub struct ClusterNode {
     pub peer_port: u16,
     /// Whether it can be reached.
     pub liveness: Liveness,
+    /// Whether it is in this node's datacenter.
+    pub is_near: bool,
 }
 
 /// Whether a member can be reached from here.
@@ -77,6 +79,12 @@ impl fmt::Display for NodeName {
 impl ClusterView {
     pub(crate) fn node(&self, id: NodeId) -> Option<&ClusterNode> {
         self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// Returns whether a node is a member in this node's datacenter.
+    #[must_use]
+    pub fn is_near(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|node| node.is_near)
     }
 }
 

@@ -12,6 +12,7 @@ mod cursors;
 mod delivery;
 mod events;
 mod measuring;
+mod publishing;
 mod settings;
 pub(crate) mod tracking;
 mod usage;
@@ -21,7 +22,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use api::KeyspaceConsistency;
+pub(crate) use api::{BlockedKey, BusyScript, ChannelKind as Kind, Publication, Wakes};
+use api::{KeyHash, KeyspaceConsistency, Listeners, ReadyKey};
 use causality::{Instant, Millis, NodeId};
 
 use crate::atomic::scripts::Scripts;
@@ -29,15 +31,15 @@ use crate::client_info::{ClientId, ClientInfo};
 use crate::memory::MemoryBudget;
 use crate::work::Work;
 pub(crate) use channels::{Channels, Name};
-pub use channels::{Kind, Message, Publication, Push};
+pub use channels::{Message, Push};
 use command_stats::{Statistics, Thresholds};
 pub(crate) use cursors::{Cursors, cursors_of};
-pub use events::{EventClasses, KeyEvent, events_of};
+use events::EventClasses;
+pub use settings::is_cluster_parameter;
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
 pub use usage::{CpuTime, Eviction, ExpirySample};
 use waiters::Waiters;
-pub use waiters::{BlockedKey, KeyHash, ReadyKey, Wakes, ready_keys_of};
 
 /// An effect on other clients or nodes, performed by the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,18 +74,6 @@ pub enum UnblockReason {
     /// With an error.
     Error,
 }
-
-/// A script that has exceeded `busy-reply-threshold`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BusyScript {
-    /// The function's name, or the script's hash.
-    pub name: Vec<u8>,
-    /// The command that started the script, as one line.
-    pub command: Vec<u8>,
-    /// Whether it is a function rather than a script.
-    pub is_function: bool,
-}
-codec::coded_struct!(BusyScript { name, command, is_function });
 
 /// How long a report of a busy script stays valid.
 const BUSY_MS: u64 = 1_000;
@@ -124,7 +114,7 @@ pub struct ClientHub {
     busy_until: Cell<Option<Instant>>,
     busy: RefCell<Option<(BusyScript, Instant)>>,
     /// The enabled classes of keyspace events.
-    pub(crate) classes: Cell<EventClasses>,
+    classes: Cell<EventClasses>,
     actions: RefCell<Vec<ClientAction>>,
 }
 
@@ -147,7 +137,7 @@ impl ClientHub {
     }
 
     /// Queues a wake-up for clients blocked on a key; the driver performs it.
-    pub fn wake_later(&self, key: ReadyKey) {
+    pub(crate) fn wake_later(&self, key: ReadyKey) {
         self.add_action(ClientAction::Feed(key));
     }
 
@@ -235,26 +225,10 @@ impl ClientHub {
         self.busy.borrow().clone()
     }
 
-    /// Returns whether any keyspace events are enabled.
-    pub fn publishes_events(&self) -> bool {
-        self.classes.get().is_enabled()
-    }
-
-    /// Returns whether expiry events are enabled.
-    pub fn publishes_expiries(&self) -> bool {
-        self.classes.get().is_enabled() && self.classes.get().has('x')
-    }
-
-    /// Publishes a keyspace event to its subscribers.
-    pub fn publish_event(&self, event: &KeyEvent) {
-        self.publish_events(self.classes.get().messages_of(event));
-    }
-
-    /// Publishes the messages of keyspace events, here and at all other nodes.
-    pub fn publish_events(&self, messages: impl IntoIterator<Item = Publication>) {
-        for publication in messages {
-            self.publish(publication);
-        }
+    /// Returns who listens to the changes of keys, as far as this hub knows.
+    pub fn listeners(&self) -> Listeners {
+        let has_readers = self.is_tracking() || !self.waiters.borrow().is_empty();
+        Listeners { has_subscribers: self.classes.get().is_enabled(), has_readers }
     }
 
     /// Starts a pause. If one is active, the later deadline and the stricter mode apply.

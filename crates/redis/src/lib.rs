@@ -59,9 +59,8 @@ pub use continuation::{AcksWanted, Blocked, Pending, finish};
 pub use dispatch::begin;
 pub use hub::tracking::Origin;
 pub use hub::{
-    BlockedKey, BusyScript, ClientAction, ClientHub, CpuTime, EventClasses, Eviction, ExpirySample,
-    KeyEvent, KeyHash, Kind, Message, Publication, Push, ReadyKey, UnblockReason, Wakes, events_of,
-    ready_keys_of,
+    ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Message, Push, UnblockReason,
+    is_cluster_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
 pub use point_commands::{Classified, PointCommand, prefetch_target};

@@ -91,7 +91,7 @@ impl Session {
     ) -> Option<PointCommand<'a>> {
         let [_, key, ..] = args else { return None };
         let operation = operation_of(command, args)?;
-        if key.is_empty() || !self.allows_fast_path(operation.is_write()) {
+        if key.is_empty() || !self.allows_fast_path() {
             return None;
         }
         self.active_user()?.check(command, args, self.database().0).ok()?;
@@ -138,15 +138,13 @@ impl Session {
     }
 
     /// Whether no session or hub state requires the full dispatch path.
-    fn allows_fast_path(&self, is_write: bool) -> bool {
-        let is_noticed = || self.hub.has_waiters() || self.hub.publishes_events();
+    fn allows_fast_path(&self) -> bool {
         self.reply_mode == ReplyMode::On
             && !self.is_caching()
             && !self.transaction.is_open()
             && !self.is_in_subscriber_mode()
             && !self.hub.has_pause()
             && self.hub.monitors.borrow().is_empty()
-            && !(is_write && is_noticed())
     }
 
     /// Writes the reply of a point command that the node has run.

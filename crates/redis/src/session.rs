@@ -117,6 +117,12 @@ impl Session {
         }
     }
 
+    /// Returns the hub that the session uses.
+    #[must_use]
+    pub fn hub(&self) -> &ClientHub {
+        &self.hub
+    }
+
     /// Registers the session with the node's hub, which replaces its private one.
     pub fn enter(&mut self, hub: Rc<ClientHub>) {
         hub.register(Rc::clone(&self.info));

@@ -112,6 +112,9 @@ pub enum Query {
         /// Pairs of name and value for [`api::Consistency::set`].
         changes: Vec<(String, String)>,
     },
+    /// Set Redis's parameters, of which some hold for the cluster: `OK`, or an error. The names and
+    /// values are already validated.
+    SetParameters(Vec<(String, String)>),
     /// Change the users: `OK` or a number, or an error.
     ChangeUsers(UsersChange),
     /// Kill the busy script or function, on whichever node it runs: `OK`, or an error.

@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
-    Batch, CallError, Check, Comparison, FieldAction, KeyType, Lifetime, ListOperation, Operation,
-    Outcome, Part, Presence, Score, SetCondition, TextOperation, ZsetOperation,
+    Batch, CallError, ChangeKind, Check, Comparison, FieldAction, KeyType, Lifetime, ListOperation,
+    Operation, Outcome, Part, Presence, Score, SetCondition, TextOperation, ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
 
+use crate::continuation::{Next, Then};
 use crate::refusal::Refusal;
+use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
 
 /// The whole value of a key.
@@ -55,6 +57,19 @@ impl KeyRef {
     /// Builds a batch of operations on this key.
     pub(crate) fn batch(&self, operations: impl IntoIterator<Item = Operation>) -> Operation {
         Operation::Batch(Batch::of(operations.into_iter().map(|one| self.part(one)).collect()))
+    }
+
+    /// Runs an operation that replaces the key, as a change of kind `name`; replies with its count.
+    pub(crate) fn store(self, replace: Operation, name: ChangeKind) -> Next {
+        let batch = self.batch([replace, Operation::Name(name)]);
+        let then = Then::write(|outcomes, writer| {
+            let [Outcome::Batch(done)] = outcomes else { return Err(unexpected_outcome()) };
+            check_failures(done)?;
+            let [Outcome::Integer(count), _] = done[..] else { return Err(unexpected_outcome()) };
+            writer.integer(count);
+            Ok(())
+        });
+        Next::one(self.key, batch, then)
     }
 
     /// Builds a batch part for this key.

@@ -1,7 +1,7 @@
 //! Data derived from the cells. It is local: neither replicated nor part of the digest.
 
 mod counter_fields;
-mod expiry;
+pub(crate) mod expiry;
 pub(crate) mod key_metadata;
 pub(crate) mod ranks;
 mod rebuild;

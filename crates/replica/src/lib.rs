@@ -26,6 +26,7 @@ mod write;
 pub use anti_entropy::clock_cutoff::{CUT_GRID_MS, clock_hash};
 pub use anti_entropy::exchange::{AppliedGroups, SealedDetail};
 pub use error::ReplicaError;
+pub use index::expiry::{Ended, Ending};
 #[cfg(feature = "mutation")]
 pub use mutation::{Mutation, garble, lose_version};
 pub use point_operations::Overwritten;
@@ -38,6 +39,7 @@ pub use replica::{Condition, Replica, Settings};
 pub use sealing::remint::Reminted;
 pub use sealing::{Ballot, Freeze, SealingRound};
 pub use snapshot::receiver::{EVERY_KEY, StagedSnapshot};
+pub use tracking::changed_keys::ChangedKey;
 pub use tracking::conflicts::{Conflict, Conflicts};
 pub use write::apply::Applied;
 pub use write::pending_clears::Clear;

@@ -23,6 +23,7 @@
 #[macro_use]
 mod numbered;
 
+mod clients;
 mod control;
 mod frame;
 mod ids;
@@ -33,6 +34,7 @@ mod ops;
 pub mod shard;
 mod version;
 
+pub use clients::ClientMessage;
 pub use control::{
     Contact, ControlMessage, MintedIn, ReplicaStatus, Roster, RosterHash, ShardReport,
 };

@@ -6,6 +6,7 @@
 use causality::{Clock, HybridTime, Incarnation, Millis, NodeId};
 use merkle::{WalkRequest, WalkResponse};
 
+use crate::clients::ClientMessage;
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::ops::Ops;
 use crate::shard::{
@@ -32,6 +33,8 @@ pub enum Message {
     Gossip(Box<[u8]>),
     /// A message about the primaries of shards, encoded by the `node` crate.
     Primaries(Box<[u8]>),
+    /// Something for the receiver's clients. It is handled by the driver.
+    Clients(ClientMessage),
     /// A client's request, passed on to a node that can coordinate it.
     Forward {
         /// Identifies the request.

@@ -30,7 +30,7 @@ const TABLE: &[(&str, May)] = &[
     // Message types and state machines.
     ("api", Use(&["causality", "cells"])),
     ("gossip", Use(&["causality"])),
-    ("wire", Use(&["causality", "cells", "merkle", "placement", "gossip"])),
+    ("wire", Use(&["api", "causality", "cells", "merkle", "placement", "gossip"])),
     ("storage", Use(&[])),
     // The database.
     ("replica", Use(&["causality", "cells", "merkle", "placement", "wire", "storage"])),

@@ -141,6 +141,7 @@ pub struct Stream<'r, R> {
     header: Header,
     tails: SmallVec<[Tail; 3]>,
     trimmed: Trimmed,
+    has_new_consumer: bool,
 }
 
 impl<'r, R: ReadCells> Stream<'r, R> {
@@ -148,7 +149,8 @@ impl<'r, R: ReadCells> Stream<'r, R> {
     pub fn open(cells: &'r mut R) -> Result<Self, TypeError> {
         let families = cells.families();
         let (header, tails, trimmed) = Default::default();
-        let mut stream = Self { cells, exists: false, header, tails, trimmed };
+        let mut stream =
+            Self { cells, exists: false, header, tails, trimmed, has_new_consumer: false };
         if families.may_have(Family::StreamEntry) {
             stream.read_tails()?;
         }

@@ -15,7 +15,6 @@ use node::{MemberStatus, Micros};
 use serde_json::{Value, json};
 use wire::{Message, RequestId};
 
-use crate::clients::PEER_MESSAGE_TAG;
 use crate::shared::Shared;
 use crate::signal::{Signal, Waiters};
 
@@ -65,11 +64,6 @@ impl Shared {
     /// Handles a peer's request or reply.
     pub(crate) fn on_status_message(&self, from: NodeId, message: Message) {
         match message {
-            Message::StatusRequest { bytes, .. } if bytes.first() == Some(&PEER_MESSAGE_TAG) => {
-                if let Some(clients) = self.clients.upgrade() {
-                    clients.on_peer_message(from, &bytes);
-                }
-            }
             Message::StatusRequest { request, bytes } => {
                 let Ok(query) = serde_json::from_slice(&bytes) else { return };
                 self.peers.send([self.answer_or_forward(from, request, &query)]);
@@ -117,6 +111,13 @@ impl Shared {
             answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
         }
         (from, Message::StatusResponse { request, bytes: to_bytes(&answer) })
+    }
+
+    /// Sets parameters, and returns once the peers that answer in time have set them too.
+    pub(crate) async fn set_parameters(&self, pairs: &[(String, String)]) -> Result<(), String> {
+        let pairs = self.metadata.parameters.set(pairs).await?;
+        self.ask_peers(&json!({ "what": "parameters", "pairs": pairs }), REPORT_TIMEOUT).await;
+        Ok(())
     }
 
     /// Kills the running script, on whichever node it runs.

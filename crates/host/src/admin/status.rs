@@ -38,6 +38,12 @@ impl Shared {
                 self.metadata.request_reload();
                 Value::Bool(true)
             }
+            Some("parameters") => {
+                let pairs: Vec<_> =
+                    serde_json::from_value(query["pairs"].clone()).unwrap_or_default();
+                self.metadata.parameters.apply(&pairs);
+                Value::Bool(true)
+            }
             Some("end_script") => {
                 let is_function = query["function"] == true;
                 let ended = self.clients.upgrade().and_then(|one| one.end_script(is_function));

@@ -1,43 +1,32 @@
-//! Expiry and eviction: publishes events for expired keys, and evicts keys when a limit is set.
+//! Evicts keys when a limit is set, and does the clients' other periodic work.
 //!
-//! Both are done by the node responsible for the shard, so each key is reported once and owners do
-//! not evict different keys. Eviction is an ordinary delete that is also counted and reported.
+//! The node that maintains a shard evicts from it, so that owners do not evict different keys. An
+//! eviction is an ordinary delete under another name.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{Call, CallOrder, Level, Operation, Outcome};
+use api::{Batch, Call, CallOrder, ChangeKind, Level, Operation, Outcome, Part};
 use node::KeyOf;
-use redis::{ClientHub, Eviction, KeyEvent};
+use redis::{ClientHub, Eviction};
 
 use crate::clients::Clients;
 use crate::turns::caller::Caller;
 
-/// The polling interval, and so the delay with which an expiry may be reported.
+/// The polling interval.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The most keys that are removed at once.
 const BATCH_MAX: u128 = 256;
 
-/// Polls for expired keys and memory pressure, for ever.
+/// Polls for memory pressure and lapsed leases, for ever.
 pub(crate) async fn run(clients: Rc<Clients>) {
     let (hub, node, caller) = (&clients.hub, &clients.shared.node, &clients.shared.caller);
-    let mut from = clients.shared.now().time;
     loop {
         clients.shared.platform.sleep(INTERVAL).await;
-        let until = clients.shared.now().time;
-        if hub.publishes_expiries() {
-            let ended = node.borrow_mut().ended(from, until);
-            ended.into_iter().for_each(|key| hub.publish_event(&KeyEvent::expired(key)));
-        }
-        clients.maintain_subscriptions(
-            &mut node.borrow_mut(),
-            clients.shared.platform.now(),
-            from,
-            until,
-        );
-        hub.recheck_changed(clients.view().me, clients.shared.platform.now());
-        from = until.max(from);
+        let now = clients.shared.platform.now();
+        clients.maintain_subscriptions(now);
+        hub.recheck_changed(clients.view().me, now);
         hub.set_usage(
             |keyspace| node.borrow().key_count_of(keyspace),
             node.borrow().data_size().bytes,
@@ -69,23 +58,24 @@ fn choose(clients: &Clients, eviction: Eviction) -> BTreeSet<KeyOf> {
 /// Deletes keys with ordinary calls; returns how many were deleted.
 async fn remove(hub: &ClientHub, caller: &Rc<Caller>, keys: BTreeSet<KeyOf>) -> usize {
     let removals = keys.into_iter().map(|(keyspace, key)| {
+        let part = |operation| Part { keyspace, key: key.clone(), operation };
+        let parts = [Operation::Delete, Operation::Name(ChangeKind::Evicted)].map(part);
         let call = Call {
             keyspace,
-            key: key.clone(),
+            key,
             read: Level::One,
             write: Level::One,
             session: None,
             staleness: None,
             order: CallOrder::Primary,
-            operation: Operation::Delete,
+            operation: Operation::Batch(Batch::of(parts.into())),
         };
-        ((keyspace, key), caller.begin(call))
+        caller.begin(call)
     });
-    let mut count = 0;
-    for (key, removal) in removals.collect::<Vec<_>>() {
-        if removal.await.outcome == Outcome::Integer(1) {
+    let (mut count, removed) = (0, Outcome::Batch(vec![Outcome::Integer(1), Outcome::Done]));
+    for removal in removals.collect::<Vec<_>>() {
+        if removal.await.outcome == removed {
             hub.note_evicted();
-            hub.publish_event(&KeyEvent::evicted(key));
             count += 1;
         }
     }

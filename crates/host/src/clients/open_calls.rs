@@ -6,7 +6,6 @@
 use std::rc::Rc;
 
 use node::{Micros, RequestId};
-use redis::{KeyEvent, ReadyKey};
 
 use super::connection::Client;
 use super::replies::Ticket;
@@ -22,10 +21,6 @@ pub(super) struct OpenCall {
     pub(super) client: Rc<Client>,
     pub(super) ticket: Ticket,
     pub(super) call: usize,
-    /// Keys on which the call may wake blocked clients.
-    pub(super) ready_keys: Vec<ReadyKey>,
-    /// Its keyspace events, if any are to be published.
-    pub(super) events: Vec<KeyEvent>,
     /// The time that the call spent in the node, including waits for other owners.
     pub(super) work: Span,
 }

@@ -79,6 +79,7 @@ pub(super) async fn answer_later(
         Query::ChangeConsistency { keyspace, changes } => {
             keyspaces.change(keyspace, &changes).await.map(|()| Answer::Done)
         }
+        Query::SetParameters(pairs) => shared.set_parameters(&pairs).await.map(|()| Answer::Done),
         Query::Status | Query::Last | Query::Token | Query::AdoptToken(_) => {
             Err("ERR this request cannot be answered here".into())
         }

@@ -205,9 +205,7 @@ impl State {
             && self.replies.is_settled()
             && !self.session.is_caching()
             && *incoming.at < Micros::from_millis(now.instant.plus(DIRECT_MS))
-            && pending.is_last_round()
-            && !clients.hub.has_waiters()
-            && !clients.hub.publishes_events();
+            && pending.is_last_round();
         let ([call], true) = (&calls[..], is_alone) else { return Some((pending, calls)) };
         let Some(outcome) = clients.shared.node.borrow_mut().run_unreplicated(now.instant, call)
         else {

@@ -7,12 +7,11 @@ use std::collections::VecDeque;
 
 use api::{Call, Outcome};
 use causality::Millis;
-use node::{AtomicCommand, Micros, Node, Outbox, RunTime, TransactionId};
-use redis::{
-    BUSY_FUNCTION, BUSY_SCRIPT, EventClasses, Execution, Now, Publication, ReadyKey, Work, World,
-};
+use node::{AtomicCommand, Micros, Node, Outbox, RunTime};
+use redis::{BUSY_FUNCTION, BUSY_SCRIPT, Execution, Now, Work, World};
+use wire::ClientMessage;
 
-use super::{Clients, PeerMessage};
+use super::Clients;
 use crate::shared;
 use crate::turns::slice::Slice;
 use storage::DurableStore;
@@ -46,14 +45,6 @@ pub(super) struct Running {
     announced_at: Option<Micros>,
 }
 
-/// The keyspace events and wake-ups that are deferred until a transaction is answered.
-#[derive(Debug, Default)]
-pub(super) struct Notifications {
-    events: Vec<Publication>,
-    /// Keys that blocked clients may wait for.
-    ready_keys: Vec<ReadyKey>,
-}
-
 /// The first transaction is running; the others wait for it.
 pub(super) type TransactionQueue = VecDeque<Running>;
 
@@ -63,8 +54,6 @@ struct NodeWorld<'a> {
     node: &'a mut Node<DurableStore>,
     now: causality::Instant,
     slice: Slice<'a>,
-    id: TransactionId,
-    event_classes: EventClasses,
 }
 
 impl World for NodeWorld<'_> {
@@ -72,17 +61,6 @@ impl World for NodeWorld<'_> {
         let before = self.node.elements_count();
         let outcome = self.node.run_in_transaction(self.now, &call);
         self.clients.work().spend_step(outcome.size(), self.node.elements_count() - before);
-        if !matches!(outcome, Outcome::Failed(_)) {
-            let is_awaited = self.clients.hub.has_waiters();
-            let ready_keys = if is_awaited { redis::ready_keys_of(&call) } else { Vec::new() };
-            let events = self.event_classes.messages(&call, &outcome);
-            if !ready_keys.is_empty() || !events.is_empty() {
-                let mut all = self.clients.notifications.borrow_mut();
-                let deferred = all.entry(self.id).or_default();
-                deferred.ready_keys.extend(ready_keys);
-                deferred.events.extend(events);
-            }
-        }
         outcome
     }
 
@@ -146,16 +124,12 @@ impl Clients {
         let (view, now, begun) = (self.view(), at.instant, self.shared.platform.steady());
         let slice = Slice::begin_at(self.work(), SLICE_WORK, &*self.shared.platform, begun);
         while let Some(mut running) = self.next_transaction() {
-            if running.run.is_caching() {
-                self.send_invalidations(node, now, None);
-            }
-            let (id, event_classes) = (running.command.id, running.run.event_classes());
-            let mut here = NodeWorld { clients: self, node, now, slice, id, event_classes };
+            node.set_origin(running.run.origin().map(|(node, client)| (node, client.0)));
+            let mut here = NodeWorld { clients: self, node, now, slice };
             let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
             let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
-            if running.run.is_caching() {
-                self.send_invalidations(node, now, running.run.take_reads().as_ref());
-            }
+            node.set_origin(None);
+            running.run.take_reads().into_iter().for_each(|reads| self.track_reads(reads));
             match reply {
                 Some(reply) => {
                     if running.announced_at.is_some() {
@@ -191,22 +165,12 @@ impl Clients {
         }
     }
 
-    /// Publishes a transaction's events if it has met its consistency level. Blocked clients are
-    /// woken in any case, because its writes may have been applied.
-    pub(crate) fn on_answered(&self, transaction: TransactionId, is_done: bool) {
-        let Some(deferred) = self.notifications.borrow_mut().remove(&transaction) else { return };
-        if is_done {
-            self.hub.publish_events(deferred.events);
-        }
-        deferred.ready_keys.into_iter().for_each(|key| self.hub.wake_later(key));
-    }
-
     /// Announces a busy script, so that every node refuses the commands that it blocks; a `took` of
     /// 0 announces its end.
     fn announce_busy(&self, run: &Execution, took: Millis) {
         let script = run.busy_script();
         self.hub.set_busy((took.0 > 0).then(|| script.clone()), took, self.shared.platform.now());
-        self.send_to_peers(None, &PeerMessage::Busy(script, took));
+        self.send_to_peers(None, &ClientMessage::Busy(script, took));
     }
 
     fn next_transaction(&self) -> Option<Running> {

@@ -57,6 +57,7 @@ fn node(config: &Config, member: &MemberStatus) -> Option<ClusterNode> {
         port: redis.port(),
         peer_port: peers.port(),
         liveness: if is_up { Liveness::Up } else { Liveness::Down },
+        is_near: member.datacenter == config.own().datacenter,
     })
 }
 

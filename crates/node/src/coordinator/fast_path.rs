@@ -3,18 +3,21 @@
 //! Invariant: the result equals that of the ordinary call. Any doubtful case is left to the call.
 
 use api::{
-    Call, CallOrder, Consistency, Level, Operation, Outcome, PointCall, PointOperation,
+    Call, CallOrder, ChangeKind, Consistency, Level, Operation, Outcome, PointCall, PointOperation,
     PointResult, SessionId,
 };
+use cells::types::Item;
 use cells::{KeyAddress, Op, OwnedOp};
 
 use super::Coordinator;
 use crate::context::Context;
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
+use crate::execute::said::{Before, say};
 use crate::fallbacks::ReplicaKind;
 use crate::ledger::tracking::track_unreplicated;
 use crate::mutation::calls::call_time;
+use crate::primaries::Primaries;
 
 impl Coordinator {
     /// Runs a point operation: a read that this replica may answer, or a write to a shard that has
@@ -29,7 +32,10 @@ impl Coordinator {
         if !self.may_run_point(cx, shard, call) {
             return None;
         }
-        let time = if call.operation.is_write() { cx.time() } else { call_time(cx) };
+        let (time, before) = match call.operation.is_write() {
+            true => (cx.time(), Before::of(cx, &self.primaries, shard, key)),
+            false => (call_time(cx), Before::Unknown),
+        };
         let (replica, store) = (cx.replicas.get_mut(shard)?, &mut cx.store);
         let (result, is_changed) = match call.operation {
             PointOperation::Read(item) => {
@@ -47,6 +53,8 @@ impl Coordinator {
         };
         if is_changed {
             self.note_written(cx, shard, call.session, 1);
+            say(cx, (shard, key), before, &[kind_of(call.operation, result)]);
+            cx.changes.hold(None);
         }
         Some(answer(result))
     }
@@ -88,6 +96,7 @@ impl Coordinator {
         if !ops.is_empty() {
             self.note_written(cx, shard, session, ops.len() as u64);
         }
+        cx.changes.hold(None);
         Some(outcome)
     }
 
@@ -119,23 +128,46 @@ impl Coordinator {
 
 /// Runs a call that reads one value, or writes one without expiry, in a plain key of a local shard;
 /// `None` if the call needs the general path.
-pub(super) fn execute_point(cx: &mut Context, shard: u16, call: &Call) -> Option<Executed> {
+pub(super) fn execute_point(
+    cx: &mut Context,
+    primaries: &Primaries,
+    shard: u16,
+    call: &Call,
+) -> Option<Executed> {
     let operation = PointOperation::of(&call.operation)?;
     let at = (KeyAddress { keyspace: call.keyspace, key: &call.key }, operation.item());
     let (time, read_time, history) = (cx.time(), call_time(cx), cx.topology.history());
-    let replica = cx.replicas.get_mut(shard)?;
     match operation {
         PointOperation::Read(_) => {
+            let replica = cx.replicas.get_mut(shard)?;
             let see = |found: Option<&[u8]>| operation.outcome(PointResult::Read(found));
             Some((replica.point_read(&mut cx.store, at, read_time, see).ok()??, Vec::new()))
         }
         PointOperation::Write(_, value) => {
-            let mut ops = Vec::with_capacity(1);
+            let before = Before::of(cx, primaries, shard, at.0);
+            let (replica, mut ops) = (cx.replicas.get_mut(shard)?, Vec::with_capacity(1));
             let keep = |op: &Op<'_>| ops.push(OwnedOp::from(op));
             let done =
                 replica.overwrite(&mut cx.store, time, at, (value, history), keep).ok()??;
-            Some((operation.outcome(PointResult::Written { is_new: done.is_new }), ops))
+            let result = PointResult::Written { is_new: done.is_new };
+            if done.dot.is_some() {
+                say(cx, (shard, at.0), before, &[kind_of(operation, result)]);
+            }
+            Some((operation.outcome(result), ops))
         }
         PointOperation::Add(_) => None,
+    }
+}
+
+/// What a point operation that has minted has changed.
+#[inline]
+const fn kind_of(operation: PointOperation<'_>, result: PointResult<'_>) -> ChangeKind {
+    match (operation.item(), result) {
+        (_, PointResult::Sum(_)) => ChangeKind::Increment,
+        (Item::String, _) => ChangeKind::Set,
+        (Item::Field(_), _) => ChangeKind::MapSet,
+        (Item::Member(_), PointResult::Written { is_new: true }) => ChangeKind::SetAdd,
+        // A member is written again only so that it survives a concurrent removal.
+        (Item::Member(_), _) => ChangeKind::Other,
     }
 }

@@ -45,6 +45,13 @@ impl Coordinator {
     }
 
     fn deliver(&mut self, cx: &mut Context, Queued { requester, outcome, is_sloppy }: Queued) {
+        // A primary keeps a write that has missed its level, and its readers see it. Any other node
+        // cannot tell whether they ever will.
+        let is_in_doubt = |key: &[u8]| {
+            matches!(outcome, Outcome::Failed(_))
+                && !self.primaries.leads(cx.now, cx.topology.shard_of(key))
+        };
+        cx.changes.answer(requester, is_in_doubt, &mut cx.out.changes);
         match requester {
             Requester::Client(request) => {
                 self.pipelines.end_answered(cx, requester, &outcome);
@@ -53,7 +60,7 @@ impl Coordinator {
             Requester::Peer(_) => self.forwards.answer_peer(cx, requester, outcome, is_sloppy),
             Requester::Mover(id) => self.rights.answered(id, outcome),
             Requester::Transaction(id) => {
-                if let Some(reply) = self.transactions.end_part(cx, id, outcome, is_sloppy) {
+                if let Some(reply) = self.transactions.end_part(id, outcome, is_sloppy) {
                     self.deliver(cx, reply);
                 }
             }

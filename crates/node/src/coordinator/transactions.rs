@@ -82,7 +82,6 @@ impl Transactions {
     /// once all shards have met the level, or one has failed.
     pub(super) fn end_part(
         &mut self,
-        cx: &mut Context,
         id: TransactionId,
         outcome: Outcome,
         is_sloppy: bool,
@@ -96,7 +95,6 @@ impl Transactions {
         } else if committed.parts_left > 0 {
             return None;
         }
-        cx.out.answered.push((id, !is_failed));
         self.committed.remove(&id).map(|committed| committed.reply)
     }
 }
@@ -162,12 +160,12 @@ impl Coordinator {
         let is_deposed = std::mem::take(&mut self.transactions.is_deposed)
             || written.iter().any(|((_, shard), ops)| writes_account(ops) && is_lost(*shard));
         let requester = reply_to.requester;
+        cx.changes.hold(Some(requester));
         let outcome = match is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
             true => Outcome::Failed(CallError::Unanswered),
             false => Outcome::Value(reply),
         };
         if written.is_empty() {
-            cx.out.answered.push((id, true));
             self.reply(requester, outcome, false);
         } else {
             let reply = Queued { requester, outcome, is_sloppy: false };

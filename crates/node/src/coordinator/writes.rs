@@ -58,7 +58,8 @@ impl Coordinator {
         let call = withheld.as_ref().unwrap_or(call);
         // A sole owner has tried the fast path before the command became a call.
         let is_shared = !cx.topology.others(shard).is_empty();
-        let point_result = is_shared.then(|| execute_point(cx, shard, call)).flatten();
+        let point_result =
+            is_shared.then(|| execute_point(cx, &self.primaries, shard, call)).flatten();
         let done = point_result.unwrap_or_else(|| {
             let done = execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
             done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
@@ -86,6 +87,7 @@ impl Coordinator {
     ) {
         let ReplyTo { requester, is_sloppy, .. } = reply_to;
         let is_changed = !ops.is_empty();
+        cx.changes.hold(Some(requester));
         // The next primary must find every account that was acknowledged.
         let is_strict = writes_account(&ops) && !cx.is_mutated(Mutation::BoundedWithoutPrimary);
         if is_strict {

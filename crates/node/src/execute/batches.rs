@@ -50,9 +50,15 @@ pub(super) fn execute_batch(
     let writes_max = limits.command_writes_max.saturating_mul(LIMITS_FACTOR);
     let reads_max = limits.command_reads_max.saturating_mul(LIMITS_FACTOR) as u64;
     let elements_before = cx.counts.elements;
+    let said_before = cx.changes.said_count();
     let mut failure = check_writes(cx, batch).err();
     for part in &batch.parts {
         let outcome = match &part.operation {
+            Operation::Name(name) => {
+                let key = KeyAddress { keyspace: part.keyspace, key: &part.key };
+                cx.changes.rename(said_before, key, *name);
+                Ok((Outcome::Done, Vec::new()))
+            }
             Operation::Batch(_) | Operation::OnShard { .. } => Err(CallError::EmptyKey),
             _ if part.key.is_empty() => Err(CallError::EmptyKey),
             operation if let Some(error) = failure.as_ref().filter(|_| operation.is_write()) => {

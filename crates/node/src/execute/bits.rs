@@ -1,10 +1,14 @@
 //! Bitmap operations on strings, most significant bit first.
 
-use api::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Outcome, Sign, StringOperation};
+use api::{
+    Bit, BitOverflow, BitRange, BitUnit, ChangeKind, Field, FieldStep, Outcome, Sign,
+    StringOperation,
+};
 use cells::types::{Draft, TypeError, string};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count};
+use super::said::Said;
 
 /// Runs the read-only operations.
 pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evaluated {
@@ -28,11 +32,20 @@ pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evalu
 }
 
 /// Sets or clears a bit; returns its old value.
-pub(super) fn set(cells: &mut Reader<'_>, offset: u64, bit: Bit, draft: &mut Draft) -> Evaluated {
+pub(super) fn set(
+    cells: &mut Reader<'_>,
+    offset: u64,
+    bit: Bit,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     let mut before = 0;
     let change = |bytes: &mut Vec<u8>| {
-        grow(bytes, offset + 1)?;
+        let has_grown = grow(bytes, offset + 1)?;
         before = bit_at(bytes, offset);
+        said.extend(
+            (has_grown || (before == 1) != (bit == Bit::Set)).then_some(ChangeKind::SetBit),
+        );
         put_bit(bytes, offset, bit == Bit::Set);
         Ok(())
     };
@@ -41,7 +54,12 @@ pub(super) fn set(cells: &mut Reader<'_>, offset: u64, bit: Bit, draft: &mut Dra
 }
 
 /// Runs the steps of `BITFIELD` in order; each sees the effect of the earlier ones.
-pub(super) fn fields(cells: &mut Reader<'_>, steps: &[FieldStep], draft: &mut Draft) -> Evaluated {
+pub(super) fn fields(
+    cells: &mut Reader<'_>,
+    steps: &[FieldStep],
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     let mut found = Vec::with_capacity(steps.len());
     let change = |bytes: &mut Vec<u8>| {
         // As in Redis, the string grows to fit every write, even one that fails.
@@ -51,23 +69,32 @@ pub(super) fn fields(cells: &mut Reader<'_>, steps: &[FieldStep], draft: &mut Dr
                 Some(field.offset + u64::from(field.width))
             }
         });
-        grow(bytes, ends.max().unwrap_or(0))?;
-        found.extend(steps.iter().map(|step| run_step(bytes, *step)));
+        let mut is_changed = grow(bytes, ends.max().unwrap_or(0))?;
+        for step in steps {
+            let (FieldStep::Get(field) | FieldStep::Set(field, ..) | FieldStep::Add(field, ..)) =
+                step;
+            let before = run_step(bytes, FieldStep::Get(*field));
+            found.push(run_step(bytes, *step));
+            is_changed |= before != run_step(bytes, FieldStep::Get(*field));
+        }
+        said.extend(is_changed.then_some(ChangeKind::SetBit));
         Ok(())
     };
     string::edit(cells, change, draft)?;
     Ok(Outcome::Fields(found))
 }
 
-fn grow(bytes: &mut Vec<u8>, bits: u64) -> Result<(), TypeError> {
+/// Makes room for `bits`; returns whether there was too little.
+fn grow(bytes: &mut Vec<u8>, bits: u64) -> Result<bool, TypeError> {
     let size = usize::try_from(bits.div_ceil(8)).unwrap_or(usize::MAX);
     if size > string::STRING_SIZE_MAX {
         return Err(TypeError::TooLong);
     }
-    if bytes.len() < size {
+    let is_short = bytes.len() < size;
+    if is_short {
         bytes.resize(size, 0);
     }
-    Ok(())
+    Ok(is_short)
 }
 
 fn bit_at(bytes: &[u8], offset: u64) -> u8 {

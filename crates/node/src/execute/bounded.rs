@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::bounded::{BoundedInfo, BoundedOperation, GenerationId, Holding};
-use api::{Call, CallError, CallOrder, Level, Outcome};
+use api::{Call, CallError, CallOrder, ChangeKind, Level, Outcome};
 use cells::types::Draft;
 use cells::types::bounded::{Account, Bounded, Generation, receive};
 use cells::types::key::{self, Kind};
@@ -11,6 +11,7 @@ use cells::{Family, ReadCells as _};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
+use super::said::Said;
 use crate::cluster::datacenters::Datacenters;
 use crate::cluster::levels::{Requirement, implies_local_quorum};
 use crate::context::Context;
@@ -73,6 +74,7 @@ pub(super) fn run(
     operation: &BoundedOperation,
     Accounting { datacenters, flaw, is_uneven }: &mut Accounting,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     // A move concerns one generation, whichever type the key shows.
     if operation.beside().is_none() {
@@ -86,12 +88,14 @@ pub(super) fn run(
         BoundedOperation::Add { amount, expiry } => {
             let new = GenerationId { birth: flaw.birth(draft.next_dot()), expiry: *expiry };
             counter.add(cells, (own, *amount), new, draft)?;
+            said.push(ChangeKind::BoundedAdd);
             let (rights, share) = rights_and_share(&counter, datacenters);
             *is_uneven = rights > share + share / 4;
             Ok(flaw.shown(&counter, value(&counter)))
         }
         BoundedOperation::Take { amount, .. } => {
             if counter.take(cells, (own, *amount), draft)? {
+                said.extend((*amount > 0).then_some(ChangeKind::BoundedTake));
                 *is_uneven = datacenters.in_reach.len() > 1 && {
                     let (rights, share) = rights_and_share(&counter, datacenters);
                     rights < share.div_ceil(4)

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{
-    ANSWER_SIZE_MAX, CallError, FieldAction, FieldsOperation, Lifetime, NO_EXPIRY, NO_FIELD,
-    Outcome, SetCondition,
+    ANSWER_SIZE_MAX, CallError, ChangeKind, FieldAction, FieldsOperation, Lifetime, NO_EXPIRY,
+    NO_FIELD, Outcome, SetCondition,
 };
 use causality::Millis;
 use cells::ReadCells;
@@ -15,11 +15,13 @@ use replica::Reader;
 use super::keys::may_become;
 use super::maps;
 use super::outcomes::{Evaluated, expect_kind, integer};
+use super::said::Said;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     FieldsOperation { fields, action }: &FieldsOperation,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     expect_kind(cells, Kind::Map)?;
     let now = cells.now();
@@ -28,7 +30,7 @@ pub(super) fn run(
     let (mut numbers, mut values, mut size) = (Vec::new(), Vec::new(), 0);
     match action {
         FieldAction::Set { values, lifetime, condition } => {
-            return set(cells, fields, values, *lifetime, *condition, draft);
+            return set(cells, fields, values, *lifetime, *condition, draft, said);
         }
         FieldAction::AllExpiries => return Ok(Outcome::Integers(all_expiries(cells)?)),
         _ => {}
@@ -54,6 +56,8 @@ pub(super) fn run(
     }
     for (field, expiry) in changed {
         map::expire(cells, field, expiry, draft)?;
+        let kind = kind_of(expiry, now);
+        said.extend((!said.contains(&kind)).then_some(kind));
     }
     Ok(if values.is_empty() { Outcome::Integers(numbers) } else { Outcome::Optionals(values) })
 }
@@ -84,6 +88,7 @@ fn set(
     lifetime: Lifetime,
     condition: SetCondition,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for (field, value) in fields.iter().zip(values).rev().filter(|(field, _)| seen.insert(*field)) {
@@ -96,7 +101,20 @@ fn set(
     for (field, value, expiry) in writes.into_iter().rev() {
         map::set_until(cells, field, value, expiry, draft)?;
     }
+    said.push(ChangeKind::MapSet);
+    if let Lifetime::Until(at) = lifetime {
+        said.push(kind_of(Some(at), cells.now()));
+    }
     Ok(integer(true))
+}
+
+/// What a new expiry does to a field.
+fn kind_of(expiry: Option<Millis>, now: Millis) -> ChangeKind {
+    match expiry {
+        Some(at) if at <= now => ChangeKind::MapRemove,
+        Some(_) => ChangeKind::FieldsExpire,
+        None => ChangeKind::FieldsPersist,
+    }
 }
 
 fn all_expiries(cells: &mut Reader<'_>) -> Result<Vec<i64>, TypeError> {

@@ -1,34 +1,39 @@
 //! Operations on keys of any type: existence, type, deletion and expiry.
 
-use api::{Comparison, KeyType, Operation, Outcome, Presence};
+use api::{ChangeKind, Comparison, KeyType, Operation, Outcome, Presence};
 use causality::Millis;
 use cells::ReadCells;
 use cells::types::key::Kind;
-use cells::types::{Draft, key};
+use cells::types::{Draft, TypeError, key};
 use replica::Reader;
 
 use super::bounded::refuse_bounded;
 use super::outcomes::{Evaluated, integer};
+use super::said::Said;
 
-pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &Operation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     if let Operation::ExpireAt { .. } | Operation::ExpireIf { .. } | Operation::Persist = operation
     {
         refuse_bounded(cells, "changing the expiry")?;
     }
     match operation {
-        Operation::Delete => Ok(integer(key::delete(cells, draft)?)),
+        Operation::Delete => Ok(integer(delete(cells, draft, said)?)),
         Operation::Type => Ok(Outcome::Type(
             key::kinds(cells)?.map_or(KeyType::None, |kinds| type_of(kinds.shown)),
         )),
-        Operation::ExpireAt { at } if *at <= cells.now() => Ok(integer(key::delete(cells, draft)?)),
-        Operation::ExpireAt { at } => Ok(integer(key::expire(cells, *at, draft)?)),
+        Operation::ExpireAt { at } => Ok(integer(expire(cells, *at, draft, said)?)),
         Operation::ExpireIf { at, presence, comparison } => {
             if !may_become(key::expiry(cells)?, *at, *presence, *comparison) {
                 return Ok(integer(false));
             }
-            run(cells, &Operation::ExpireAt { at: *at }, draft)
+            run(cells, &Operation::ExpireAt { at: *at }, draft, said)
         }
-        Operation::Persist => Ok(integer(key::persist(cells, draft)?)),
+        Operation::Persist => Ok(integer(persist(cells, draft, said)?)),
         Operation::ExpiryOf => {
             if !key::exists(cells)? {
                 return Ok(Outcome::Nothing);
@@ -37,6 +42,43 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
         }
         _ => Ok(integer(key::exists(cells)?)),
     }
+}
+
+/// Deletes a key; returns whether it existed.
+pub(super) fn delete(
+    cells: &mut Reader<'_>,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Result<bool, TypeError> {
+    let is_done = key::delete(cells, draft)?;
+    said.extend(is_done.then_some(ChangeKind::Deleted));
+    Ok(is_done)
+}
+
+/// Sets a key's expiry, or deletes the key if that has passed; returns whether it existed.
+pub(super) fn expire(
+    cells: &mut Reader<'_>,
+    at: Millis,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Result<bool, TypeError> {
+    if at <= cells.now() {
+        return delete(cells, draft, said);
+    }
+    let is_done = key::expire(cells, at, draft)?;
+    said.extend(is_done.then_some(ChangeKind::Expire));
+    Ok(is_done)
+}
+
+/// Removes a key's expiry; returns whether it had one.
+pub(super) fn persist(
+    cells: &mut Reader<'_>,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Result<bool, TypeError> {
+    let is_done = key::persist(cells, draft)?;
+    said.extend(is_done.then_some(ChangeKind::Persist));
+    Ok(is_done)
 }
 
 pub(super) const fn type_of(kind: Kind) -> KeyType {

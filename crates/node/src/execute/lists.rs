@@ -1,23 +1,27 @@
 //! List operations: push, pop, find, overwrite and remove.
 
-use api::{CallError, ListEnd, ListOperation, ListSide, Outcome, PushRule};
+use api::{CallError, ChangeKind, ListEnd, ListOperation, ListSide, Outcome, PushRule};
 use cells::types::key::Kind;
 use cells::types::list::{End, Side};
-use cells::types::{Draft, key, list};
+use cells::types::{Draft, list};
 use replica::Reader;
 
-use super::outcomes::{Evaluated, count, expect_kind};
+use super::outcomes::{Evaluated, count, expect_kind, replace_key};
+use super::said::Said;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &ListOperation,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     if let ListOperation::Replace { values } = operation {
-        return replace(cells, values, draft);
+        said.extend(replace_key(cells, values.len(), ChangeKind::PushBack, draft)?);
+        list::push(cells, End::Back, &slices(values), draft)?;
+        return Ok(count(values.len() as u64));
     }
     expect_kind(cells, Kind::List)?;
-    if operation.is_write() { write(cells, operation, draft) } else { read(cells, operation) }
+    if operation.is_write() { write(cells, operation, draft, said) } else { read(cells, operation) }
 }
 
 fn read(cells: &mut Reader<'_>, operation: &ListOperation) -> Evaluated {
@@ -38,12 +42,18 @@ fn read(cells: &mut Reader<'_>, operation: &ListOperation) -> Evaluated {
     }
 }
 
-fn write(cells: &mut Reader<'_>, operation: &ListOperation, draft: &mut Draft) -> Evaluated {
+fn write(
+    cells: &mut Reader<'_>,
+    operation: &ListOperation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     let size = list::count(cells)?;
     match operation {
         ListOperation::Push { rule: PushRule::IfPresent, .. } if size == 0 => Ok(count(0)),
         ListOperation::Push { end, values, .. } => {
             list::push(cells, end_of(*end), &slices(values), draft)?;
+            said.extend((!values.is_empty()).then_some(pushed(*end)));
             Ok(count(size + values.len() as u64))
         }
         ListOperation::Pop { .. } | ListOperation::Rotate { .. } if size == 0 => {
@@ -51,9 +61,11 @@ fn write(cells: &mut Reader<'_>, operation: &ListOperation, draft: &mut Draft) -
         }
         ListOperation::Pop { end, limit } => {
             let limit = usize::try_from(*limit).unwrap_or(usize::MAX);
+            said.extend((limit > 0).then_some(popped(*end)));
             Ok(Outcome::Values(list::pop(cells, end_of(*end), limit, draft)?))
         }
         ListOperation::Rotate { from, to } => {
+            said.extend([pushed(*to), popped(*from)]);
             let popped = list::pop(cells, end_of(*from), 1, draft)?;
             list::push(cells, end_of(*to), &slices(&popped), draft)?;
             Ok(popped.into_iter().next().map_or(Outcome::Nothing, Outcome::Value))
@@ -61,11 +73,13 @@ fn write(cells: &mut Reader<'_>, operation: &ListOperation, draft: &mut Draft) -
         ListOperation::Set { .. } if size == 0 => Err(CallError::NoSuchKey),
         ListOperation::Set { index, value } => {
             list::set(cells, *index, value, draft)?;
+            said.push(ChangeKind::ListSet);
             Ok(Outcome::Done)
         }
         ListOperation::Remove { end, limit, value } => {
             let limit = usize::try_from(*limit).unwrap_or(usize::MAX);
             let removed = list::remove(cells, end_of(*end), limit, value, draft)?;
+            said.extend((removed > 0).then_some(ChangeKind::ListRemove));
             Ok(count(removed as u64))
         }
         ListOperation::Insert { .. } if size == 0 => Ok(count(0)),
@@ -75,21 +89,25 @@ fn write(cells: &mut Reader<'_>, operation: &ListOperation, draft: &mut Draft) -
                 ListSide::Behind => Side::Behind,
             };
             let is_there = list::insert(cells, side, pivot, value, draft)?;
+            said.extend(is_there.then_some(ChangeKind::ListInsert));
             Ok(if is_there { count(size + 1) } else { Outcome::Integer(-1) })
         }
         ListOperation::Trim { start, stop } => {
             list::trim(cells, *start, *stop, draft)?;
+            // As in Redis, even if it has removed nothing.
+            said.extend((size > 0).then_some(ChangeKind::ListTrim));
             Ok(Outcome::Done)
         }
         _ => Ok(count(size)),
     }
 }
 
-/// Replaces the key's value, of any type, with a list.
-fn replace(cells: &mut Reader<'_>, values: &[Vec<u8>], draft: &mut Draft) -> Evaluated {
-    key::delete(cells, draft)?;
-    list::push(cells, End::Back, &slices(values), draft)?;
-    Ok(count(values.len() as u64))
+const fn pushed(end: ListEnd) -> ChangeKind {
+    if matches!(end, ListEnd::Front) { ChangeKind::PushFront } else { ChangeKind::PushBack }
+}
+
+const fn popped(end: ListEnd) -> ChangeKind {
+    if matches!(end, ListEnd::Front) { ChangeKind::PopFront } else { ChangeKind::PopBack }
 }
 
 fn slices(values: &[Vec<u8>]) -> Vec<&[u8]> {

@@ -1,6 +1,6 @@
 //! Map operations: write, read, remove, increment and randomly pick fields.
 
-use api::{Amount, Operation, Outcome, Pick};
+use api::{Amount, ChangeKind, Operation, Outcome, Pick};
 use cells::types::key::{self, Kind};
 use cells::types::map;
 use cells::types::{AnswerSize, Draft, Elements, TypeError};
@@ -9,6 +9,7 @@ use replica::Reader;
 use smallvec::SmallVec;
 
 use super::outcomes::{Evaluated, count, each_once, expect_kind, integer, sample};
+use super::said::Said;
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
@@ -19,7 +20,12 @@ type Numbered<'a> = (usize, &'a (Vec<u8>, Vec<u8>));
 /// The largest map whose fields are returned in write order.
 const ORDERED_COUNT_MAX: usize = 128;
 
-pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &Operation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     let is_replaced = matches!(operation, Operation::MapReplace { .. });
     if is_replaced {
         key::delete(cells, draft)?;
@@ -37,6 +43,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             for (_, (field, value)) in last {
                 count += i64::from(map::set(cells, field, value, draft)? || is_replaced);
             }
+            said.extend((!fields.is_empty()).then_some(ChangeKind::MapSet));
             Ok(Outcome::Integer(count))
         }
         Operation::MapGet { fields } => {
@@ -54,20 +61,24 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             for field in each_once(fields) {
                 count += i64::from(map::remove(cells, field, draft)?);
             }
+            said.extend((count > 0).then_some(ChangeKind::MapRemove));
             Ok(Outcome::Integer(count))
         }
         Operation::MapIncrement { field, by } => {
             let sum = map::increment(cells, field, *by, draft)?;
+            said.push(ChangeKind::MapIncrement);
             Ok(Outcome::Integer(sum))
         }
         Operation::MapSetAbsent { field, value } => {
             let is_absent = map::get(cells, field)?.is_none();
             if is_absent {
                 map::set(cells, field, value, draft)?;
+                said.push(ChangeKind::MapSet);
             }
             Ok(integer(is_absent))
         }
         Operation::MapIncrementDecimal { field, by } => {
+            said.push(ChangeKind::MapIncrementDecimal);
             Ok(Outcome::Value(map::increment_decimal(cells, field, by, draft)?))
         }
         Operation::MapPick { pick } => Ok(Outcome::Pairs(choose(cells, *pick)?)),

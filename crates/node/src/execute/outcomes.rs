@@ -2,7 +2,8 @@
 
 use api::streams::StreamOperation;
 use api::{
-    Amount, CallError, ListOperation, Operation, Outcome, Pick, TextOperation, ZsetOperation,
+    Amount, CallError, ChangeKind, ListOperation, Operation, Outcome, Pick, TextOperation,
+    ZsetOperation,
 };
 use causality::Millis;
 use cells::TypeError;
@@ -52,6 +53,17 @@ pub(super) fn expect_kind(cells: &mut Reader<'_>, kind: Kind) -> Result<(), Call
         Some(kinds) if kinds.shown != kind => Err(CallError::WrongType),
         _ => Ok(()),
     }
+}
+
+/// Deletes a key of any type, to give it `count` new elements. Returns what that changes.
+pub(super) fn replace_key(
+    cells: &mut Reader<'_>,
+    count: usize,
+    kind: ChangeKind,
+    draft: &mut Draft,
+) -> Result<Option<ChangeKind>, TypeError> {
+    let deleted = key::delete(cells, draft)?.then_some(ChangeKind::Deleted);
+    Ok(if count > 0 { Some(kind) } else { deleted })
 }
 
 /// Sorts and deduplicates items, because a draft changes a cell at most once.

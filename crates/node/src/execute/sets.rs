@@ -1,16 +1,22 @@
 //! Set operations: add, remove, look up and randomly pick members.
 
-use api::{Amount, Operation, Outcome, Pick};
+use api::{Amount, ChangeKind, Operation, Outcome, Pick};
 use cells::Family;
 use cells::types::key::Kind;
-use cells::types::{Draft, Elements, TypeError, key, set};
+use cells::types::{Draft, Elements, TypeError, set};
 use replica::Reader;
 
-use super::outcomes::{Evaluated, count, each_once, expect_kind, sample};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, replace_key, sample};
+use super::said::Said;
 
-pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &Operation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     if let Operation::SetReplace { members } = operation {
-        return replace(cells, members, draft);
+        return replace(cells, members, draft, said);
     }
     expect_kind(cells, Kind::Set)?;
     match operation {
@@ -19,6 +25,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             for member in each_once(members) {
                 count += i64::from(set::ensure(cells, member, draft)?);
             }
+            said.extend((count > 0).then_some(ChangeKind::SetAdd));
             Ok(Outcome::Integer(count))
         }
         Operation::SetRemove { members } => {
@@ -26,6 +33,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             for member in each_once(members) {
                 count += i64::from(set::remove(cells, member, draft)?);
             }
+            said.extend((count > 0).then_some(ChangeKind::SetRemove));
             Ok(Outcome::Integer(count))
         }
         Operation::SetContains { members } => {
@@ -43,6 +51,7 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
             for member in &taken {
                 set::remove(cells, member, draft)?;
             }
+            said.extend((!taken.is_empty()).then_some(ChangeKind::SetPop));
             Ok(Outcome::Values(taken))
         }
         _ => Ok(Outcome::Values(set::members(cells)?)),
@@ -50,8 +59,13 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
 }
 
 /// Replaces the key's value, of any type, with a set.
-fn replace(cells: &mut Reader<'_>, members: &[Vec<u8>], draft: &mut Draft) -> Evaluated {
-    key::delete(cells, draft)?;
+fn replace(
+    cells: &mut Reader<'_>,
+    members: &[Vec<u8>],
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
+    said.extend(replace_key(cells, members.len(), ChangeKind::SetAdd, draft)?);
     let members = each_once(members);
     for member in &members {
         set::add(cells, member, draft)?;

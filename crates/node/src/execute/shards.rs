@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{CallError, KeyType, Outcome, Position, ShardOperation};
+use api::{CallError, ChangeKind, KeyType, Outcome, Position, ShardOperation};
 use causality::Millis;
 use cells::types::{Draft, History, KeyExpiry, key};
 use cells::{KeyAddress, Keyspace, OwnedOp};
@@ -45,7 +45,11 @@ pub(super) fn execute_on_shard(
         ShardOperation::Clear { keyspaces } => {
             let (mut ops, history) = (Vec::new(), cx.topology.history());
             for keyspace in keyspaces {
-                ops.extend(clear(replica, &mut cx.store, now, *keyspace, history)?);
+                let cleared = clear(replica, &mut cx.store, now, *keyspace, history)?;
+                if !cleared.is_empty() {
+                    cx.changes.say(KeyAddress { keyspace: *keyspace, key: &[] }, ChangeKind::Other);
+                }
+                ops.extend(cleared);
             }
             return Ok((Outcome::Done, ops));
         }

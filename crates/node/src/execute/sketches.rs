@@ -1,6 +1,6 @@
 //! `HyperLogLog` operations: add elements, read and merge registers.
 
-use api::{CallError, Operation, Outcome};
+use api::{CallError, ChangeKind, Operation, Outcome};
 use cells::Family;
 use cells::types::key::Kind;
 use cells::types::sketch::Sketch;
@@ -8,8 +8,14 @@ use cells::types::{Draft, TypeError, key, sketch};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, integer};
+use super::said::Said;
 
-pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &Operation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     match key::kinds(cells)?.map(|kinds| kinds.shown) {
         None | Some(Kind::Sketch) => {}
         Some(Kind::String) => return Err(CallError::NotASketch),
@@ -18,13 +24,16 @@ pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Dra
     match operation {
         Operation::SketchAdd { elements } => {
             let elements: Vec<&[u8]> = elements.iter().map(Vec::as_slice).collect();
-            Ok(integer(sketch::add(cells, &elements, draft)?))
+            let is_changed = sketch::add(cells, &elements, draft)?;
+            said.extend(is_changed.then_some(ChangeKind::SketchAdd));
+            Ok(integer(is_changed))
         }
         Operation::SketchMerge { sketches } => {
             let decoded = sketches.iter().map(|bytes| Sketch::decode(bytes));
             let decoded: Result<Vec<_>, _> = decoded.collect();
             let decoded = decoded.map_err(|_| TypeError::Malformed(Family::Sketch))?;
             sketch::merge(cells, &decoded, draft)?;
+            said.push(ChangeKind::SketchAdd);
             Ok(Outcome::Done)
         }
         _ => {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::streams::{
     Fences, ReadFrom, StreamError, StreamId, StreamOperation, StreamOutcome, StreamReads,
 };
-use api::{CallError, Outcome};
+use api::{CallError, ChangeKind, Outcome};
 use causality::NodeId;
 use cells::types::key::Kind;
 use cells::types::stream::{Committed, Stream, Writers};
@@ -14,6 +14,7 @@ use cells::types::{Draft, TypeError, key};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
+use super::said::Said;
 use crate::cluster::levels::Owner;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -74,14 +75,16 @@ pub(super) fn run(
     operation: &StreamOperation,
     replication: StreamReplication,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     if let StreamOperation::Replace(copy) = operation {
         key::delete(cells, draft)?;
         copy.write(draft);
+        said.push(ChangeKind::StreamAdd);
         return Ok(Outcome::Done);
     }
     expect_kind(cells, Kind::Stream)?;
-    Ok(run_on(&mut Stream::open(cells)?, operation, replication, draft)?)
+    Ok(run_on(&mut Stream::open(cells)?, operation, replication, draft, said)?)
 }
 
 fn run_on(
@@ -89,6 +92,7 @@ fn run_on(
     operation: &StreamOperation,
     StreamReplication { writers, committed, fenced_beside }: StreamReplication,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Result<Outcome, TypeError> {
     Ok(match operation {
         StreamOperation::Add { creates: false, .. } | StreamOperation::Range { .. }
@@ -98,12 +102,19 @@ fn run_on(
         }
         StreamOperation::Add { id, fields, trim, .. } => {
             let (id, trimmed_count) = stream.add(*id, writers, fields, *trim, draft)?;
+            said.push(ChangeKind::StreamAdd);
+            said.extend((trimmed_count > 0).then_some(ChangeKind::StreamTrim));
             StreamOutcome::Added { id, trimmed_count }.into()
         }
-        StreamOperation::Trim(trim) => count(stream.trim(*trim, None, draft)?),
-        StreamOperation::Delete(ids) => count(stream.delete(&distinct(ids), draft)?),
+        StreamOperation::Trim(trim) => {
+            removed(stream.trim(*trim, None, draft)?, ChangeKind::StreamTrim, said)
+        }
+        StreamOperation::Delete(ids) => {
+            removed(stream.delete(&distinct(ids), draft)?, ChangeKind::StreamDelete, said)
+        }
         StreamOperation::SetLastId { last, added_count, max_deleted } => {
             stream.set_last_id(*last, *added_count, *max_deleted, draft)?;
+            said.push(ChangeKind::StreamSetId);
             Outcome::Done
         }
         StreamOperation::Length => count(stream.length()?),
@@ -130,7 +141,11 @@ fn run_on(
         }
         StreamOperation::Info => StreamOutcome::Info(stream.info()?).into(),
         StreamOperation::Copy => StreamOutcome::Copy(stream.copy()?).into(),
-        _ => run_on_group(stream, operation, draft)?,
+        _ => {
+            let outcome = run_on_group(stream, operation, draft, said)?;
+            said.extend(stream.has_new_consumer().then_some(ChangeKind::ConsumerCreate));
+            outcome
+        }
     })
 }
 
@@ -138,6 +153,7 @@ fn run_on_group(
     stream: &mut Stream<'_, Reader<'_>>,
     operation: &StreamOperation,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Result<Outcome, TypeError> {
     let done = |()| Outcome::Done;
     Ok(match operation {
@@ -145,15 +161,23 @@ fn run_on_group(
             return Err(StreamError::NoStream.into());
         }
         StreamOperation::CreateGroup { group, start, .. } => {
+            said.push(ChangeKind::GroupCreate);
             stream.create_group(group, *start, draft).map(done)?
         }
         StreamOperation::MoveGroup { group, start } => {
+            said.push(ChangeKind::GroupMove);
             stream.move_group(group, *start, draft).map(done)?
         }
-        StreamOperation::DestroyGroup(group) => integer(stream.destroy_group(group, draft)?),
+        StreamOperation::DestroyGroup(group) => {
+            removed(stream.destroy_group(group, draft)?.into(), ChangeKind::GroupDestroy, said)
+        }
         StreamOperation::ExpectGroup(group) => stream.expect_group(group).map(done)?,
         StreamOperation::CreateConsumer(by) => integer(stream.create_consumer(by, draft)?),
-        StreamOperation::RemoveConsumer(by) => count(stream.remove_consumer(by, draft)?),
+        StreamOperation::RemoveConsumer(by) => {
+            let pending_count = stream.remove_consumer(by, draft)?;
+            said.extend((!draft.is_empty()).then_some(ChangeKind::ConsumerRemove));
+            count(pending_count)
+        }
         StreamOperation::Deliver { by, limit, needs_acknowledgement } => {
             let entries = stream.deliver(by, *limit, draft)?;
             if *needs_acknowledgement {
@@ -181,6 +205,12 @@ fn run_on_group(
         }
         _ => unreachable!("every other operation is about the stream itself"),
     })
+}
+
+/// The outcome of a removal, which is a change if it has removed anything.
+fn removed(removed_count: u64, kind: ChangeKind, said: &mut Said) -> Outcome {
+    said.extend((removed_count > 0).then_some(kind));
+    count(removed_count)
 }
 
 /// Deduplicates ids, keeping their order, because a draft changes a cell at most once.

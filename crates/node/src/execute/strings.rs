@@ -1,7 +1,8 @@
 //! Strings: a register, and increments of it.
 
 use api::{
-    CallError, Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings, StringOperation,
+    CallError, ChangeKind, Lifetime, Operation, Outcome, SetCondition, Sibling, Siblings,
+    StringOperation,
 };
 use causality::Millis;
 use cells::types::counter::Observed;
@@ -10,17 +11,26 @@ use cells::types::{Draft, key, string};
 use cells::{Family, OwnedBody, OwnedOp, ReadCells};
 use replica::Reader;
 
-use super::bits;
 use super::contexts::Contexts;
 use super::outcomes::{Evaluated, count, expect_kind};
+use super::said::Said;
+use super::{bits, keys};
 
-pub(super) fn run(cells: &mut Reader<'_>, operation: &Operation, draft: &mut Draft) -> Evaluated {
+pub(super) fn run(
+    cells: &mut Reader<'_>,
+    operation: &Operation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     if let Operation::Set { value, lifetime, condition } = operation {
-        return write(cells, value, *lifetime, *condition, draft);
+        return write(cells, value, *lifetime, *condition, draft, said);
     }
     expect_kind(cells, Kind::String)?;
     match operation {
-        Operation::Increment { by } => Ok(Outcome::Integer(string::increment(cells, *by, draft)?)),
+        Operation::Increment { by } => {
+            said.push(ChangeKind::Increment);
+            Ok(Outcome::Integer(string::increment(cells, *by, draft)?))
+        }
         _ => Ok(string::get(cells)?.map_or(Outcome::Nothing, Outcome::Value)),
     }
 }
@@ -45,12 +55,17 @@ pub(super) fn resolve(
     lifetime: Lifetime,
     shown: &string::Seen,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     expect_kind(cells, Kind::String)?;
     let expiry = expiry_after(cells, lifetime)?;
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
     match value.filter(|_| !has_ended) {
-        Some(value) => string::resolve(cells, value, expiry, shown, draft)?,
+        Some(value) => {
+            string::resolve(cells, value, expiry, shown, draft)?;
+            say_set(lifetime, said);
+        }
+        // Siblings may remain, so whether that ends the key is seen afterwards.
         None => string::remove_observed(cells, shown, draft)?,
     }
     Ok(Outcome::Done)
@@ -84,6 +99,7 @@ fn write(
     lifetime: Lifetime,
     condition: SetCondition,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     let is_blind_write =
         condition == SetCondition::Always && key::is_absent_or_kind(cells, Kind::String);
@@ -96,11 +112,17 @@ fn write(
         key::delete(cells, draft)?;
     }
     if expiry.is_some_and(|expiry| expiry <= cells.now()) {
-        key::delete(cells, draft)?;
+        keys::delete(cells, draft, said)?;
     } else {
         string::set(cells, value, expiry, draft)?;
+        say_set(lifetime, said);
     }
     Ok(Outcome::Done)
+}
+
+fn say_set(lifetime: Lifetime, said: &mut Said) {
+    said.push(ChangeKind::Set);
+    said.extend(matches!(lifetime, Lifetime::Until(_)).then_some(ChangeKind::Expire));
 }
 
 /// Runs the operations beyond reading or writing the whole string.
@@ -108,12 +130,13 @@ pub(super) fn run_more(
     cells: &mut Reader<'_>,
     operation: &StringOperation,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     expect_kind(cells, Kind::String)?;
     match operation {
         StringOperation::Exchange { value, lifetime, condition } => {
             let before = string::get(cells)?;
-            write(cells, value, *lifetime, *condition, draft)?;
+            write(cells, value, *lifetime, *condition, draft, said)?;
             Ok(Outcome::Optionals(vec![before]))
         }
         // The caller opens the context and calls `resolve` instead.
@@ -122,34 +145,39 @@ pub(super) fn run_more(
             (None, _) => Ok(Outcome::Nothing),
             (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),
             (_, Some((value, lifetime))) => {
-                write(cells, value, *lifetime, SetCondition::Always, draft)
+                write(cells, value, *lifetime, SetCondition::Always, draft, said)
             }
-            (_, None) => Ok(key::delete(cells, draft).map(|_| Outcome::Done)?),
+            (_, None) => Ok(keys::delete(cells, draft, said).map(|_| Outcome::Done)?),
         },
         StringOperation::Take => {
             let before = string::get(cells)?;
-            key::delete(cells, draft)?;
+            keys::delete(cells, draft, said)?;
             Ok(before.map_or(Outcome::Nothing, Outcome::Value))
         }
-        StringOperation::Touch { lifetime } => touch(cells, *lifetime, draft),
+        StringOperation::Touch { lifetime } => touch(cells, *lifetime, draft, said),
         StringOperation::Range { start, end } => {
             let value = string::get(cells)?.unwrap_or_default();
             Ok(Outcome::Value(slice(&value, *start, *end).to_vec()))
         }
-        StringOperation::Append { bytes } => size(string::append(cells, bytes, draft)?),
+        StringOperation::Append { bytes } => {
+            said.push(ChangeKind::Append);
+            size(string::append(cells, bytes, draft)?)
+        }
         StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => {
             size(string::get(cells)?.map_or(0, |value| value.len()))
         }
         StringOperation::Overwrite { offset, bytes } => {
             let offset = usize::try_from(*offset).unwrap_or(usize::MAX);
+            said.push(ChangeKind::SetRange);
             size(string::set_range(cells, offset, bytes, draft)?)
         }
         StringOperation::IncrementDecimal { by } => {
+            said.push(ChangeKind::IncrementDecimal);
             Ok(Outcome::Value(string::increment_decimal(cells, by, draft)?))
         }
-        StringOperation::SetBit { offset, bit } => bits::set(cells, *offset, *bit, draft),
+        StringOperation::SetBit { offset, bit } => bits::set(cells, *offset, *bit, draft, said),
         StringOperation::BitFields { steps } if operation.is_write() => {
-            bits::fields(cells, steps, draft)
+            bits::fields(cells, steps, draft, said)
         }
         StringOperation::GetBit { .. }
         | StringOperation::CountBits { .. }
@@ -158,13 +186,17 @@ pub(super) fn run_more(
     }
 }
 
-fn touch(cells: &mut Reader<'_>, lifetime: Lifetime, draft: &mut Draft) -> Evaluated {
+fn touch(
+    cells: &mut Reader<'_>,
+    lifetime: Lifetime,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     let Some(value) = string::get(cells)? else { return Ok(Outcome::Nothing) };
     match lifetime {
         Lifetime::Keep => {}
-        Lifetime::Forever => _ = key::persist(cells, draft)?,
-        Lifetime::Until(at) if at <= cells.now() => _ = key::delete(cells, draft)?,
-        Lifetime::Until(at) => _ = key::expire(cells, at, draft)?,
+        Lifetime::Forever => _ = keys::persist(cells, draft, said)?,
+        Lifetime::Until(at) => _ = keys::expire(cells, at, draft, said)?,
     }
     Ok(Outcome::Value(value))
 }

@@ -1,18 +1,20 @@
 //! Text operations: read, edit and replace.
 
-use api::{Outcome, TextOperation};
+use api::{ChangeKind, Outcome, TextOperation};
+use cells::types::Draft;
 use cells::types::key::Kind;
 use cells::types::text::{self, Edited};
-use cells::types::{Draft, key};
 use replica::Reader;
 
 use super::contexts::Contexts;
-use super::outcomes::{Evaluated, count, expect_kind};
+use super::outcomes::{Evaluated, count, expect_kind, replace_key};
+use super::said::Said;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &TextOperation,
     draft: &mut Draft,
+    said: &mut Said,
     contexts: Contexts<'_>,
 ) -> Evaluated {
     if !matches!(operation, TextOperation::Replace { .. }) {
@@ -28,11 +30,12 @@ pub(super) fn run(
         TextOperation::Edit { context, splices } => {
             let base = context.as_ref().map(|sealed| contexts.open_revision(sealed)).transpose()?;
             let Edited { length, revision } = text::edit(cells, base.as_ref(), splices, draft)?;
+            said.extend((!draft.is_empty()).then_some(ChangeKind::TextEdit));
             let context = revision.map(|revision| contexts.seal_revision(&revision));
             Ok(Outcome::Edited { length, context })
         }
         TextOperation::Replace { text } => {
-            key::delete(cells, draft)?;
+            said.extend(replace_key(cells, text.len(), ChangeKind::TextEdit, draft)?);
             text::create(text, draft)?;
             Ok(Outcome::Done)
         }

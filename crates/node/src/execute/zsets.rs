@@ -5,13 +5,14 @@ mod ranges;
 use std::collections::BTreeMap;
 
 use api::{
-    CallError, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule,
+    CallError, ChangeKind, Comparison, Counted, Order, Outcome, Pick, Presence, Score, ScoreRule,
     ZsetOperation, ZsetRange,
 };
 use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key, set, zset};
 
-use super::outcomes::{Evaluated, count, each_once, expect_kind, sample};
+use super::outcomes::{Evaluated, count, each_once, expect_kind, replace_key, sample};
+use super::said::Said;
 use cells::ReadControl;
 use cells::types::pick::Ordered;
 use cells::types::zset::Toward;
@@ -25,35 +26,52 @@ pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &ZsetOperation,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     match operation {
-        ZsetOperation::Replace { members } => return replace(cells, members, draft),
+        ZsetOperation::Replace { members } => return replace(cells, members, draft, said),
         ZsetOperation::All => return all(cells),
         _ => expect_kind(cells, Kind::Zset)?,
     }
-    if operation.is_write() { write(cells, operation, draft) } else { read(cells, operation) }
+    if operation.is_write() { write(cells, operation, draft, said) } else { read(cells, operation) }
 }
 
-fn write(cells: &mut Reader<'_>, operation: &ZsetOperation, draft: &mut Draft) -> Evaluated {
+fn write(
+    cells: &mut Reader<'_>,
+    operation: &ZsetOperation,
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
     match operation {
         ZsetOperation::Add { members, rule, counted } => {
-            add(cells, members, *rule, *counted, draft)
+            add(cells, members, *rule, *counted, draft, said)
         }
         ZsetOperation::Increment { member, by, rule } => {
-            increment(cells, member, *by, *rule, draft)
+            increment(cells, member, *by, *rule, draft, said)
         }
         ZsetOperation::RemoveIn { range } => {
             let found = ranges::select(cells, range, Window::whole(Order::Rising))?;
-            remove(cells, found.iter().map(|(member, _)| member.as_slice()), draft)
+            let kind = match range {
+                ZsetRange::Rank { .. } => ChangeKind::ZsetRemoveByRank,
+                ZsetRange::Score { .. } => ChangeKind::ZsetRemoveByScore,
+                ZsetRange::Lex { .. } => ChangeKind::ZsetRemoveByName,
+            };
+            remove(cells, found.iter().map(|(member, _)| member.as_slice()), kind, draft, said)
         }
         ZsetOperation::Pop { order, limit } => {
             let range = ZsetRange::Rank { start: 0, stop: -1 };
             let window = Window { order: *order, skip: 0, limit: *limit };
             let found = ranges::select(cells, &range, window)?;
-            remove(cells, found.iter().map(|(member, _)| member.as_slice()), draft)?;
+            let kind = match order {
+                Order::Rising => ChangeKind::ZsetPopLowest,
+                Order::Falling => ChangeKind::ZsetPopHighest,
+            };
+            remove(cells, found.iter().map(|(member, _)| member.as_slice()), kind, draft, said)?;
             Ok(Outcome::Scored(found))
         }
-        ZsetOperation::Remove { members } => remove(cells, each_once(members), draft),
+        ZsetOperation::Remove { members } => {
+            remove(cells, each_once(members), ChangeKind::ZsetRemove, draft, said)
+        }
         _ => unreachable!("what only reads is not written"),
     }
 }
@@ -85,6 +103,7 @@ fn add(
     rule: ScoreRule,
     counted: Counted,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     // A member may be named repeatedly, but is written at most once.
     let mut scores: BTreeMap<&[u8], Score> = BTreeMap::new();
@@ -104,6 +123,7 @@ fn add(
         // An unchanged score is written too, so that it survives a concurrent removal.
         zset::add(cells, member, score.get(), draft)?;
     }
+    said.extend((added + changed > 0).then_some(ChangeKind::ZsetAdd));
     Ok(count(match counted {
         Counted::New => added,
         Counted::Changed => added + changed,
@@ -116,6 +136,7 @@ fn increment(
     by: Score,
     rule: ScoreRule,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     let old = zset::score(cells, member)?.and_then(Score::new);
     if rule.presence == Presence::Absent && old.is_some() {
@@ -127,6 +148,7 @@ fn increment(
         return Ok(Outcome::Scores(vec![None]));
     }
     let score = zset::increment(cells, member, by.get(), draft)?;
+    said.extend((old != Some(sum)).then_some(ChangeKind::ZsetIncrement));
     Ok(Outcome::Scores(vec![Score::new(score)]))
 }
 
@@ -148,18 +170,26 @@ fn allows(rule: ScoreRule, old: Option<Score>, next: Score) -> bool {
 fn remove<'m>(
     cells: &mut Reader<'_>,
     members: impl IntoIterator<Item = &'m [u8]>,
+    kind: ChangeKind,
     draft: &mut Draft,
+    said: &mut Said,
 ) -> Evaluated {
     let mut taken = 0;
     for member in members {
         taken += u64::from(zset::remove(cells, member, draft)?);
     }
+    said.extend((taken > 0).then_some(kind));
     Ok(count(taken))
 }
 
 /// Replaces the key's value, of any type, with a sorted set.
-fn replace(cells: &mut Reader<'_>, members: &[(Score, Vec<u8>)], draft: &mut Draft) -> Evaluated {
-    key::delete(cells, draft)?;
+fn replace(
+    cells: &mut Reader<'_>,
+    members: &[(Score, Vec<u8>)],
+    draft: &mut Draft,
+    said: &mut Said,
+) -> Evaluated {
+    said.extend(replace_key(cells, members.len(), ChangeKind::ZsetAdd, draft)?);
     let members: BTreeMap<&[u8], Score> =
         members.iter().map(|(score, member)| (member.as_slice(), *score)).collect();
     for (member, score) in &members {

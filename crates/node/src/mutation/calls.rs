@@ -4,7 +4,9 @@
 use std::borrow::Cow;
 
 use api::bounded::BoundedOperation;
-use api::{Call, Level, Lifetime, Operation, SetCondition, StringOperation};
+use api::{
+    Call, ChangeKind, Level, Lifetime, ListOperation, Operation, SetCondition, StringOperation,
+};
 use causality::Millis;
 use cells::OwnedBody;
 use wire::Ops;
@@ -95,6 +97,28 @@ pub(crate) fn is_pretended(cx: &Context, operation: &Operation) -> bool {
         Operation::Delete | Operation::SetRemove { .. } | Operation::MapRemove { .. }
     );
     is_removal && cx.is_mutated(Mutation::RemovalNotMade)
+}
+
+/// Returns the event that is said for an operation that has changed nothing.
+#[inline]
+pub(crate) fn unearned_event(cx: &Context, operation: &Operation) -> Option<ChangeKind> {
+    let (mutation, kind) = match operation {
+        Operation::List(ListOperation::Push { .. }) => {
+            (Mutation::EventOfIdlePush, ChangeKind::PushBack)
+        }
+        Operation::List(ListOperation::Insert { .. }) => {
+            (Mutation::EventOfIdlePush, ChangeKind::ListInsert)
+        }
+        Operation::MapSetAbsent { .. } => (Mutation::EventOfIdlePush, ChangeKind::MapSet),
+        Operation::String(StringOperation::Exchange { .. }) => {
+            (Mutation::EventOfIdleSet, ChangeKind::Set)
+        }
+        Operation::String(StringOperation::Overwrite { .. }) => {
+            (Mutation::EventOfIdleSet, ChangeKind::SetRange)
+        }
+        _ => return None,
+    };
+    cx.is_mutated(mutation).then_some(kind)
 }
 
 /// Returns the time at which a call reads.

@@ -31,7 +31,8 @@ impl Node<dyn Store> {
                     replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
                 }
                 remove_orphans(cx, shard);
-                coordinator.on_applied(cx, shard);
+                self.say_applied(shard);
+                self.coordinator.on_applied(&mut self.cx, shard);
             }
             Effect::Acknowledge { origin, batch, outcome } => {
                 acknowledge(cx, origin, batch, outcome);

@@ -1,6 +1,6 @@
-//! Finds recently expired keys, and chooses keys to evict.
+//! Chooses keys to evict.
 //!
-//! One reachable owner of each shard does both; during a partition each side has its own. Eviction
+//! One reachable owner of each shard does that; during a partition each side has its own. Eviction
 //! is an ordinary delete, which the caller must issue: no key vanishes silently.
 
 use std::collections::BTreeSet;
@@ -15,9 +15,6 @@ use storage::{ScanControl, Store};
 use super::Node;
 use crate::event::KeyOf;
 
-/// The most expired keys reported per shard at once.
-const ENDED_MAX: usize = 4_096;
-
 /// The size of the clients' data in this node's shards. The cluster's own keyspace is left out: it
 /// has its own limits, and no eviction could shrink it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,19 +26,6 @@ pub struct DataSize {
 }
 
 impl Node<dyn Store> {
-    /// Returns the keys that expired after `from` and up to `until`, in the shards that this node
-    /// maintains.
-    pub fn ended(&mut self, from: Millis, until: Millis) -> Vec<KeyOf> {
-        let mut ended = Vec::new();
-        for shard in self.led_shards() {
-            let Some(replica) = self.cx.replicas.get(shard) else { continue };
-            // Unreadable rows are left to verification.
-            let found = replica.ended(&mut self.cx.store, (from, until), ENDED_MAX);
-            ended.extend(found.into_iter().flatten().filter(|(of, _)| *of != Keyspace::OWN));
-        }
-        ended
-    }
-
     /// Returns the size of the data in this node's shards.
     #[must_use]
     pub fn data_size(&self) -> DataSize {

@@ -8,6 +8,7 @@ use storage::{ByShard, Entry, Store};
 
 use super::Node;
 use crate::anti_entropy::AntiEntropy;
+use crate::changes::Changes;
 use crate::cluster::bootstrap::resume_transfers;
 use crate::cluster::gossiping::saved_membership;
 use crate::cluster::membership::Membership;
@@ -73,6 +74,7 @@ impl<S: Store + 'static> Node<S> {
             transfers: Transfers::default(),
             unstable,
             ledger: Ledger::default(),
+            changes: Changes::default(),
             counts: Counts::default(),
             mutation: None,
             config,
@@ -84,6 +86,7 @@ impl<S: Store + 'static> Node<S> {
             anti_entropy: AntiEntropy::default(),
             maintenance: Maintenance::default(),
             startup: Startup::new(now),
+            expiries_due: Instant(0),
             timers_ran: Instant(0),
             cx,
         };

@@ -35,6 +35,7 @@ const EACH_ROUND: &[Task] = &[
 
 /// The tasks with deadlines of their own; [`Node::next_deadline`] is the earliest.
 const BY_DEADLINE: &[Task] = &[
+    Node::say_expired,
     |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx, &mut maintenance.walk),
     |Node { maintenance, coordinator, cx, .. }| {
         maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
@@ -69,6 +70,7 @@ impl Node<dyn Store> {
             Some(self.maintenance.next_deadline()),
             self.coordinator.next_deadline(),
             self.replication.next_deadline(),
+            self.expiries_deadline(),
             self.is_starting().then(|| self.startup.deadline()),
         ];
         deadlines.into_iter().flatten().min()

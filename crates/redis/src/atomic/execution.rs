@@ -22,7 +22,7 @@ use crate::command::Flag;
 use crate::dispatch::begin;
 use crate::families::table;
 use crate::hub::tracking::Origin;
-use crate::hub::{BusyScript, ClientHub, EventClasses};
+use crate::hub::{BusyScript, ClientHub};
 use crate::keyspec::Keys;
 use crate::refusal::write_failure;
 use crate::reply::bound_reply;
@@ -40,7 +40,6 @@ const PRIMARIES_SPLIT: &str =
 pub struct Execution {
     session: Session,
     origin: Option<Origin>,
-    event_classes: EventClasses,
     library: Option<ForwardedLibrary>,
     evaluated: Option<Vec<u8>>,
     checks: Vec<Check>,
@@ -85,7 +84,6 @@ impl Execution {
         Some(Self {
             session,
             origin: forwarded.origin,
-            event_classes: forwarded.event_classes.map_or(hub.classes.get(), EventClasses),
             library: forwarded.library,
             evaluated: forwarded.evaluated,
             checks: forwarded.checks,
@@ -119,12 +117,6 @@ impl Execution {
         self.checks.clear();
         self.reply.clear();
         Writer::new(&mut self.reply, self.session.protocol()).error(PRIMARIES_SPLIT);
-    }
-
-    /// Returns the keyspace event classes enabled on the client's node.
-    #[must_use]
-    pub const fn event_classes(&self) -> EventClasses {
-        self.event_classes
     }
 
     /// Resumes execution. Returns the reply when done, or `None` when it yields.
@@ -241,10 +233,10 @@ impl Execution {
         ))
     }
 
-    /// Returns whether the client has tracking enabled.
+    /// Returns the client, if it has tracking enabled.
     #[must_use]
-    pub const fn is_caching(&self) -> bool {
-        self.origin.is_some()
+    pub const fn origin(&self) -> Option<Origin> {
+        self.origin
     }
 
     /// Returns the running script, if any.

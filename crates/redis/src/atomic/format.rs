@@ -32,8 +32,6 @@ pub(super) struct ForwardedCommand {
     /// The client, if it has tracking enabled.
     pub(super) origin: Option<Origin>,
     pub(super) tracks_reads: bool,
-    /// The `notify-keyspace-events` of the client's node; `None` uses the receiver's.
-    pub(super) event_classes: Option<u16>,
     /// The library of the function that is called, if the receiver cannot look it up.
     pub(super) library: Option<ForwardedLibrary>,
     /// A script that `EVAL` runs on another shard, for the receiver to store.
@@ -50,7 +48,6 @@ coded_struct!(ForwardedCommand {
     only_shard,
     origin,
     user,
-    event_classes,
     address,
     is_monitored,
     library,
@@ -79,7 +76,6 @@ impl ForwardedCommand {
             is_transaction: false,
             origin: request.session.is_caching().then_some((request.view.me, request.session.id)),
             tracks_reads: request.session.caching.is_some_and(Caching::tracks_reads),
-            event_classes: Some(request.session.hub.classes.get().0),
             library: None,
             evaluated: None,
             checks: Vec::new(),
@@ -106,7 +102,6 @@ mod tests {
             is_transaction: true,
             origin: Some((causality::NodeId(2), crate::ClientId(9))),
             tracks_reads: true,
-            event_classes: Some(5),
             address: "10.0.0.9:5000".into(),
             is_monitored: true,
             library: Some((b"l".to_vec(), b"stored".to_vec())),

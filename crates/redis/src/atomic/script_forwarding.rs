@@ -81,7 +81,6 @@ pub fn script_operation(
         is_transaction: false,
         origin: None,
         tracks_reads: false,
-        event_classes: None,
         library: None,
         evaluated: None,
         checks: Vec::new(),

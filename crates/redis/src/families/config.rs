@@ -1,15 +1,15 @@
-//! `CONFIG`: Redis's parameters by name, on this node.
+//! `CONFIG`: Redis's parameters by name. Some hold for the cluster, the others for this node.
 
 use api::KEYSPACE_COUNT;
 
 use crate::args::{is_keyword, parse_name};
 use crate::families::command_info::HELP;
 use crate::glob;
-use crate::hub::{SetError, Settings};
+use crate::hub::{SetError, Settings, is_cluster_parameter};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ADMIN, Row, row};
-use crate::step::Step;
+use crate::step::{Query, Step};
 
 const fn subcommand(
     name: &'static str,
@@ -96,6 +96,10 @@ fn set(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     if let Some(refusal) = refused {
         return Err(refusal);
+    }
+    if checked.iter().any(|(name, _)| is_cluster_parameter(name)) {
+        let pairs = checked.into_iter().map(|(name, value)| (name.to_owned(), value));
+        return Ok(Step::Query(Query::SetParameters(pairs.collect())));
     }
     request.session.hub.apply_settings(checked);
     request.ok()

@@ -4,7 +4,7 @@
 //! also deletes the source. Across shards, the source is deleted afterwards if it is unchanged;
 //! otherwise the rename is retried.
 
-use api::{CallError, KEYSPACE_COUNT, Operation, Outcome};
+use api::{CallError, ChangeKind, KEYSPACE_COUNT, Operation, Outcome, Part};
 use resp::Writer;
 
 use crate::args::{lowercase, next_arg, parse_integer};
@@ -141,8 +141,13 @@ impl Transfer {
         let is_together = deletes_source && shard(&self.from.key) == shard(&self.to.key);
         if is_together {
             checks.push(self.from.check(source.version));
-            parts.push(self.from.part(Operation::Delete));
+            parts.extend(self.removal());
         }
+        parts.push(self.to.part(Operation::Name(match self.kind {
+            Kind::Copy => ChangeKind::CopyTo,
+            Kind::Move => ChangeKind::MoveTo,
+            Kind::Rename | Kind::RenameIfAbsent => ChangeKind::RenameTo,
+        })));
         let key = self.to.key.clone();
         let then = Then::next(move |outcomes, writer| match outcomes {
             [Outcome::Nothing] if is_kept && is_together => Ok(self.read_target()),
@@ -170,8 +175,8 @@ impl Transfer {
 
     /// Deletes the source in a separate batch, if it is unchanged.
     fn remove(self, version: i64) -> Next {
-        let (key, delete) = (self.from.key.clone(), self.from.part(Operation::Delete));
-        let batch = checked_batch(vec![self.from.check(version)], vec![delete]);
+        let key = self.from.key.clone();
+        let batch = checked_batch(vec![self.from.check(version)], self.removal().into());
         let then = Then::next(move |outcomes, writer| match outcomes {
             // This command wrote the target, so the retry may overwrite it.
             [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.read_source(),
@@ -179,6 +184,13 @@ impl Transfer {
             _ => Ok(self.answer(1, writer)),
         });
         Next::one(key, batch, then)
+    }
+
+    /// The parts that delete the source.
+    fn removal(&self) -> [Part; 2] {
+        let name =
+            if self.kind == Kind::Move { ChangeKind::MoveFrom } else { ChangeKind::RenameFrom };
+        [Operation::Delete, Operation::Name(name)].map(|operation| self.from.part(operation))
     }
 
     fn answer(&self, written_count: i64, writer: &mut Writer<'_>) -> Next {

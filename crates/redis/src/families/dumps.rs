@@ -7,7 +7,7 @@
 //! Payloads use Redis's plain RDB encodings where they exist, so Redis can restore them. Its packed
 //! encodings are rejected as bad data. A `HyperLogLog` has a type of its own.
 
-use api::Outcome;
+use api::{ChangeKind, Operation, Outcome};
 
 use crate::args::{lowercase, next_arg, parse_unsigned};
 use crate::command::Category;
@@ -90,5 +90,7 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         _ => Err(unexpected_outcome()),
     });
-    request.call(key, checked_batch(checks, target.write(content, expiry)), then)
+    let mut parts = target.write(content, expiry);
+    parts.push(target.part(Operation::Name(ChangeKind::Restore)));
+    request.call(key, checked_batch(checks, parts), then)
 }

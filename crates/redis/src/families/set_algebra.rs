@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use api::{CallError, Operation, Outcome};
+use api::{CallError, ChangeKind, Operation, Outcome};
 
 use crate::args::{counted_keys, is_keyword, parse_limit};
-use crate::continuation::{Next, Then, on_each};
+use crate::continuation::{Then, on_each};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, unexpected_outcome};
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;
+use crate::whole_value::KeyRef;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Algebra {
@@ -123,12 +124,16 @@ fn answer(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> 
 
 fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let ([target], keys) = request.split_args();
-    let target = target.to_vec();
+    let target = KeyRef::of(request, target);
+    let name = match algebra {
+        Algebra::Union => ChangeKind::SetUnion,
+        Algebra::Intersection => ChangeKind::SetIntersection,
+        Algebra::Difference => ChangeKind::SetDifference,
+    };
     let then = Then::next(move |outcomes, _| {
         let result = algebra.combine(outcomes)?;
         let members = result.into_iter().map(<[u8]>::to_vec).collect();
-        let replace = Operation::SetReplace { members };
-        Ok(Next::one(target, replace, ReplyShape::Integer))
+        Ok(target.store(Operation::SetReplace { members }, name))
     });
     read_inputs(request, keys, &Operation::SetMembers, then)
 }

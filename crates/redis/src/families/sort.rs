@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 
-use api::{CallError, KeyType, ListOperation, Operation, Outcome, ZsetOperation};
+use api::{CallError, ChangeKind, KeyType, ListOperation, Operation, Outcome, ZsetOperation};
 use cells::types::AnswerSize;
 use resp::Writer;
 
@@ -16,7 +16,7 @@ use crate::command::{Category, Flag};
 use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::{ReplyShape, unexpected_outcome};
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{Row, row};
 use crate::step::Step;
@@ -66,7 +66,7 @@ struct SortOptions {
     limit: i64,
     is_descending: bool,
     is_alpha: bool,
-    store: Option<Vec<u8>>,
+    store: Option<KeyRef>,
 }
 
 impl Pattern {
@@ -105,7 +105,11 @@ impl Pattern {
 }
 
 impl SortOptions {
-    fn parse(mut args: &[&[u8]], may_store: bool) -> Result<Self, Refusal> {
+    fn parse(
+        request: &Request<'_, '_>,
+        mut args: &[&[u8]],
+        may_store: bool,
+    ) -> Result<Self, Refusal> {
         let mut options = Self { limit: -1, ..Self::default() };
         while let Some(word) = args.split_off_first() {
             match lowercase(word).as_slice() {
@@ -116,7 +120,9 @@ impl SortOptions {
                     let [skip, limit] = next_args(&mut args)?;
                     (options.skip, options.limit) = (parse_integer(skip)?, parse_integer(limit)?);
                 }
-                b"store" if may_store => options.store = Some(next_arg(&mut args)?.to_vec()),
+                b"store" if may_store => {
+                    options.store = Some(KeyRef::of(request, next_arg(&mut args)?))
+                }
                 b"by" => options.by = Some(Pattern::parse(next_arg(&mut args)?)),
                 b"get" => options.gets.push(Pattern::parse(next_arg(&mut args)?)),
                 _ => return Err(Refusal::Syntax),
@@ -128,7 +134,7 @@ impl SortOptions {
 
 fn start(request: &Request<'_, '_>, may_store: bool) -> Result<Step, Refusal> {
     let ([key], args) = request.split_args();
-    let options = SortOptions::parse(args, may_store)?;
+    let options = SortOptions::parse(request, args, may_store)?;
     let all = ListOperation::Range { start: 0, stop: -1 };
     let batch = KeyRef::of(request, key).batch([
         Operation::Type,
@@ -285,12 +291,12 @@ fn order(
     Ok(both.into_iter().map(|(_, element)| element).collect())
 }
 
-fn answer(store: Option<Vec<u8>>, found: Found, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
+fn answer(store: Option<KeyRef>, found: Found, writer: &mut Writer<'_>) -> Result<Next, Refusal> {
     let Some(key) = store else {
         writer.array(found.len());
         found.into_iter().for_each(|value| writer.optional(value));
         return Ok(Next::Answered);
     };
     let values = found.into_iter().map(Option::unwrap_or_default).collect();
-    Ok(Next::one(key, Operation::List(ListOperation::Replace { values }), ReplyShape::Integer))
+    Ok(key.store(Operation::List(ListOperation::Replace { values }), ChangeKind::SortStore))
 }

@@ -1,10 +1,10 @@
 //! Wakes blocked clients, here and at other nodes.
 //!
-//! A command that adds to a key wakes the oldest waiter at once. Other changes, such as writes over
-//! HTTP or from another datacenter, are noticed by the key's primary, which has the waiters look
-//! again. A client also looks unasked, in case a message was lost: the more clients wait, the more
-//! seldom, so that idle ones cost the same whatever their number.
+//! A change that adds to a key wakes the oldest waiter at once. A client also looks unasked, in
+//! case a message was lost: the more clients wait, the more seldom, so that idle ones cost the same
+//! whatever their number.
 
+use api::{ChangeKind, KeyChange};
 use causality::{Instant, Millis, NodeId};
 
 use super::waiters::Wake;
@@ -55,15 +55,42 @@ impl ClientHub {
         self.add_action(ClientAction::Unblock(client, UnblockReason::Timeout));
     }
 
-    /// Returns whether a client on any node is known to be blocked.
-    pub fn has_waiters(&self) -> bool {
-        !self.waiters.borrow().is_empty()
-    }
-
     /// Records that another node has clients blocked on keys, until it says so again.
     pub fn add_remote_waiters(&self, node: NodeId, keys: &[(KeyHash, Millis)], until: Instant) {
         let mut waiters = self.waiters.borrow_mut();
         keys.iter().for_each(|(key, since)| waiters.add_remote(node, *key, *since, until));
+    }
+
+    /// Wakes the clients that are blocked on keys which have changed at this node.
+    pub fn wake(
+        &self,
+        me: NodeId,
+        is_near: impl Fn(NodeId) -> bool,
+        changes: &[KeyChange],
+        now: Instant,
+    ) {
+        if self.waiters.borrow().is_empty() {
+            return;
+        }
+        for KeyChange { keyspace, key, kind, .. } in changes {
+            let wakes = match kind.unnamed() {
+                _ if key.is_empty() => Wakes::Soon,
+                ChangeKind::Elements => Wakes::First,
+                ChangeKind::Entries => Wakes::All,
+                _ => continue,
+            };
+            let (key, mut waiters) = ((*keyspace, key.clone()), self.waiters.borrow_mut());
+            // Where the element was pushed, the oldest waiter of all datacenters has been woken. If
+            // that one is elsewhere, a pop here must not race with its pop.
+            let is_contested = *kind == ChangeKind::Elements
+                && waiters.remote(&key, now).any(|(node, _)| !is_near(node));
+            if wakes == Wakes::Soon || is_contested {
+                waiters.note_changed(key);
+            } else {
+                drop(waiters);
+                self.feed(me, &(key, wakes), now);
+            }
+        }
     }
 
     /// Wakes clients blocked on a key that may now have data.
@@ -108,11 +135,6 @@ impl ClientHub {
     pub fn recheck_interval_ms(&self, keys_count: usize) -> u64 {
         let share = self.waiters.borrow().count() as u64 * keys_count as u64 * KEY_INTERVAL_MS;
         share.clamp(INTERVAL_MS.0, INTERVAL_MS.1)
-    }
-
-    /// Notes keys that have changed at this node; the empty key means any.
-    pub fn note_changes(&self, keys: &[BlockedKey]) {
-        self.waiters.borrow_mut().note_changes(keys);
     }
 
     /// Has the waiters of the keys that were noted look again, and forgets lapsed remote ones.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::rc::Rc;
 
+use api::{ChannelKind as Kind, Publication};
 use resp::Writer;
 
 use crate::client_info::ClientId;
@@ -18,30 +19,6 @@ const SHARED_SIZE_MIN: usize = 4096;
 
 /// The memory of a subscription besides its name.
 const SUBSCRIPTION_SIZE: usize = 384;
-
-/// The kind of a subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Kind {
-    /// A channel by its name.
-    Channel,
-    /// All channels that match a pattern.
-    Pattern,
-    /// A shard channel; these have their own namespace.
-    Shard,
-}
-codec::coded_enum!(Kind { 0 => Channel, 1 => Shard, 2 => Pattern });
-
-/// A published message, as sent between nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Publication {
-    /// `Channel` or `Shard`.
-    pub kind: Kind,
-    /// The channel.
-    pub channel: Vec<u8>,
-    /// The message body.
-    pub payload: Vec<u8>,
-}
-codec::coded_struct!(Publication { kind, channel, payload });
 
 /// A publication on this node, which all its subscribers share.
 #[derive(Debug)]

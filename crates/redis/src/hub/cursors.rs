@@ -40,11 +40,11 @@ impl Cursors {
 
 /// Hashes an element of a key. The result is stable across nodes and releases, never 0, and fits a
 /// signed 64-bit integer.
-pub(crate) fn cursor_of(key: &[u8], name: &[u8]) -> u64 {
+fn cursor_of(key: &[u8], name: &[u8]) -> u64 {
     cursors_of(key)(name)
 }
 
-/// Returns [`cursor_of`] for one key, which is hashed only once however many names follow.
+/// Returns `cursor_of` for one key, which is hashed only once however many names follow.
 pub(crate) fn cursors_of(key: &[u8]) -> impl Fn(&[u8]) -> u64 + use<> {
     // FNV-1a, then a finalizer that spreads the last bytes.
     let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);

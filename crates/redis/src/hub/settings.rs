@@ -100,9 +100,8 @@ impl Kind {
                 let bytes = parse_memory(value).ok_or("argument must be a memory value")?;
                 Ok(bytes.to_string())
             }
-            Self::Events if value.contains(['n', 'm']) => {
-                Err("new keys and key misses ('n', 'm') are not supported by this release"
-                    .to_owned())
+            Self::Events if value.contains('m') => {
+                Err("key misses ('m') are not supported by this release".to_owned())
             }
             Self::Events => {
                 let text = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
@@ -154,6 +153,23 @@ impl Settings {
         let value = self.get(name).and_then(|value| value.parse::<i128>().ok());
         integer(value.expect("the parameter is in the table, and a number"))
     }
+}
+
+/// Returns whether a parameter, by its own name, holds for the whole cluster: those that decide what
+/// becomes of keys, at whichever node that happens.
+#[must_use]
+pub fn is_cluster_parameter(name: &str) -> bool {
+    name.contains("-max-listpack-")
+        || matches!(
+            name,
+            "notify-keyspace-events"
+                | "maxmemory"
+                | "maxmemory-policy"
+                | "maxmemory-samples"
+                | "busy-reply-threshold"
+                | "set-max-intset-entries"
+                | "stream-node-max-entries"
+        )
 }
 
 /// Finds a parameter by any of its names, ignoring case.

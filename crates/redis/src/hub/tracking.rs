@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use api::KeyChange;
 use causality::NodeId;
-use cells::Keyspace;
 use resp::Protocol;
 
 use super::{ClientAction, ClientHub, Kind, Push};
@@ -169,36 +169,40 @@ impl ClientHub {
         self.send_invalidation(&tracking.trackers[&client], Some(vec![key.to_vec()]));
     }
 
-    /// Sends invalidations for changed keys; the empty key means all. `writer` is used for
-    /// `NOLOOP`.
-    pub fn invalidate(&self, keys: &[(Keyspace, Vec<u8>)], writer: Option<ClientId>) {
-        if keys.iter().any(|(_, key)| key.is_empty()) {
+    /// Sends invalidations for changes; the empty key means all. `me` is this node, for `NOLOOP`.
+    pub fn invalidate(&self, me: NodeId, changes: &[KeyChange]) {
+        if !self.is_tracking() {
+            return;
+        }
+        if changes.iter().any(|change| change.key.is_empty()) {
             return self.invalidate_all();
         }
         let mut tracking = self.tracking.borrow_mut();
-        let is_notified =
-            |one: &&Tracker| !one.options.skips_own_writes || Some(one.info.id) != writer;
-        for (_, key) in keys {
-            for client in tracking.clients_of(key) {
+        let is_notified = |one: &Tracker, change: &KeyChange| {
+            !one.options.skips_own_writes || change.origin != Some((me, one.info.id.0))
+        };
+        for change in changes {
+            for client in tracking.clients_of(&change.key) {
                 // A writer that is not notified stays registered: it may have read the key since.
-                if is_notified(&&tracking.trackers[&client]) {
-                    self.invalidate_at(&mut tracking, client, key);
+                if is_notified(&tracking.trackers[&client], change) {
+                    self.invalidate_at(&mut tracking, client, &change.key);
                 }
             }
         }
         let share = self.work.share(BROADCAST_WORK_MAX);
         let trackers = tracking.broadcast.iter().filter_map(|client| tracking.trackers.get(client));
-        for tracker in trackers.filter(is_notified) {
+        for tracker in trackers {
+            let mut changes = changes.iter().filter(|it| is_notified(tracker, it)).peekable();
             let user =
                 tracker.info.user.borrow().as_ref().and_then(|name| tracker.guard.active(name));
-            let Some(user) = user else { continue };
+            let Some(user) = user.filter(|_| changes.peek().is_some()) else { continue };
             if self.work.has_used(share) {
                 // Many clients times many keys. Dropping a whole cache is always correct.
                 self.send_invalidation(tracker, None);
                 continue;
             }
             let mut by_prefix: BTreeMap<_, BTreeSet<Vec<u8>>> = BTreeMap::new();
-            for (keyspace, key) in keys {
+            for KeyChange { keyspace, key, .. } in changes {
                 self.work.spend(2);
                 // Prefixes do not overlap, so only the nearest one can match.
                 let nearest = tracker.options.prefixes.range::<Vec<u8>, _>(..=key).next_back();

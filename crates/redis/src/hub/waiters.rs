@@ -8,86 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::streams::StreamOperation;
-use api::{Call, ListOperation, Operation, ZsetOperation};
+use api::{BlockedKey, KeyHash};
 use causality::{Instant, Millis, NodeId};
 use cells::Keyspace;
 
-use super::cursors::cursor_of;
 use crate::client_info::ClientId;
-
-/// A key that a client is blocked on.
-pub type BlockedKey = (Keyspace, Vec<u8>);
-
-/// A key that may now have data, and which waiters to wake.
-pub type ReadyKey = (BlockedKey, Wakes);
-
-/// Which waiters a key wakes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wakes {
-    /// The oldest waiter, because only one client can pop an element.
-    First,
-    /// All waiters, because every reader and group may read a stream entry.
-    All,
-    /// All waiters on this node; the other nodes have been notified.
-    AllHere,
-    /// The waiters on this node, unless a wake-up reaches them first; for the empty key, all.
-    Soon,
-}
-codec::coded_enum!(Wakes { 0 => First, 1 => All, 2 => AllHere, 3 => Soon });
-
-/// Stands for a blocked key at other nodes, so that its length costs them nothing. A collision
-/// wakes a client in vain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyHash(u64);
-codec::coded_struct!(KeyHash { 0 });
-
-impl KeyHash {
-    /// Hashes a key.
-    #[must_use]
-    pub fn of((keyspace, key): &BlockedKey) -> Self {
-        Self(cursor_of(&keyspace.0.to_le_bytes(), key))
-    }
-}
-
-/// Returns the keys on which a call may unblock clients.
-#[must_use]
-pub fn ready_keys_of(call: &Call) -> Vec<ReadyKey> {
-    let fed = |keyspace, key: &[u8], operation| {
-        wakes(operation).map(|whom| ((keyspace, key.to_vec()), whom))
-    };
-    match &call.operation {
-        Operation::Batch(batch) => batch
-            .parts
-            .iter()
-            .filter_map(|one| fed(one.keyspace, &one.key, &one.operation))
-            .collect(),
-        operation => Vec::from_iter(fed(call.keyspace, &call.key, operation)),
-    }
-}
-
-fn wakes(operation: &Operation) -> Option<Wakes> {
-    match operation {
-        Operation::List(ListOperation::Push { values, .. }) if values.is_empty() => None,
-        Operation::List(
-            ListOperation::Push { .. }
-            | ListOperation::Insert { .. }
-            | ListOperation::Replace { .. },
-        )
-        | Operation::Zset(
-            ZsetOperation::Add { .. }
-            | ZsetOperation::Increment { .. }
-            | ZsetOperation::Replace { .. },
-        ) => Some(Wakes::First),
-        _ => match operation.on_stream()? {
-            StreamOperation::Add { .. }
-            | StreamOperation::Replace(_)
-            | StreamOperation::MoveGroup { .. }
-            | StreamOperation::DestroyGroup(_) => Some(Wakes::All),
-            _ => None,
-        },
-    }
-}
 
 /// The limit on remote waiters. Beyond it, those with the longest leases are dropped.
 const REMOTE_COUNT_MAX: usize = 1 << 18;
@@ -210,22 +135,19 @@ impl Waiters {
     }
 
     /// Returns the nodes with a waiter for a key, each with the start of its oldest.
-    fn remote(&self, key: &BlockedKey, now: Instant) -> impl Iterator<Item = (NodeId, Millis)> {
+    pub(crate) fn remote(
+        &self,
+        key: &BlockedKey,
+        now: Instant,
+    ) -> impl Iterator<Item = (NodeId, Millis)> {
         let key = KeyHash::of(key);
         let all = self.remote.range((key, NodeId(0))..=(key, NodeId(u32::MAX)));
         all.filter(move |(_, one)| one.until > now).map(|((_, node), one)| (*node, one.since))
     }
 
-    pub(crate) fn note_changes(&mut self, keys: &[BlockedKey]) {
-        for key in keys {
-            let is_awaited =
-                |key| self.local.contains_key(key) || self.remote(key, Instant(0)).next().is_some();
-            if key.1.is_empty() {
-                self.changed.insert(ANY_KEY);
-            } else if is_awaited(key) && !self.changed.contains(key) {
-                self.changed.insert(key.clone());
-            }
-        }
+    /// Notes a key whose waiters should look again soon; the empty key means any.
+    pub(crate) fn note_changed(&mut self, key: BlockedKey) {
+        self.changed.insert(if key.1.is_empty() { ANY_KEY } else { key });
     }
 
     /// Takes the changed keys, each with the other nodes that wait for it. Forgets lapsed leases.
@@ -269,7 +191,8 @@ impl Waiters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hub::{ClientAction, ClientHub};
+    use crate::hub::{ClientAction, ClientHub, Wakes};
+    use api::{ChangeKind, KeyChange};
 
     const ME: NodeId = NodeId(1);
     const LATER: Instant = Instant(3_000);
@@ -322,22 +245,30 @@ mod tests {
     }
 
     #[test]
-    fn a_change_has_only_its_own_waiters_look_again() {
-        let hub = ClientHub::default();
-        hub.wait(ClientId(7), &[key("a")], Millis(20));
-        hub.wait(ClientId(8), &[key("b")], Millis(20));
-        hub.add_remote_waiters(NodeId(2), &[(KeyHash::of(&key("c")), Millis(10))], LATER);
-        let after = |keys: &[BlockedKey]| {
-            hub.note_changes(keys);
+    fn a_change_wakes_only_its_own_waiters_and_leaves_a_head_start_to_other_datacenters() {
+        use ChangeKind::{Elements, Entries, Other, PopFront, PushBack};
+        use ClientAction::{Recheck, Retry, RetryAt};
+        let (own, near, far) = (ClientId(7), NodeId(2), NodeId(3));
+        let soon = |node, key| RetryAt(node, (key, Wakes::Soon));
+        for (name, kind, expected) in [
+            ("d", PushBack, vec![]),
+            ("a", PopFront, vec![]),
+            ("a", PushBack, vec![RetryAt(near, (key("a"), Wakes::First))]),
+            ("a", Elements, vec![RetryAt(near, (key("a"), Wakes::First))]),
+            ("a", Entries, vec![Retry(own), RetryAt(near, (key("a"), Wakes::AllHere))]),
+            ("b", PushBack, vec![RetryAt(far, (key("b"), Wakes::First))]),
+            ("b", Elements, vec![Recheck(own), soon(far, key("b"))]),
+            ("", Other, vec![Recheck(own), soon(near, ANY_KEY), soon(far, ANY_KEY)]),
+        ] {
+            let hub = ClientHub::default();
+            hub.wait(own, &[key("a"), key("b")], Millis(20));
+            hub.add_remote_waiters(near, &[(KeyHash::of(&key("a")), Millis(10))], LATER);
+            hub.add_remote_waiters(far, &[(KeyHash::of(&key("b")), Millis(10))], LATER);
+            let change = KeyChange { keyspace: Keyspace(1), key: name.into(), kind, origin: None };
+            hub.wake(ME, |node| node != far, &[change], Instant(30));
             hub.recheck_changed(ME, Instant(30));
-            hub.take_actions()
-        };
-        let (here, there) = (ClientAction::Recheck, ClientAction::RetryAt);
-        assert_eq!(after(&[key("d")]), []);
-        let expected = [here(ClientId(7)), there(NodeId(2), (key("c"), Wakes::Soon))];
-        assert_eq!(after(&[key("a"), key("c"), key("a")]), expected);
-        let all = [here(ClientId(7)), here(ClientId(8)), there(NodeId(2), (ANY_KEY, Wakes::Soon))];
-        assert_eq!(after(&[key("")]), all);
+            assert_eq!(hub.take_actions(), expected, "{name} {kind:?}");
+        }
     }
 
     #[test]

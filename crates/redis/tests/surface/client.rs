@@ -67,6 +67,10 @@ impl Client {
         match step {
             Step::Reply => Begun::Replied(out),
             Step::Close => Begun::Closed(out),
+            Step::Query(Query::SetParameters(pairs)) => {
+                pairs.iter().for_each(|(name, value)| self.session.hub().set(name, value).unwrap());
+                Begun::Replied(b"+OK\r\n".to_vec())
+            }
             Step::Query(question) => Begun::Asked(question),
             Step::Wait(blocked) => {
                 // There is no other client that could supply data.
@@ -256,6 +260,7 @@ pub(crate) fn escape(bytes: &[u8]) -> String {
 
 pub(crate) fn view() -> ClusterView {
     let node = |id: u32, liveness| ClusterNode {
+        is_near: true,
         id: NodeId(id),
         host: format!("10.0.0.{id}"),
         port: 7001,

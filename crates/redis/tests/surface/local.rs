@@ -476,7 +476,7 @@ fn small_commands_work_or_say_why_not() {
         ("BGREWRITEAOF", "does not: checkpoints truncate the log"),
         ("ACL SETUSER u (+get ~a)", "Selectors are not supported"),
         ("CONFIG SET requirepass p", "use ACL SETUSER default"),
-        ("CONFIG SET notify-keyspace-events nKE", "are not supported"),
+        ("CONFIG SET notify-keyspace-events nKE", "+OK"),
         ("CONFIG SET notify-keyspace-events KEm", "are not supported"),
         ("CONFIG SET maxmemory-policy allkeys-lfu", "+OK"),
         ("SET k v", "+OK"),

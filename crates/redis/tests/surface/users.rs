@@ -2,9 +2,8 @@
 
 use std::rc::Rc;
 
-use redis::{
-    ClientId, Guard, Kind, Now, Publication, Push, Query, Session, User, Users, UsersChange,
-};
+use api::{ChannelKind as Kind, Publication};
+use redis::{ClientId, Guard, Now, Push, Query, Session, User, Users, UsersChange};
 use resp::Writer;
 
 use crate::client::{Begun, Client, NOW, escape};

@@ -24,10 +24,28 @@ pub(crate) struct Expiration {
     pub(crate) at: Millis,
     pub(crate) keyspace: Keyspace,
     pub(crate) key: Vec<u8>,
+    is_field: bool,
 }
 
+/// What an expiry has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Ending {
+    /// The key.
+    Key,
+    /// Some fields of a map.
+    Fields,
+    /// The last fields of a map, and so the key.
+    LastFields,
+    /// Something less, such as one of two siblings.
+    Part,
+}
+
+/// A key, and what an expiry has ended of it.
+pub type Ended = (Keyspace, Vec<u8>, Ending);
+
 impl Replica {
-    /// Returns the keys that expired after `from` and up to `until`, and no longer exist.
+    /// Returns the keys with an expiry after `from` and up to `until`, each once and in order of
+    /// expiry, and whether there may be more than these.
     ///
     /// # Errors
     /// The store failed, or an index is malformed.
@@ -36,19 +54,27 @@ impl Replica {
         store: &mut dyn Store,
         (from, until): (Millis, Millis),
         count_max: usize,
-    ) -> Result<BTreeSet<(Keyspace, Vec<u8>)>, ReplicaError> {
-        let mut ended = BTreeSet::new();
-        for Expiration { at, keyspace, key } in
-            self.expirations(store, Some(from), until, count_max)?
-        {
-            let address = KeyAddress { keyspace, key: &key };
-            let mut exists = |now| self.exists(store, address, now);
+    ) -> Result<(Vec<Ended>, bool), ReplicaError> {
+        let expirations = self.expirations(store, Some(from), until, count_max)?;
+        let (mut ended, mut seen) = (Vec::new(), BTreeSet::new());
+        // The latest expiry that finds the key alive is the one that may have ended it.
+        for Expiration { at, keyspace, key, is_field } in expirations.iter().rev() {
+            let address = KeyAddress { keyspace: *keyspace, key };
             // Malformed cells are left to verification.
-            if exists(at.minus(1)) == Ok(true) && exists(until) == Ok(false) {
-                ended.insert((keyspace, key));
+            let mut exists = |now| self.exists(store, address, now) == Ok(true);
+            if !seen.contains(&(keyspace, key)) && exists(at.minus(1)) {
+                let ending = match (is_field, exists(until)) {
+                    (false, false) => Ending::Key,
+                    (false, true) => Ending::Part,
+                    (true, false) => Ending::LastFields,
+                    (true, true) => Ending::Fields,
+                };
+                seen.insert((keyspace, key));
+                ended.push((*keyspace, key.clone(), ending));
             }
         }
-        Ok(ended)
+        ended.reverse();
+        Ok((ended, expirations.len() >= count_max))
     }
 
     /// Returns the keys of a keyspace that have increments and will expire, with their expiries.
@@ -102,6 +128,7 @@ impl Replica {
         for index in [Index::Expiry, Index::KeyExpiry] {
             let mut left = count_max;
             self.scan_index(store, index, &first, |column| {
+                let mut is_field = false;
                 let (at, KeyAddress { keyspace, key }) = match index {
                     Index::KeyExpiry => read_key_expiry_column(column)?,
                     _ => match read_expiry_column(column)? {
@@ -111,6 +138,7 @@ impl Replica {
                                 Some(Family::Register | Family::MapField | Family::Generation)
                             ) =>
                         {
+                            is_field = cell.family() == Some(Family::MapField);
                             (at, cell.key)
                         }
                         _ => return Ok(ScanControl::Continue),
@@ -120,7 +148,7 @@ impl Replica {
                     return Ok(ScanControl::Stop);
                 }
                 if is_wanted(keyspace) {
-                    expirations.push(Expiration { at, keyspace, key: key.to_vec() });
+                    expirations.push(Expiration { at, keyspace, key: key.to_vec(), is_field });
                     left -= 1;
                 }
                 Ok(ScanControl::Continue)

@@ -106,7 +106,10 @@ impl Replica {
     }
 
     /// Returns whether a key exists at `now`.
-    pub(crate) fn exists(
+    ///
+    /// # Errors
+    /// The store failed, or its cells are malformed.
+    pub fn exists(
         &self,
         store: &mut dyn Store,
         key: KeyAddress<'_>,

@@ -1,35 +1,39 @@
-//! The keys changed since the last poll, for client-side cache invalidation.
+//! The keys that operations from elsewhere have changed since the last poll. What is minted here is
+//! not recorded: whoever mints knows better what it means.
 //!
-//! Nothing is recorded unless requested. The empty key stands for any key.
+//! Nothing is recorded unless requested.
 
-use causality::Millis;
-use cells::{CellAddress, Family, Keyspace};
-use storage::Store;
+use cells::{Body, Family, Keyspace, Op};
 
 use crate::replica::Replica;
 
 /// With more changed keys than this, all keys count as changed.
 const KEYS_COUNT_MAX: usize = 16_384;
 
-const ANY_KEY: (Keyspace, Vec<u8>) = (Keyspace::OWN, Vec::new());
+/// A changed key, and the family of the cell unless versions were only removed from it. The empty
+/// key stands for any key.
+pub type ChangedKey = (Keyspace, Vec<u8>, Option<Family>);
+
+const ANY_KEY: ChangedKey = (Keyspace::OWN, Vec::new(), None);
 
 /// The changed keys; `None` while tracking is off.
 #[derive(Debug, Default)]
-pub(crate) struct ChangedKeys(Option<Vec<(Keyspace, Vec<u8>)>>);
+pub(crate) struct ChangedKeys(Option<Vec<ChangedKey>>);
 
 impl ChangedKeys {
     #[inline]
-    pub(crate) fn note(&mut self, cell: CellAddress<'_>) {
+    pub(crate) fn note(&mut self, op: &Op<'_>) {
         let Some(keys) = &mut self.0 else { return };
-        let (keyspace, key) = (cell.key.keyspace, cell.key.key);
-        let is_noted = keys.last().is_some_and(|last| last.0 == keyspace && last.1 == key);
+        let (keyspace, key) = (op.cell.key.keyspace, op.cell.key.key);
+        let family = op.cell.family().filter(|_| op.body != Body::Remove);
+        let is_noted = |last: &ChangedKey| (last.0, &last.1[..], last.2) == (keyspace, key, family);
         if keys.len() == KEYS_COUNT_MAX {
             self.note_any();
-        } else if !is_noted
+        } else if !keys.last().is_some_and(is_noted)
             && keyspace != Keyspace::OWN
-            && cell.family() != Some(Family::StreamMark)
+            && op.cell.family() != Some(Family::StreamMark)
         {
-            keys.push((keyspace, key.to_vec()));
+            keys.push((keyspace, key.to_vec(), family));
         }
     }
 
@@ -39,25 +43,13 @@ impl ChangedKeys {
 }
 
 impl Replica {
-    /// Returns the keys changed since the last call, and turns tracking on.
-    pub fn take_changes(&mut self) -> Vec<(Keyspace, Vec<u8>)> {
-        self.changes.0.replace(Vec::new()).unwrap_or_default()
+    /// Returns the keys changed since the last call, and turns tracking on; `None` if it was off.
+    pub fn take_changes(&mut self) -> Option<Vec<ChangedKey>> {
+        self.changes.0.replace(Vec::new())
     }
 
     /// Turns tracking off.
     pub fn ignore_changes(&mut self) {
         self.changes.0 = None;
-    }
-
-    /// Records as changed the keys with data that expired after `from` and up to `until`.
-    pub fn note_expired(&mut self, store: &mut dyn Store, from: Millis, until: Millis) {
-        match self.expirations(store, Some(from), until, KEYS_COUNT_MAX) {
-            Ok(expirations) if expirations.len() < KEYS_COUNT_MAX => {
-                for expiration in expirations {
-                    self.changes.note(CellAddress::new(expiration.keyspace, &expiration.key, &[]));
-                }
-            }
-            _ => self.changes.note_any(),
-        }
     }
 }

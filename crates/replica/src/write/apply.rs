@@ -91,6 +91,7 @@ impl Replica {
         now: Millis,
         op: &Op<'_>,
     ) -> Result<(), ReplicaError> {
+        self.changes.note(op);
         self.apply_over(store, now, op, None)
     }
 
@@ -142,7 +143,6 @@ impl Replica {
         }
         let was_new = self.state.applied.insert(op.dot);
         assert!(was_new, "{} was applied twice", op.dot);
-        self.changes.note(op.cell);
         self.watches.note(op);
         self.time.observe(now, op.time);
         self.record_mint_time(now, op.dot, op.time);

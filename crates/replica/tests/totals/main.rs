@@ -8,7 +8,7 @@ use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::{Draft, TypeError, key, map, set, string, zset};
 use cells::{KeyAddress, Keyspace, ReadCells};
 use fastrand::Rng;
-use replica::{Replica, SealedDetail, Settings};
+use replica::{Ended, Ending, Replica, SealedDetail, Settings};
 use storage::{MemoryStore, Row, ScanControl, Store as _};
 use wire::shard::OpsResponse;
 
@@ -170,7 +170,10 @@ fn every_key_expiry_is_reported_once() {
         for step in 0..60 {
             let from = now;
             now = now.plus(rng.u64(0..2_000));
-            let ended = side.replica.ended(&mut side.store, (from, now), 100).unwrap();
+            let (ended, _) = side.replica.ended(&mut side.store, (from, now), 100).unwrap();
+            let is_gone = |one: &Ended| matches!(one.2, Ending::Key | Ending::LastFields);
+            let ended: BTreeSet<_> =
+                ended.into_iter().filter(is_gone).map(|it| (it.0, it.1)).collect();
             let after = side.shown(now);
             let expected: BTreeSet<_> = before.difference(&after).cloned().collect();
             assert_eq!(ended, expected, "seed {seed}, step {step}");

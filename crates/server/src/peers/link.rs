@@ -242,6 +242,7 @@ impl Link {
 fn bulk_size(message: &Message) -> usize {
     match message {
         Message::Forwarded { bytes, .. } | Message::StatusRequest { bytes, .. } => bytes.len(),
+        Message::Clients(message) => message.size(),
         _ => 0,
     }
 }

@@ -3,9 +3,10 @@
 //! Invariant: a number never means anything else, so that traces and captures of any release can be
 //! read. Opaque bytes, where there are any, come last: they end with the body.
 
-use codec::DecodeError;
+use codec::{Coded, DecodeError};
 
 use super::{BodyReader, BodyWriter, Layout, fields};
+use crate::clients::ClientMessage;
 use crate::message::{Message, ShardOps};
 
 /// Defines [`Kind`], and lays each message out as the listed fields.
@@ -85,6 +86,17 @@ messages! {
     30 => Relayed { shard, request, origin, ops },
     31 => Primaries(bytes),
     32 => Transaction { parts },
+    33 => Clients(message),
 }
 
 fields!(ShardOps { shard, request, ops } at least 3);
+
+impl Layout for ClientMessage {
+    fn write(&self, writer: &mut BodyWriter<'_>) {
+        writer.fixed(&self.to_bytes());
+    }
+
+    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
+        Self::from_bytes(reader.bytes.take(reader.bytes.rest().len())?)
+    }
+}

@@ -51,6 +51,12 @@ impl Generator {
             }
             Kind::Gossip => Message::Gossip(self.bytes(300)),
             Kind::Primaries => Message::Primaries(self.bytes(300)),
+            Kind::Clients => {
+                let change = api::KeyChange { key: self.bytes(30).into(), ..api::KeyChange::ANY };
+                let read = Some((request.0, vec![self.bytes(30).into()]));
+                wire::ClientMessage::Changed { number: request.0, read, changes: vec![change] }
+                    .into()
+            }
             Kind::Forward => Message::Forward { request, bytes: self.bytes(300) },
             Kind::Forwarded => Message::Forwarded { request, bytes: self.bytes(300) },
             Kind::StatusRequest => Message::StatusRequest { request, bytes: self.bytes(300) },

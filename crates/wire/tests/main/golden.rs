@@ -113,6 +113,12 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::Gossip => Message::Gossip(Box::from(*b"gossip")),
         Kind::Primaries => Message::Primaries(Box::from(*b"mine")),
+        Kind::Clients => {
+            let (kind, origin) = (api::ChangeKind::Set, Some((NodeId(2), 9)));
+            let changes =
+                vec![api::KeyChange { keyspace: Keyspace(1), key: b"key".into(), kind, origin }];
+            wire::ClientMessage::Changed { number: 7, read: None, changes }.into()
+        }
         Kind::Forward => Message::Forward { request, bytes: Box::from(*b"GET") },
         Kind::Forwarded => Message::Forwarded { request, bytes: Box::from(*b"nil") },
         Kind::StatusRequest => Message::StatusRequest { request, bytes: Box::from(*b"you?") },

@@ -207,7 +207,14 @@ impl<R: ReadCells> Stream<'_, R> {
         if seen.is_some_and(|seen| now.0.abs_diff(seen.0) < SEEN_PRECISION_MS) {
             return Ok(());
         }
+        self.has_new_consumer |= seen.is_none();
         self.put(column, &now, draft)
+    }
+
+    /// Returns whether an operation on this stream has created a consumer since it was opened.
+    #[must_use]
+    pub const fn has_new_consumer(&self) -> bool {
+        self.has_new_consumer
     }
 
     /// The next entries after a position. A partition is read only up to its first gap, or its

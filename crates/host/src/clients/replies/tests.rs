@@ -1,8 +1,8 @@
 //! Replies in the order of their commands, whatever comes first.
 
-use api::Outcome;
+use api::{ChannelKind as Kind, Outcome, Publication};
 use causality::{Instant, Millis, NodeId};
-use redis::{ClientId, ClusterView, Kind, MemoryBudget, Message, Now, Publication, Session, Work};
+use redis::{ClientId, ClusterView, MemoryBudget, Message, Now, Session, Work};
 
 use super::*;
 use crate::simulated::SimPlatform;

@@ -1,6 +1,7 @@
 //! `GEOSEARCH` and `GEORADIUS`: searches around a location.
 
-use api::{Operation, Order, Outcome, Score, ZsetOperation};
+use api::{ChangeKind, Operation, Order, Outcome, Score, ZsetOperation};
+use cells::Keyspace;
 use resp::Writer;
 
 use super::hash::{Cell, Point};
@@ -15,6 +16,7 @@ use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;
+use crate::whole_value::KeyRef;
 
 pub(crate) const COMMANDS: &[Row] = &[
     row("geosearch", -7, "6.2.0", "Find the places inside a circle or box")
@@ -89,6 +91,8 @@ struct Search {
     order: Option<Order>,
     count: usize,
     is_any: bool,
+    keyspace: Keyspace,
+    is_radius: bool,
     details: Details,
     target: Option<(Vec<u8>, Stored)>,
 }
@@ -229,7 +233,7 @@ impl Search {
             // `COUNT` without `ANY` returns the nearest members.
             self.order = Some(Order::Rising);
         }
-        Ok(self)
+        Ok(Self { is_radius: dialect == Dialect::Radius, ..self })
     }
 
     /// Reads the cells around the center, then returns or stores the members within the shape.
@@ -277,7 +281,9 @@ impl Search {
             Ok((score.ok_or_else(unexpected_outcome)?, found.member))
         };
         let members = found.into_iter().map(member).collect::<Result<Vec<_>, Refusal>>()?;
-        Ok(replace(target.clone(), members))
+        let name =
+            if self.is_radius { ChangeKind::GeoRadiusStore } else { ChangeKind::GeoSearchStore };
+        Ok(replace(KeyRef { keyspace: self.keyspace, key: target.clone() }, name, members))
     }
 
     fn write(&self, found: &[Found], writer: &mut Writer<'_>) {
@@ -303,6 +309,7 @@ impl Search {
 }
 
 fn start(request: &Request<'_, '_>, key: &[u8], search: Search) -> Result<Step, Refusal> {
+    let search = Search { keyspace: request.session.keyspace(), ..search };
     let key = key.to_vec();
     match search.center.clone() {
         None => Err(Refusal::Syntax),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{Operation, Outcome, Score, ZsetOperation};
+use api::{ChangeKind, Operation, Outcome, Score, ZsetOperation};
 
 use super::ranges::replace;
 use super::{Shown, write_members};
@@ -17,6 +17,7 @@ use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;
+use crate::whole_value::KeyRef;
 
 /// A row of the commands that return their result.
 const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Row {
@@ -215,10 +216,15 @@ fn store(request: &Request<'_, '_>, algebra: Algebra) -> Result<Step, Refusal> {
     let ([target], args) = request.split_args();
     let (keys, words) = keys_of(request, args)?;
     let plan = Plan::parse(request, algebra, keys.len(), words)?;
-    let target = target.to_vec();
+    let target = KeyRef::of(request, target);
+    let name = match algebra {
+        Algebra::Union => ChangeKind::ZsetUnion,
+        Algebra::Intersection => ChangeKind::ZsetIntersection,
+        Algebra::Difference => ChangeKind::ZsetDifference,
+    };
     let then = Then::next(move |outcomes, _| {
         let members = plan.combine(outcomes)?;
-        Ok(replace(target, members.into_iter().map(|(member, score)| (score, member))))
+        Ok(replace(target, name, members.into_iter().map(|(member, score)| (score, member))))
     });
     read_inputs(request, keys, &READ_ALL, then)
 }

@@ -1,6 +1,8 @@
 //! Ranges of sorted sets: by rank, by score, by member.
 
-use api::{Bound, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange};
+use api::{
+    Bound, ChangeKind, LexBound, Operation, Order, Outcome, Score, ZsetOperation, ZsetRange,
+};
 
 use super::{Shown, write_scored};
 use crate::args::{is_keyword, next_args, parse_float_leniently, parse_integer};
@@ -12,6 +14,7 @@ use crate::reply::{ReplyShape, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{GROW, READ, READ_FAST, Row, WRITE, row};
 use crate::step::Step;
+use crate::whole_value::KeyRef;
 
 /// A row of the commands that return a range.
 const fn answering(name: &'static str, since: &'static str, summary: &'static str) -> Row {
@@ -218,21 +221,26 @@ fn answer(request: &Request<'_, '_>, open: Options) -> Result<Step, Refusal> {
 fn zrangestore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([target, source, first, last], args) = request.split_args();
     let options = OPEN.parse(args, request.command)?;
-    let target = target.to_vec();
+    let target = KeyRef::of(request, target);
     let then = Then::next(move |outcomes, _| {
         let [Outcome::Scored(members)] = outcomes else { return Err(unexpected_outcome()) };
-        Ok(replace(target, members.iter().map(|(member, score)| (*score, member.clone()))))
+        Ok(replace(
+            target,
+            ChangeKind::ZsetRangeStore,
+            members.iter().map(|(member, score)| (*score, member.clone())),
+        ))
     });
     request.call(source, Operation::Zset(options.range(first, last)?), then)
 }
 
 /// Overwrites `target` with the members, and replies with their count.
 pub(crate) fn replace(
-    target: Vec<u8>,
+    target: KeyRef,
+    name: ChangeKind,
     members: impl IntoIterator<Item = (Score, Vec<u8>)>,
 ) -> Next {
     let replace = ZsetOperation::Replace { members: members.into_iter().collect() };
-    Next::one(target, Operation::Zset(replace), ReplyShape::Integer)
+    target.store(Operation::Zset(replace), name)
 }
 
 fn count(request: &Request<'_, '_>, by: By) -> Result<Step, Refusal> {

@@ -1,0 +1,50 @@
+//! The parameters of `CONFIG SET` that hold for the whole cluster. They override the node's file.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+
+use redis::{ClientHub, is_cluster_parameter};
+
+use super::{Pairs, Record};
+
+pub(crate) struct Parameters {
+    record: Record,
+    hub: OnceCell<Rc<ClientHub>>,
+}
+
+impl Parameters {
+    pub(super) const fn new(record: Record) -> Self {
+        Self { record, hub: OnceCell::new() }
+    }
+
+    /// Sets the parameters in a hub, now and whenever they change.
+    pub(crate) fn follow_in(&self, hub: &Rc<ClientHub>) {
+        self.hub.get_or_init(|| Rc::clone(hub));
+        self.apply(&self.record.known());
+    }
+
+    /// Applies the record even if it is unchanged: a value that a peer has announced may have lost
+    /// to a concurrent one.
+    pub(super) async fn reload(&self) -> Result<(), String> {
+        self.record.reload().await?;
+        self.apply(&self.record.known());
+        Ok(())
+    }
+
+    /// Sets parameters here, and stores those that hold for the cluster. Returns the latter.
+    pub(crate) async fn set(&self, pairs: &[(String, String)]) -> Result<Pairs, String> {
+        let shared: Pairs =
+            pairs.iter().filter(|one| is_cluster_parameter(&one.0)).cloned().collect();
+        self.record.set(shared.clone()).await?;
+        self.apply(pairs);
+        self.record.reload().await?;
+        Ok(shared)
+    }
+
+    /// Sets parameters here. Invalid ones are skipped, since a later release may have written them.
+    pub(crate) fn apply(&self, pairs: &[(String, String)]) {
+        for (name, value) in pairs {
+            self.hub.get().inspect(|hub| drop(hub.set(name, value)));
+        }
+    }
+}

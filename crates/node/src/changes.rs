@@ -1,0 +1,179 @@
+//! The stream of changes: what has happened to keys at this node, in the order in which it did.
+//!
+//! ```text
+//! execute, the fast path --say--> said --hold(requester)--> queue --release--> Outbox::changes
+//! expiry, operations from elsewhere -----------------------^
+//! ```
+//!
+//! A call's changes leave with its reply, and take all earlier ones with them: no change overtakes
+//! another, and none is later than its reply because an earlier write waits for a distant owner.
+//!
+//! Bound: the queue holds the changes of the pending calls. Of one call, changes beyond
+//! [`SAID_SIZE_MAX`] become [`KeyChange::ANY`].
+
+use std::collections::{BTreeSet, VecDeque};
+
+use api::{ChangeKind, KeyChange, Listeners};
+use causality::{Millis, NodeId};
+use cells::{KeyAddress, Keyspace};
+
+use crate::event::Requester;
+
+const SAID_SIZE_MAX: usize = 64 << 20;
+
+/// The changes that have not left the node yet.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub(crate) listeners: Listeners,
+    /// The client whose calls run now, if it caches keys.
+    pub(crate) origin: Option<(NodeId, u64)>,
+    /// Expiries up to this time have been said.
+    pub(crate) expired_until: Millis,
+    /// The changes of the call or transaction that is running.
+    said: Vec<KeyChange>,
+    said_size: usize,
+    /// The changes in order, each with the call that made it.
+    queue: VecDeque<(Option<Requester>, KeyChange)>,
+    /// The calls whose changes wait for their replies.
+    awaited: BTreeSet<Requester>,
+}
+
+impl Changes {
+    /// Records a change that the running call has made.
+    pub(crate) fn say(&mut self, KeyAddress { keyspace, key }: KeyAddress<'_>, kind: ChangeKind) {
+        if !self.listeners.is_any() || keyspace == Keyspace::OWN || self.said_size > SAID_SIZE_MAX {
+            return;
+        }
+        let change = KeyChange { keyspace, key: key.to_vec(), kind, origin: self.origin };
+        self.said_size += change.size();
+        self.said.push(if self.said_size > SAID_SIZE_MAX { KeyChange::ANY } else { change });
+    }
+
+    /// Gives one name to what has been said of a key from index `first` on, if anything has. A key
+    /// that was only deleted keeps that event, unless deleting it is what the name means.
+    pub(crate) fn rename(&mut self, first: usize, key: KeyAddress<'_>, name: ChangeKind) {
+        use ChangeKind::{Created, Deleted, Evicted, Expired, MoveFrom, RenameFrom, RenameTo};
+        let is_part = |one: &&mut KeyChange| {
+            (one.keyspace, &one.key[..]) == (key.keyspace, key.key)
+                && !matches!(one.kind, Created | Expired)
+        };
+        let mut parts = self.said.iter_mut().skip(first).filter(is_part).rev().peekable();
+        let is_removal = matches!(name, RenameFrom | MoveFrom | Evicted);
+        if parts.peek().is_some_and(|last| last.kind != Deleted || is_removal) {
+            parts.for_each(|part| part.kind = part.kind.unnamed());
+            self.say(key, name);
+        }
+        // Across shards the target is written before the source goes; Redis names the source first.
+        let follows_target = self.said[..first].last().is_some_and(|it| it.kind == RenameTo);
+        if name == RenameFrom && follows_target {
+            self.said[first - 1..].rotate_left(1);
+        }
+    }
+
+    /// Queues what has been said, until `requester` is answered; without one, it waits only for
+    /// earlier changes.
+    #[inline]
+    pub(crate) fn hold(&mut self, requester: Option<Requester>) {
+        if !self.said.is_empty() {
+            self.awaited.extend(requester);
+            self.queue.extend(self.said.drain(..).map(|change| (requester, change)));
+            self.said_size = 0;
+        }
+    }
+
+    /// Queues a change that no call at this node has made.
+    pub(crate) fn add(&mut self, keyspace: Keyspace, key: Vec<u8>, kind: ChangeKind) {
+        self.queue.push_back((None, KeyChange { keyspace, key, kind, origin: None }));
+    }
+
+    /// Releases the changes of a call that is answered now, and all earlier ones. Those of its keys
+    /// that `is_in_doubt` names have no event.
+    #[inline]
+    pub(crate) fn answer(
+        &mut self,
+        requester: Requester,
+        is_in_doubt: impl Fn(&[u8]) -> bool,
+        out: &mut Vec<KeyChange>,
+    ) {
+        if self.awaited.is_empty() || !self.awaited.remove(&requester) {
+            return;
+        }
+        while let Some((by, change)) = self.queue.pop_front_if(|(by, _)| *by != Some(requester)) {
+            by.inspect(|earlier| _ = self.awaited.remove(earlier));
+            out.push(change);
+        }
+        assert!(!self.queue.is_empty(), "a call is awaited only while its changes are queued");
+        for (_, change) in self.queue.iter_mut().take_while(|(by, _)| *by == Some(requester)) {
+            if is_in_doubt(&change.key) {
+                change.kind = change.kind.unnamed();
+            }
+        }
+        self.release(out);
+    }
+
+    /// Releases the changes that wait for no reply.
+    #[inline]
+    pub(crate) fn release(&mut self, out: &mut Vec<KeyChange>) {
+        let is_free = |by: Option<Requester>| by.is_none_or(|by| !self.awaited.contains(&by));
+        while let Some((_, change)) = self.queue.pop_front_if(|(by, _)| is_free(*by)) {
+            out.push(change);
+        }
+    }
+
+    /// Returns how many changes the running call or transaction has made.
+    pub(crate) const fn said_count(&self) -> usize {
+        self.said.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::event::RequestId;
+
+    fn call(number: u64) -> Requester {
+        Requester::Client(RequestId(number))
+    }
+
+    /// Calls 1 to 3 have set the keys "a" to "c", and "m" was merged after the first.
+    fn three_calls() -> Changes {
+        let listeners = Listeners { has_subscribers: true, has_readers: true };
+        let mut changes = Changes { listeners, ..Changes::default() };
+        for (number, key) in (1..).zip([b"a", b"b", b"c"]) {
+            changes.say(KeyAddress { keyspace: Keyspace(1), key }, ChangeKind::Set);
+            changes.hold(Some(call(number)));
+            if number == 1 {
+                changes.add(Keyspace(1), b"m".to_vec(), ChangeKind::Other);
+            }
+        }
+        changes
+    }
+
+    #[test]
+    fn a_reply_releases_its_changes_and_all_earlier_ones_once() {
+        for (order, expected) in [
+            ([1, 2, 3], ["am", "b", "c"]),
+            ([2, 1, 3], ["amb", "", "c"]),
+            ([3, 2, 1], ["ambc", "", ""]),
+        ] {
+            let mut changes = three_calls();
+            let released = order.map(|number| {
+                let mut out = Vec::new();
+                changes.release(&mut out);
+                assert_eq!(out, [], "nothing leaves without a reply");
+                changes.answer(call(number), |_| false, &mut out);
+                out.iter().map(|change| char::from(change.key[0])).collect::<String>()
+            });
+            assert_eq!(released, expected);
+            assert!(changes.queue.is_empty() && changes.awaited.is_empty());
+        }
+    }
+
+    #[test]
+    fn only_the_changes_in_doubt_lose_their_event() {
+        let mut out = Vec::new();
+        three_calls().answer(call(2), |_| true, &mut out);
+        let kinds: Vec<_> = out.iter().map(|change| change.kind).collect();
+        assert_eq!(kinds, [ChangeKind::Set, ChangeKind::Other, ChangeKind::Entries]);
+    }
+}
