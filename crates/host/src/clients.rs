@@ -103,7 +103,12 @@ impl Clients {
 
     /// Begins a slice of so many units of work.
     pub(crate) fn slice(&self, units: u64) -> Slice<'_> {
-        Slice::begin(self.work(), units, &*self.shared.platform)
+        self.slice_at(units, self.shared.platform.steady())
+    }
+
+    fn slice_at(&self, units: u64, now: Micros) -> Slice<'_> {
+        let Shared { config, platform, .. } = &*self.shared;
+        Slice::begin(self.work(), (units, config.work_divisor), &**platform, now)
     }
 
     /// Counts the work of this node's thread.

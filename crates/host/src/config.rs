@@ -36,6 +36,9 @@ pub struct Config {
     pub ready_lag_max_ms: u64,
     /// Writes are refused below this much free disk space, in bytes.
     pub disk_free_min: u64,
+    /// Turns do this many times less work than they could. The simulator raises it, so that short
+    /// runs meet what a loaded node meets.
+    pub work_divisor: u64,
 }
 
 impl Config {
@@ -56,6 +59,7 @@ impl Config {
             has_clients_tls: false,
             ready_lag_max_ms: 30_000,
             disk_free_min: 256 << 20,
+            work_divisor: 1,
         }
     }
 

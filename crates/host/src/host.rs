@@ -103,9 +103,9 @@ impl Host {
         self.http.accept(stream);
     }
 
-    /// Makes a call without a surface, and waits for its outcome.
-    pub async fn call(&self, call: Call) -> Reply {
-        self.shared.caller.call(call).await
+    /// Makes a call without a surface, and returns the wait for its outcome.
+    pub fn call(&self, call: Call) -> impl Future<Output = Reply> + use<> {
+        self.shared.caller.begin(call)
     }
 
     /// Borrows the node between two turns.
@@ -118,6 +118,12 @@ impl Host {
     #[must_use]
     pub fn node_mut(&self) -> RefMut<'_, Node<DurableStore>> {
         self.shared.node.borrow_mut()
+    }
+
+    /// Accepts the remaining rows of a damaged shard as correct, durably; false if it cannot.
+    #[must_use]
+    pub fn accept_rows(&self, shard: u16) -> bool {
+        crate::http::repairs::accept(&self.shared, shard).status == 200
     }
 
     /// The first step of a stop: waits, with a timeout, until other nodes have replaced this one as

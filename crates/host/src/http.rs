@@ -12,7 +12,7 @@ mod health;
 pub(crate) mod history;
 mod key_pages;
 mod metrics;
-mod repairs;
+pub(crate) mod repairs;
 
 use std::cell::Cell;
 use std::io;

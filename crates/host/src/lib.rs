@@ -19,6 +19,7 @@ mod evictable;
 mod host;
 mod http;
 mod metadata;
+mod mutation;
 pub mod platform;
 mod shared;
 mod signal;
@@ -33,5 +34,7 @@ pub use config::member::{Address, Member};
 pub use error::HostError;
 pub use evictable::{Evictable, EvictableConnections};
 pub use host::Host;
+#[cfg(feature = "mutation")]
+pub use mutation::Mutation;
 pub use throttle::Throttle;
 pub use turns::inbox::Inbox;

@@ -18,6 +18,8 @@ use node::{MemberStatus, Micros, SavedTime};
 use redis::CpuTime;
 use wire::Message;
 
+use crate::mutation::Mutation;
+
 /// A future of the host's thread.
 pub type Task<'a, T = ()> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
@@ -58,6 +60,11 @@ pub trait Platform: fmt::Debug {
     fn log(&self, level: Level, what: &dyn fmt::Display);
     /// The id of the process, and the processor time that it has used if that is known.
     fn process(&self) -> (u32, Option<CpuTime>);
+    /// The wrong rule that a test has enabled.
+    #[cfg(feature = "mutation")]
+    fn mutation(&self) -> Option<Mutation> {
+        None
+    }
 }
 
 /// The small files of the data directory, beside the store.
@@ -129,6 +136,16 @@ pub trait Stream: fmt::Debug {
 }
 
 impl dyn Platform {
+    #[cfg(feature = "mutation")]
+    pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
+        self.mutation() == Some(mutation)
+    }
+
+    #[cfg(not(feature = "mutation"))]
+    pub(crate) const fn is_mutated(&self, _: Mutation) -> bool {
+        false
+    }
+
     /// The monotonic clock in milliseconds.
     pub(crate) fn now(&self) -> Instant {
         self.steady().instant()

@@ -40,6 +40,9 @@ pub struct SimPlatform {
     /// The last number of a task or a timer.
     last: Cell<u64>,
     lines: RefCell<Vec<(Level, String)>>,
+    /// The wrong rule that the host follows.
+    #[cfg(feature = "mutation")]
+    pub mutation: Cell<Option<crate::Mutation>>,
 }
 
 struct TaskWaker(u64, Woken);
@@ -61,6 +64,8 @@ impl SimPlatform {
             timers: Timers::default(),
             last: Cell::new(0),
             lines: RefCell::default(),
+            #[cfg(feature = "mutation")]
+            mutation: Cell::new(None),
         })
     }
 
@@ -194,6 +199,11 @@ impl Platform for SimPlatform {
 
     fn process(&self) -> (u32, Option<CpuTime>) {
         (0, None)
+    }
+
+    #[cfg(feature = "mutation")]
+    fn mutation(&self) -> Option<crate::Mutation> {
+        self.mutation.get()
     }
 }
 

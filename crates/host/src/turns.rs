@@ -33,6 +33,7 @@ use wire::Message;
 use crate::clients::view;
 use crate::clients::{Clients, Served};
 use crate::error::HostError;
+use crate::mutation::Mutation;
 use crate::platform::{Task, Timer};
 use crate::shared::{Shared, checkpoint};
 use held::Held;
@@ -98,7 +99,7 @@ impl<'a> Turns<'a> {
             clients,
             followed_versions: (0, 0),
             is_view_stale: false,
-            upkeep: Upkeep::new(Rc::clone(&shared.platform)),
+            upkeep: Upkeep::new(Rc::clone(&shared.platform), shared.config.work_divisor),
             held: Held::new(HELD_COUNT_MAX, HELD_SIZE_MAX),
             flushing: None,
             timer: Timer::default(),
@@ -360,9 +361,9 @@ impl<'a> Turns<'a> {
     /// holds no write unknown to the next primary. It also lets all owners flush in parallel.
     fn send_ahead(&self, node: &Node<DurableStore>, now: Instant, out: &mut Outbox) {
         if !out.sends.is_empty() && !self.owes_checkpoint {
-            self.shared
-                .peers
-                .send(out.sends.extract_if(.., |(_, one)| node.is_written_as_primary(now, one)));
+            let is_any = self.shared.platform.is_mutated(Mutation::AllSentAhead);
+            let may_leave = |(_, one): &mut _| is_any || node.is_written_as_primary(now, one);
+            self.shared.peers.send(out.sends.extract_if(.., may_leave));
         }
     }
 
@@ -413,7 +414,8 @@ impl<'a> Turns<'a> {
         if self.owes_checkpoint {
             return Vec::new();
         }
-        self.held.release(store.flushed())
+        let is_early = self.shared.platform.is_mutated(Mutation::ReleasedBeforeFlush);
+        self.held.release(if is_early { store.flush_ticket() } else { store.flushed() })
     }
 
     /// Keeps a sent outbox for reuse.
@@ -445,7 +447,8 @@ impl<'a> Turns<'a> {
     fn maintain_store(&mut self, node: &mut Node<DurableStore>, is_idle: bool) {
         let upkeep = &mut self.upkeep;
         if upkeep.is_checkpoint_due(node.store_mut()) {
-            match node.save_states() {
+            let is_skipped = self.shared.platform.is_mutated(Mutation::CheckpointWithoutClocks);
+            match if is_skipped { Ok(()) } else { node.save_states() } {
                 Ok(()) => upkeep.begin_checkpoint(node.store_mut()),
                 Err(error) => upkeep.failed(&error),
             }

@@ -215,6 +215,7 @@ fn open(
         has_clients_tls: config.clients_tls() != ClientsTls::Off,
         ready_lag_max_ms: config.ready_lag_max_ms,
         disk_free_min: config.disk_free_min,
+        work_divisor: 1,
     };
     let directory = DataDirectory { path: config.data.clone(), identity: RefCell::new(identity) };
     let mut peers = None;

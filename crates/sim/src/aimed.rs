@@ -32,7 +32,7 @@ impl World<'_> {
     pub(crate) fn is_primary(&self, at: usize) -> bool {
         let machine = &self.machines[at];
         let now = machine.clock.monotonic(self.now);
-        machine.process.as_ref().is_some_and(|node| node.primary_of(now, 0) == Some(node.id()))
+        machine.node().is_some_and(|node| node.primary_of(now, 0) == Some(node.id()))
     }
 
     /// Starts a fault at a primary, if there is one with a follower.

@@ -1,4 +1,4 @@
-//! Applications written for a single Redis server, run through the production Redis layer. They use
+//! Applications written for a single Redis server, as clients of the production host. They use
 //! ids, locks, a queue with blocking pops, `WATCH`, transactions, scripts and a stream, each job at
 //! a random node. Their history is searched for an order, and [`promises`] has what holds between
 //! datacenters. Other workloads use several datacenters: [`sessions`] and [`stock`].
@@ -11,26 +11,17 @@ mod stock;
 
 use std::collections::BTreeMap;
 
-use api::Outcome;
 use fastrand::Rng;
 use histories::Call;
-use node::{Event, RequestId};
-use redis::{Blocked, ClientId, Pending, Session, Step};
-use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer};
+use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
 
 use crate::check::since_start;
-use crate::surface;
+use crate::connection::Connection;
 use crate::world::World;
 use jobs::Job;
 use promises::Promises;
 
-/// Set in the request and client ids of applications.
-pub(crate) const APPLICATION_BIT: u64 = 1 << 60;
-
 const CHECKER: &str = "application invariants";
-
-/// How often a blocked command retries before it times out.
-const RETRIES_MAX: u32 = 3;
 
 /// How many reads each reader gets to catch up at the end of a run.
 const LAST_READS_COUNT: u32 = 50;
@@ -38,76 +29,62 @@ const LAST_READS_COUNT: u32 = 50;
 /// The application clients and their history.
 #[derive(Default)]
 pub(crate) struct Applications {
-    connections: BTreeMap<u32, Connection>,
+    running: BTreeMap<u32, Running>,
     promises: Promises,
-    last: u64,
 }
 
-/// One job under way.
-struct Connection {
-    at: usize,
-    session: Session,
+/// One job under way. Each command is sent when the one before is answered.
+struct Running {
+    connection: Connection,
     job: Job,
     commands: Vec<String>,
     replies: Vec<Reply>,
-    output: Vec<u8>,
-    /// The current command, while it waits for the outcomes of its calls.
-    pending: Option<Pending>,
-    outcomes: BTreeMap<RequestId, Option<Outcome>>,
-    blocked: Option<Blocked>,
-    retry_count: u32,
 }
 
 impl Applications {
-    /// Ends the connections to a process that is gone.
-    pub(crate) fn disconnect(&mut self, at: usize) {
-        self.connections.retain(|_, connection| connection.at != at);
-    }
-
     /// How many jobs were answered without an error, and how many were begun.
     pub(crate) const fn counts(&self) -> (usize, usize) {
         (self.promises.done_count, self.promises.begun_count)
     }
 
     pub(crate) fn is_asked(&self) -> bool {
-        self.connections.values().any(|connection| connection.pending.is_some())
+        !self.running.is_empty()
     }
 }
 
 impl World<'_> {
-    /// Starts a job at a node, or retries the client's blocked command.
+    /// Starts a job at a node, unless the client has one.
     pub(crate) fn run_application(&mut self, client: u32, at: usize, rng: &mut Rng) {
-        let Some(connection) = self.applications.connections.get_mut(&client) else {
+        if !self.applications.running.contains_key(&client) {
             let place = (self.machines[at].datacenter, at);
             let job = Job::draw(rng, client, place, &mut self.applications.promises, self.setup);
-            return self.begin_job(client, at, job);
-        };
-        if let Some(blocked) = connection.blocked.take() {
-            connection.retry_count += 1;
-            self.resume(client, Some(blocked.retry()));
+            self.begin_job(client, at, job);
         }
     }
 
-    /// Handles the outcome of an application's call.
-    pub(crate) fn answer_application(&mut self, request: RequestId, outcome: Outcome) {
-        let mut connections = self.applications.connections.iter_mut();
-        let found = connections.find(|(_, connection)| connection.outcomes.contains_key(&request));
-        let Some((&client, connection)) = found else { return };
-        connection.outcomes.insert(request, Some(outcome));
-        if let Some(outcomes) = connection.outcomes.values().cloned().collect::<Option<Vec<_>>>() {
-            connection.outcomes.clear();
-            let pending = connection.pending.take().expect("it has made these calls");
-            let mut writer = Writer::new(&mut connection.output, Protocol::Resp2);
-            let step = redis::finish(pending, &outcomes, &mut writer);
-            self.resume(client, Some(step));
+    /// Lets the jobs at a machine read their replies and go on.
+    pub(crate) fn receive_replies(&mut self, at: usize) {
+        let mut ended = Vec::new();
+        for (client, one) in &mut self.applications.running {
+            if one.connection.at != at {
+                continue;
+            }
+            if let Some(reply) = one.connection.reply() {
+                one.replies.push(reply);
+                one.commands.get(one.replies.len()).inspect(|line| one.connection.send(line));
+            }
+            if one.replies.len() == one.commands.len() || one.connection.is_closed() {
+                ended.push(*client);
+            }
         }
+        ended.into_iter().for_each(|client| self.end_job(client));
     }
 
     /// Lets readers catch up at the end of a run, and checks that they missed nothing.
     pub(crate) fn end_applications(&mut self) {
         // A stall that outlasts a primary's tenure deposes it, so progress needs them to end.
         self.network.end_stalls();
-        self.applications.connections.clear();
+        self.applications.running.clear();
         self.applications.promises.is_over = true;
         self.applications.promises.has_lost_disks = self.data_loss_count > 0;
         self.applications.promises.has_lost_writes = !self.order.history.losses.is_empty();
@@ -118,7 +95,7 @@ impl World<'_> {
             }
             for (client, job, _) in left {
                 let is_near = job.datacenter().is_none_or(|of| of == self.machines[at].datacenter);
-                if is_near && !self.applications.connections.contains_key(&client) {
+                if is_near && !self.applications.running.contains_key(&client) {
                     self.begin_job(client, at, job);
                 }
             }
@@ -130,75 +107,27 @@ impl World<'_> {
     }
 
     fn begin_job(&mut self, client: u32, at: usize, job: Job) {
-        let Applications { connections, promises, last } = &mut self.applications;
-        *last += 1;
+        let Some(connection) = self.connect_client(at) else { return };
+        let Applications { running, promises } = &mut self.applications;
         promises.begin(job);
         if let Job::Ordered(job) = job {
             let (begun, calls) = (since_start(self.now), &mut self.order.history.calls);
             promises.recorded.insert(client, calls.len());
             calls.push(Call { node: at + 1, begun, commands: job.commands(), ..Call::default() });
         }
-        let (id, clock) =
-            (ClientId(APPLICATION_BIT | *last), self.machines[at].clock.monotonic(self.now));
-        let connection = Connection {
-            at,
-            session: Session::new(id, String::new(), String::new(), clock),
-            job,
-            commands: job.commands(client, promises),
-            replies: Vec::new(),
-            output: Vec::new(),
-            pending: None,
-            outcomes: BTreeMap::new(),
-            blocked: None,
-            retry_count: 0,
-        };
-        connections.insert(client, connection);
-        self.resume(client, None);
-    }
-
-    /// Runs a client's job, from `step` if given, until it has to wait or has finished.
-    fn resume(&mut self, client: u32, mut step: Option<Step>) {
-        while let Some(one) = self.applications.connections.get_mut(&client) {
-            let (at, mut writer) = (one.at, Writer::new(&mut one.output, Protocol::Resp2));
-            match step.take() {
-                None => {
-                    let Some(line) = one.commands.get(one.replies.len()) else { break };
-                    let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-                    let machine = &self.machines[at];
-                    let Some(node) = &machine.process else { break };
-                    let (now, view) =
-                        surface::seen_by(node, machine.clock.monotonic(self.now), self.setup);
-                    step = Some(redis::begin(&mut one.session, &args, now, &view, &mut writer));
-                }
-                Some(Step::Calls { calls, pending }) => {
-                    let requests =
-                        (self.applications.last + 1..).map(|n| RequestId(APPLICATION_BIT | n));
-                    self.applications.last += calls.len() as u64;
-                    one.outcomes =
-                        requests.clone().take(calls.len()).map(|id| (id, None)).collect();
-                    one.pending = Some(pending);
-                    for (call, request) in calls.into_iter().zip(requests) {
-                        self.event(at, Event::Called { request, call });
-                    }
-                    return;
-                }
-                Some(Step::Wait(blocked)) if one.retry_count < RETRIES_MAX => {
-                    one.blocked = Some(blocked);
-                    return;
-                }
-                Some(Step::Reply) => one.replies.push(parse(&std::mem::take(&mut one.output))),
-                Some(Step::Wait(_) | Step::Close | Step::Query(_)) => break,
-            }
-        }
-        self.end_job(client);
+        let commands = job.commands(client, promises);
+        connection.send(&commands[0]);
+        running.insert(client, Running { connection, job, commands, replies: Vec::new() });
+        self.reschedule_wake(at);
     }
 
     fn end_job(&mut self, client: u32) {
-        let Some(Connection { at, job, commands, replies, .. }) =
-            self.applications.connections.remove(&client)
+        let Some(Running { connection, job, commands, replies }) =
+            self.applications.running.remove(&client)
         else {
             return;
         };
+        let at = connection.at;
         let words: Vec<Vec<String>> = replies.iter().map(histories::words).collect();
         self.log(at, || format!("client {client}: {commands:?} -> {words:?}"));
         if let Job::Ordered(job) = job {

@@ -153,6 +153,8 @@ pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
         world.judge(TRANSFERS, transfers::check_ownership(world))?;
     }
     for at in members {
+        let found = quotas::check_none_pending(world, at);
+        world.judge("no pending calls", found)?;
         for place in places.iter().skip(at % every).step_by(every) {
             let read = look(world, at, *place)?;
             if world.data_loss_count != data_loss_count {
@@ -163,7 +165,6 @@ pub(crate) fn final_reads(world: &mut World<'_>) -> Result<bool, Violation> {
             world.judge(RESURRECTED, resurrected::check_final(world, &read))?;
             world.judge("equal final reads", same.check(&read))?;
             world.judge("fallback cleanup", fallback_actors::check(world, at))?;
-            world.judge("no pending calls", quotas::check_none_pending(world, at))?;
             // Elsewhere messages may still be lost, and keys expire.
             if world.setup.has_churn {
                 let found = quorums::check(world, &read);

@@ -5,7 +5,6 @@ use fastrand::Rng;
 use node::{Event, RequestId};
 
 use crate::actions;
-use crate::applications::APPLICATION_BIT;
 use crate::check::{self, Observed};
 use crate::history::RecordId;
 use crate::setup::Workload;
@@ -89,9 +88,6 @@ impl World<'_> {
     }
 
     pub(crate) fn reply(&mut self, request: RequestId, outcome: Outcome, is_sloppy: bool) {
-        if request.0 & APPLICATION_BIT != 0 {
-            return self.answer_application(request, outcome);
-        }
         let is_script = self.open.get(&request).is_some_and(|open| open.is_script);
         let outcome = if is_script { actions::outcome_of(outcome) } else { outcome };
         let outcome = actions::first_failure(outcome);

@@ -53,8 +53,8 @@ struct Demonstration<'a> {
 impl<'a> Demonstration<'a> {
     fn new(setup: &'a Setup) -> Self {
         let world = World::start(1, setup, Trace::new(None));
-        let process = world.machines[0].process.as_ref().expect("it is up");
-        let owners: Vec<usize> = process.owners()[0].iter().map(|id| world.index(*id)).collect();
+        let owners = world.machines[0].node().expect("it is up").owners();
+        let owners: Vec<usize> = owners[0].iter().map(|id| world.index(*id)).collect();
         let asked = (0..4).find(|at| !owners.contains(at)).expect("three of four own it");
         let is_up = vec![true; owners.len()];
         let mut this = Self { world, asked, owners, is_up };

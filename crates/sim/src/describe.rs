@@ -2,9 +2,11 @@
 
 use causality::{Actor, Clock, Counters};
 use cells::OwnedOp;
-use node::{Event, Outbox};
+use node::Event;
 use wire::Message;
 use wire::shard::OpsResponse;
+
+use crate::process::Output;
 
 /// A tag for the kind of event, for the trace hash.
 pub(crate) const fn number(event: &Event) -> u64 {
@@ -30,16 +32,11 @@ pub(crate) fn event(event: &Event) -> Option<String> {
     }
 }
 
-/// Describes the messages and replies of a turn.
-pub(crate) fn outbox(out: &Outbox) -> String {
-    let mut text = String::new();
-    for (to, message) in &out.sends {
-        text += &format!("; -> n{} {:?}", to.0, message.kind());
-    }
-    for node::Reply { request, outcome, .. } in &out.replies {
-        text += &format!("; #{} {outcome:?}", request.0 & 0xffff_ffff);
-    }
-    text
+/// Describes the messages and replies that a process has sent.
+pub(crate) fn output(out: &Output) -> String {
+    let sends = out.sends.iter().map(|(to, message)| format!("-> n{} {:?}", to.0, message.kind()));
+    let reply = |one: &node::Reply| format!("#{} {:?}", one.request.0 & 0xffff_ffff, one.outcome);
+    sends.chain(out.replies.iter().map(reply)).collect::<Vec<_>>().join("; ")
 }
 
 fn describe(message: &Message) -> String {

@@ -1,4 +1,4 @@
-//! Virtual time, network, disks and clocks around the production node; workloads and checkers.
+//! Virtual time, network, disks and clocks around the production host; workloads and checkers.
 //!
 //! A run is a function of its seed. The seed draws a [`Setup`] (how many nodes, which faults, which
 //! commands, how disks flush) and a [`Plan`] (what happens when); the plan is then executed on
@@ -15,6 +15,7 @@ mod check;
 mod churn;
 mod clients;
 mod clock;
+mod connection;
 #[cfg(test)]
 mod demonstrations;
 mod describe;
@@ -29,12 +30,12 @@ mod operator;
 mod page;
 mod plan;
 mod plot;
+mod process;
 mod profile;
 mod run;
 mod sessions;
 mod setup;
 mod shrink;
-mod surface;
 mod survey;
 mod trace;
 mod world;

@@ -1,9 +1,14 @@
 //! Simulated machines. Each has a disk and a clock that outlive its processes and, while it is up,
-//! a production node over the durable store on that disk.
+//! a production host over the durable store on that disk.
 
-use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
+use std::cell::Ref;
+use std::rc::Rc;
+
+use causality::{ContextKey, Incarnation, Millis, NodeId};
+use host::Member;
+use host::simulated::SimPlatform;
 use node::{
-    Clocks, Config, Event, GossipConfig, MemberConfig, Node, OpenError, Origin, Outbox, SavedTime,
+    Clocks, Config, Event, GossipConfig, MemberConfig, Micros, Node, OpenError, Origin,
     incarnation_after, incarnation_at,
 };
 use storage::{Crash, Disk as _, DurableStore, Options, SimDisk, Store, StoreError, SyncFault};
@@ -11,14 +16,11 @@ use wire::Roster;
 
 use crate::clock::Clock;
 use crate::mutation::Mutation;
+use crate::process::{Files, Output, Process};
 use crate::setup::Setup;
-use crate::surface::Surface;
 
 /// The store that simulated nodes run on.
 pub(crate) type SimStore = DurableStore;
-
-/// The background work per turn; small, so that crashes interrupt it at many points.
-const WORK_SIZE: usize = 4 << 10;
 
 /// Injected disk faults, which excuse a crash or a failed start.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,10 +47,9 @@ pub(crate) enum StartError {
 pub(crate) struct Machine {
     pub(crate) id: NodeId,
     pub(crate) datacenter: usize,
-    pub(crate) process: Option<Node<SimStore>>,
+    process: Option<Process>,
     pub(crate) clock: Clock,
-    /// The cluster time saved by the last process; invalid after a reboot.
-    saved_time: Option<SavedTime>,
+    files: Rc<Files>,
     /// The machine is permanently lost.
     pub(crate) is_lost: bool,
     /// The number of active faults that keep the machine down.
@@ -59,12 +60,9 @@ pub(crate) struct Machine {
     /// The time of this machine's entry in `World::wakes`.
     pub(crate) scheduled_wake: Option<Millis>,
     disk_faults: DiskFaults,
-    surface: Surface,
     disk: SimDisk,
     /// Holds the store's identity file.
     identity: SimDisk,
-    /// The incarnation stored in the data directory; 0 when the directory is empty.
-    incarnation: u32,
     /// The roster that this node received when it was admitted; `None` for a founder.
     roster: Option<Roster>,
     seed: u64,
@@ -75,9 +73,9 @@ pub(crate) struct Machine {
 pub(crate) struct Backup {
     data: SimDisk,
     identity: SimDisk,
-    incarnation: u32,
-    /// The saved cluster time, with the boot time that it is relative to.
-    saved_time: Option<(Millis, SavedTime)>,
+    files: Files,
+    /// The boot that the saved cluster time is relative to.
+    booted: Millis,
     is_rotten: bool,
 }
 
@@ -93,17 +91,15 @@ impl Machine {
             id,
             process: None,
             clock,
-            saved_time: None,
+            files: Rc::default(),
             is_lost: false,
             held: 0,
             paused: 0,
             waiting: Vec::new(),
             scheduled_wake: None,
             disk_faults: DiskFaults::default(),
-            surface: Surface::default(),
             disk: SimDisk::new(seed),
             identity: SimDisk::new(!seed),
-            incarnation: 0,
             datacenter,
             roster,
             seed,
@@ -132,29 +128,35 @@ impl Machine {
             return Err(self.damaged(&damage.what));
         }
         let wall = self.clock.wall(now);
-        if self.incarnation == 0 {
-            self.incarnation = incarnation_at(wall).0;
+        let incarnation = &self.files.incarnation;
+        if incarnation.get() == 0 {
+            incarnation.set(incarnation_at(wall).0);
         } else if !setup.is_broken(Mutation::IncarnationKept) {
-            self.incarnation = incarnation_after(Incarnation(self.incarnation), wall).0;
+            incarnation.set(incarnation_after(Incarnation(incarnation.get()), wall).0);
         }
         if setup.is_broken(Mutation::ReplaySkipped) {
             while store.replay(&mut Vec::new()).map_err(|error| self.start_error(&error))? {}
         }
         let opened = Node::open(self.config(setup), store, self.clocks(now));
-        let process = opened.map_err(|error| match error {
+        let node = opened.map_err(|error| match error {
             OpenError::Log(error) => self.start_error(&error),
             error => self.damaged(&error.to_string()),
         })?;
-        self.process = Some(process);
+        let platform = SimPlatform::new(self.seed ^ self.opened << 32, setup.flush_ms_max);
+        platform.set_time(Micros::from_millis(self.clock.monotonic(now)), wall);
+        let process =
+            Process::start(self.host_config(setup), node, platform, Rc::clone(&self.files));
         #[cfg(feature = "mutation")]
-        if let Some(process) = &mut self.process {
-            process.mutate(setup.mutation.and_then(Mutation::of_node));
+        if let Some(mutation) = setup.mutation {
+            process.host.node_mut().mutate(mutation.of_node());
+            process.platform.mutation.set(mutation.of_host());
         }
+        self.process = Some(process);
         Ok(())
     }
 
     fn clocks(&self, now: Millis) -> Clocks {
-        let (kept, wall) = (self.saved_time, self.clock.wall(now));
+        let (kept, wall) = (self.files.saved_time.get(), self.clock.wall(now));
         Clocks { now: self.clock.monotonic(now), wall, kept }
     }
 
@@ -190,7 +192,6 @@ impl Machine {
     /// Ends the process at once; the disk keeps what it had made durable, and perhaps more.
     pub(crate) fn crash(&mut self, crash: Crash) {
         self.process = None;
-        self.surface = Surface::default();
         self.waiting.clear();
         self.disk.crash(crash);
         self.identity.crash(crash);
@@ -199,7 +200,7 @@ impl Machine {
     /// Reboots the machine, which resets its monotonic clock.
     pub(crate) fn boot(&mut self, now: Millis) {
         self.clock.boot(now);
-        self.saved_time = None;
+        self.files.saved_time.set(None);
     }
 
     /// Makes the process die in the middle of a disk operation, `changes` from now.
@@ -209,14 +210,13 @@ impl Machine {
 
     /// Replaces the disks with empty ones.
     pub(crate) fn wipe(&mut self) {
-        self.incarnation = 0;
+        self.files = Rc::default();
         self.seed = self.seed.wrapping_add(1);
         let seed = self.seed;
         self.disk = SimDisk::new(seed);
         self.identity = SimDisk::new(!seed);
         self.disk_faults =
             DiskFaults { refuses: self.disk_faults.refuses, ..DiskFaults::default() };
-        self.saved_time = None;
     }
 
     /// Copies the directory; `None` while the process is down.
@@ -232,8 +232,8 @@ impl Machine {
         self.is_up().then_some(Backup {
             data,
             identity,
-            incarnation: self.incarnation,
-            saved_time: self.saved_time.map(|kept| (self.clock.booted(), kept)),
+            files: Files::clone(&self.files),
+            booted: self.clock.booted(),
             is_rotten: self.disk_faults.is_rotten,
         })
     }
@@ -243,9 +243,10 @@ impl Machine {
         self.crash(Crash::Process);
         self.disk = backup.data;
         self.identity = backup.identity;
-        self.incarnation = backup.incarnation;
-        let booted = self.clock.booted();
-        self.saved_time = backup.saved_time.filter(|(of, _)| *of == booted).map(|(_, kept)| kept);
+        self.files = Rc::new(backup.files);
+        if backup.booted != self.clock.booted() {
+            self.files.saved_time.set(None);
+        }
         self.disk_faults.is_rotten |= backup.is_rotten;
     }
 
@@ -290,41 +291,43 @@ impl Machine {
 
     /// Whether the process is up and has finished starting.
     pub(crate) fn serves(&self) -> bool {
-        self.process.as_ref().is_some_and(|process| !process.is_starting())
+        self.node().is_some_and(|node| !node.is_starting())
     }
 
-    /// One turn: lets the node act, commits the store and returns the outbox. A disk error kills
-    /// the process and discards the outbox.
-    pub(crate) fn turn(
-        &mut self,
-        now: Millis,
-        setup: &Setup,
-        action: impl FnOnce(&mut Node<SimStore>, Instant, &mut Outbox),
-    ) -> Option<Outbox> {
-        let (clock, wall) = (self.clock.monotonic(now), self.clock.wall(now));
-        let process = self.process.as_mut()?;
-        process.set_wall_clock(clock, wall);
-        let mut out = Outbox::default();
-        action(process, clock, &mut out);
-        self.surface.run_commands(setup, process, clock, &mut out);
-        if let Some(incarnation) = out.incarnation {
-            self.incarnation = incarnation.0;
+    /// The node, while its process is up.
+    pub(crate) fn node(&self) -> Option<Ref<'_, Node<SimStore>>> {
+        Some(self.process.as_ref()?.host.node())
+    }
+
+    /// The process, with its clocks set to `now`.
+    pub(crate) fn awake(&self, now: Millis) -> Option<&Process> {
+        let process = self.process.as_ref()?;
+        let steady = Micros::from_millis(self.clock.monotonic(now));
+        process.platform.set_time(steady, self.clock.wall(now));
+        Some(process)
+    }
+
+    /// Runs the process until all its tasks wait. A disk error ends it.
+    pub(crate) fn run(&mut self, now: Millis) -> Option<Output> {
+        let output = self.awake(now)?.run();
+        if output.failure.is_some() {
+            self.disk_faults.is_ruined =
+                self.disk_faults.is_rotten && self.disk_faults.refuses == 0;
         }
-        self.saved_time = out.saved_time.or(self.saved_time);
-        match end_turn(process, clock, out.is_checkpoint_due, setup) {
-            Ok(()) => Some(out),
-            Err(_) => {
-                self.disk_faults.is_ruined =
-                    self.disk_faults.is_rotten && self.disk_faults.refuses == 0;
-                self.crash(Crash::Process);
-                None
-            }
-        }
+        Some(output)
+    }
+
+    /// Whether the disk has all that the node has written, as far as the flush policy demands.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.process.as_ref().is_none_or(|process| {
+            let mut node = process.host.node_mut();
+            node.store_mut().flush_ticket() <= node.store_mut().flushed()
+        })
     }
 
     /// How far the node's cluster time is ahead of true time.
     pub(crate) fn time_ahead_ms(&self, now: Millis) -> i64 {
-        let time = self.process.as_ref().map_or(now, |node| node.time(self.clock.monotonic(now)));
+        let time = self.node().map_or(now, |node| node.time(self.clock.monotonic(now)));
         time.0.wrapping_sub(now.0).cast_signed()
     }
 
@@ -339,7 +342,7 @@ impl Machine {
 
     /// Whether a running process here is certain of cluster time.
     pub(crate) fn knows_time(&self) -> bool {
-        let process = self.process.as_ref().filter(|_| self.paused == 0);
+        let process = self.node().filter(|_| self.paused == 0);
         process.is_some_and(|node| node.clock_status().is_certain)
     }
 
@@ -348,8 +351,16 @@ impl Machine {
         if self.paused > 0 {
             return None;
         }
-        let deadline = self.process.as_ref()?.next_deadline()?;
-        Some(self.clock.moment_of(deadline, now))
+        let Micros(deadline) = self.process.as_ref()?.platform.next_deadline()?;
+        Some(self.clock.moment_of(Micros(deadline + 999).instant(), now))
+    }
+
+    fn host_config(&self, setup: &Setup) -> host::Config {
+        let (id, address) = (self.id.0, address(self.id));
+        let own = format!("{id},dc{},r{id},{address},{address}", self.datacenter);
+        let own: Member = own.parse().expect("it has the format of a member");
+        let usual = host::Config::new(self.config(setup), vec![own]);
+        host::Config { work_divisor: setup.work_divisor, ..usual }
     }
 
     fn config(&self, setup: &Setup) -> Config {
@@ -359,11 +370,11 @@ impl Machine {
             datacenter: format!("dc{datacenter}"),
             rack: format!("r{}", id.0),
         };
-        let contact = |id: NodeId| (id, format!("c{}", id.0), format!("p{}", id.0));
+        let contact = |id: NodeId| (id, address(id), address(id));
         let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);
         Config {
             me: self.id,
-            incarnation: Incarnation(self.incarnation),
+            incarnation: Incarnation(self.files.incarnation.get()),
             datacenter: format!("dc{}", self.datacenter),
             members: founders().map(member).collect(),
             cluster: 7,
@@ -384,30 +395,9 @@ impl Machine {
     }
 }
 
-/// Mirrors the end of the server's turn, in the same order.
-fn end_turn(
-    process: &mut Node<SimStore>,
-    now: Instant,
-    is_due: bool,
-    setup: &Setup,
-) -> Result<(), Box<dyn std::error::Error>> {
-    if is_due {
-        process.save_states()?;
-        process.store_mut().checkpoint()?;
-        process.note_checkpoint();
-    }
-    // The mutation still commits occasionally, so that flushes are late and not absent.
-    if !setup.is_broken(Mutation::FlushLate) || now.0.is_multiple_of(8) {
-        process.store_mut().commit_turn(storage::Millis(now.0))?;
-    }
-    if process.store_mut().is_checkpoint_due() {
-        if !setup.is_broken(Mutation::CheckpointWithoutClocks) {
-            process.save_states()?;
-        }
-        process.store_mut().begin_checkpoint();
-    }
-    process.store_mut().maintain(WORK_SIZE)?;
-    Ok(())
+/// Where a machine is reached.
+pub(crate) fn address(id: NodeId) -> String {
+    format!("n{}:1", id.0)
 }
 
 impl std::fmt::Debug for Backup {

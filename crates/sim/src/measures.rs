@@ -122,6 +122,8 @@ pub(crate) struct Meter {
     round_ms: u64,
     open: BTreeMap<Name, Open>,
     known: BTreeSet<Name>,
+    /// The operations that each node was handed since it last ran.
+    arrived: BTreeMap<usize, Vec<(Name, Path)>>,
     owners: BTreeMap<u16, BTreeSet<usize>>,
     encoders: BTreeMap<Link, Encoder>,
     buffer: Vec<u8>,
@@ -159,8 +161,23 @@ impl Meter {
         self.open.insert(name, Open { minted: now, lacking, is_late: false });
     }
 
+    /// Records that a node is handed an event.
+    pub(crate) fn arrived(&mut self, at: usize, event: &Event) {
+        let brought = self.brought(at, event);
+        self.arrived.entry(at).or_default().extend(brought);
+    }
+
+    /// Records which of the operations that it was handed a node has applied.
+    pub(crate) fn ran(&mut self, now: Millis, at: usize, has_applied: impl Fn(Name) -> bool) {
+        for (name, path) in self.arrived.remove(&at).unwrap_or_default() {
+            if has_applied(name) {
+                self.applied(now, at, name, path);
+            }
+        }
+    }
+
     /// Returns the operations that an event may deliver, each with its path.
-    pub(crate) fn brought(&self, at: usize, event: &Event) -> Vec<(Name, Path)> {
+    fn brought(&self, at: usize, event: &Event) -> Vec<(Name, Path)> {
         let Event::Received { message, .. } = event else { return Vec::new() };
         let by = |path| message.ops().map(|(shard, op)| ((shard.0, op.dot), path)).collect();
         match message {
@@ -189,7 +206,7 @@ impl Meter {
     }
 
     /// Records that an owner has applied an operation.
-    pub(crate) fn applied(&mut self, now: Millis, at: usize, name: Name, path: Path) {
+    fn applied(&mut self, now: Millis, at: usize, name: Name, path: Path) {
         let Some(open) = self.open.get_mut(&name) else { return };
         if !open.lacking.remove(&at) {
             return;

@@ -12,12 +12,11 @@ pub enum Mutation {
     /// A bug in the node.
     #[cfg(feature = "mutation")]
     Node(node::Mutation),
-    /// Messages and replies are sent before the turn's writes are flushed.
-    FlushLate,
+    /// A bug in the host.
+    #[cfg(feature = "mutation")]
+    Host(host::Mutation),
     /// A restart reuses the old incarnation, although the store may have lost minted dots.
     IncarnationKept,
-    /// A checkpoint stores the current rows with the clocks of an earlier checkpoint.
-    CheckpointWithoutClocks,
     /// The log is not replayed.
     ReplaySkipped,
 }
@@ -25,15 +24,26 @@ pub enum Mutation {
 #[cfg(feature = "mutation")]
 impl Mutation {
     /// The driver mutations that the standard profiles catch.
-    pub const OF_DRIVERS: [Self; 3] =
-        [Self::FlushLate, Self::CheckpointWithoutClocks, Self::ReplaySkipped];
+    pub const OF_DRIVERS: [Self; 4] = [
+        Self::Host(host::Mutation::ReleasedBeforeFlush),
+        Self::Host(host::Mutation::AllSentAhead),
+        Self::Host(host::Mutation::CheckpointWithoutClocks),
+        Self::ReplaySkipped,
+    ];
+
+    /// The mutation to enable in the host, if any.
+    pub(crate) const fn of_host(self) -> Option<host::Mutation> {
+        if let Self::Host(mutation) = self { Some(mutation) } else { None }
+    }
 
     /// The mutation to enable in the node, if any.
     pub(crate) const fn of_node(self) -> Option<node::Mutation> {
         match self {
             Self::Node(mutation) => Some(mutation),
             // Rollback detection would repair the stale clocks and hide the bug, so disable it.
-            Self::CheckpointWithoutClocks => Some(node::Mutation::RollbackIgnored),
+            Self::Host(host::Mutation::CheckpointWithoutClocks) => {
+                Some(node::Mutation::RollbackIgnored)
+            }
             _ => None,
         }
     }

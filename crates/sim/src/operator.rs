@@ -18,7 +18,7 @@ use storage::Crash;
 use wire::Roster;
 
 use crate::clock::Clock;
-use crate::machine::{Machine, SimStore};
+use crate::machine::{Machine, SimStore, address};
 use crate::world::{Due, START, World};
 
 /// The delay before a refused change is retried.
@@ -86,8 +86,7 @@ impl World<'_> {
             return;
         }
         for by in present {
-            let process = self.machines[by].process.as_ref();
-            let members = process.map(|node| node.members()).unwrap_or_default();
+            let members = self.machines[by].node().map(|node| node.members()).unwrap_or_default();
             let state = members.iter().find(|member| member.id == id).map(|member| member.state);
             if state.is_some_and(|state| state == MemberState::Leaving || state.is_out()) {
                 // A node accepted the order and died before it replied.
@@ -111,7 +110,7 @@ impl World<'_> {
     fn is_forgotten(&self, id: NodeId) -> bool {
         let mut machines = self.machines.iter().filter(|machine| !machine.is_lost);
         machines.all(|machine| {
-            let process = machine.process.as_ref().filter(|node| !node.is_starting());
+            let process = machine.node().filter(|node| !node.is_starting());
             process.is_some_and(|node| !node.has_member(id))
         })
     }
@@ -121,7 +120,7 @@ impl World<'_> {
     pub(crate) fn accept_damaged_shards(&mut self) {
         for shard in 0..self.setup.shards {
             let holding = |machine: &Machine| {
-                let process = machine.process.as_ref()?;
+                let process = machine.node()?;
                 let mut held = process.shard_summaries().into_iter();
                 let (_, summary) = held.find(|(number, _)| *number == shard)?;
                 Some((process.health(shard)?, summary.clock))
@@ -141,13 +140,9 @@ impl World<'_> {
                 continue;
             }
             self.log(at, || format!("is asked to accept shard {shard} as it is"));
-            let mut is_accepted = false;
-            let out = self.machines[at].turn(self.now, self.setup, |node, clock, out| {
-                is_accepted = node.accept_rows(clock, shard).is_ok();
-                out.is_checkpoint_due |= is_accepted;
-                node.handle(clock, Event::Woken, out);
-            });
-            self.turned(at, out, true);
+            let process = self.machines[at].awake(self.now);
+            let is_accepted = process.is_some_and(|process| process.host.accept_rows(shard));
+            self.run(at);
             if !is_accepted {
                 // The remaining rows are unreadable, so wipe the disk.
                 self.crash(at, Crash::Process);
@@ -158,10 +153,8 @@ impl World<'_> {
 
     /// Force-removes a lost member, which may have had the only copy of data that others wait for.
     pub(crate) fn accept_losses(&mut self) {
-        if let Some(&by) = self.present().first()
-            && let Some(process) = &self.machines[by].process
-            && let Some(lost) = self.lost_member(process)
-        {
+        let Some(&by) = self.present().first() else { return };
+        if let Some(lost) = self.machines[by].node().and_then(|node| self.lost_member(&node)) {
             self.remove(by, lost, Loss::Accepted);
         }
     }
@@ -181,7 +174,7 @@ impl World<'_> {
         }
         let mut view = None;
         for machine in &self.machines {
-            let Some(process) = &machine.process else { continue };
+            let Some(process) = machine.node() else { continue };
             let (id, progress) = (machine.id.0, process.progress());
             if let Some(member) =
                 process.members().iter().find(|one| one.state.is_joining_or_leaving())
@@ -213,7 +206,7 @@ impl World<'_> {
     /// Returns whether one of two nodes knows the other, so that they link.
     pub(crate) fn know_each_other(&self, left: usize, right: usize) -> bool {
         let knows = |one: usize, other: usize| {
-            let process = self.machines[one].process.as_ref();
+            let process = self.machines[one].node();
             process.is_some_and(|process| process.has_member(self.machines[other].id))
         };
         !self.setup.has_changes() || knows(left, right) || knows(right, left)
@@ -223,7 +216,7 @@ impl World<'_> {
     fn present(&self) -> Vec<usize> {
         let is_present = |at: &usize| {
             let machine = &self.machines[*at];
-            let state = machine.process.as_ref().map(|node| node.own_state());
+            let state = machine.node().map(|node| node.own_state());
             machine.paused == 0 && state == Some(MemberState::Active)
         };
         (0..self.machines.len()).filter(is_present).collect()
@@ -247,7 +240,7 @@ impl World<'_> {
         self.setup.replication >= 3
             && self.orders.lost.is_none()
             && self.count_beside(at) + 1 >= usize::from(self.setup.replication)
-            && self.processes().all(|process| self.lost_member(process).is_none())
+            && self.processes().all(|process| self.lost_member(&process).is_none())
     }
 
     fn lose(&mut self, at: usize) {
@@ -273,15 +266,17 @@ impl World<'_> {
     /// Asks a node to admit a newcomer under the id of a former member, which it must refuse. A
     /// refusal changes nothing, so this takes no turn.
     fn offer_used_id(&mut self, by: usize, datacenter: &str, replaces: Option<NodeId>) {
-        let machine = &mut self.machines[by];
-        let clock = machine.clock.monotonic(self.now);
-        let Some(process) = &mut machine.process else { return };
+        let Some(process) = self.machines[by].awake(self.now) else { return };
+        let (mut process, clock) =
+            (process.host.node_mut(), self.machines[by].clock.monotonic(self.now));
         // A node unaware of a removal would take the newcomer for a member that returns.
         let former = process.members().into_iter().filter(|member| member.state.is_out());
         let is_admitted = |id: &NodeId| {
             process.change_members(clock, &admission(*id, datacenter, replaces)).is_ok()
         };
-        if let Some(id) = former.map(|member| member.id).find(is_admitted) {
+        let admitted = former.map(|member| member.id).find(is_admitted);
+        drop(process);
+        if let Some(id) = admitted {
             self.fail(UNIQUE_IDS, format!("n{} admits another n{}", by + 1, id.0));
         }
     }
@@ -297,18 +292,16 @@ impl World<'_> {
     /// Submits a change to a node and returns its roster if accepted. A node that crashes meanwhile
     /// may still have stored the change.
     fn order(&mut self, by: usize, change: &MemberChange) -> Option<Roster> {
-        let mut answer = None;
-        let out = self.machines[by].turn(self.now, self.setup, |node, clock, out| {
-            answer = Some(node.change_members(clock, change).map(|(_, roster)| roster));
-            node.handle(clock, Event::Woken, out);
-        });
+        let clock = self.machines[by].clock.monotonic(self.now);
+        let answer =
+            self.machines[by].awake(self.now)?.host.node_mut().change_members(clock, change);
         self.log(by, || match &answer {
-            Some(Ok(_)) => format!("is asked to {}", describe(change)),
-            Some(Err(error)) => format!("refuses to {}: {error}", describe(change)),
-            None => format!("crashes when asked to {}", describe(change)),
+            Ok(_) => format!("is asked to {}", describe(change)),
+            Err(error) => format!("refuses to {}: {error}", describe(change)),
         });
-        self.turned(by, out, true);
-        let roster = answer?.ok()?;
+        self.event(by, Event::Woken);
+        self.run(by);
+        let (_, roster) = answer.ok()?;
         self.orders.accepted.push(match change {
             MemberChange::Admit(Admission { replaces: None, .. }) => Change::Join,
             MemberChange::Admit(_) => Change::Replace,
@@ -327,8 +320,8 @@ fn admission(id: NodeId, datacenter: &str, replaces: Option<NodeId>) -> MemberCh
         datacenter: datacenter.to_owned(),
         rack: format!("r{}", id.0),
         weight: 100,
-        redis: format!("c{}", id.0),
-        peers: format!("p{}", id.0),
+        redis: address(id),
+        peers: address(id),
         replaces,
     })
 }

@@ -33,8 +33,9 @@ impl World<'_> {
         let here = (at, self.machines[at].opened());
         let held = self.sessions.open.get_mut(&client);
         if let Some(session) = held.filter(|session| session.known_at != here)
-            && let Some(process) = &mut self.machines[at].process
+            && let Some(process) = self.machines[at].awake(self.now)
         {
+            let mut process = process.host.node_mut();
             session.known_at = here;
             process.end_session(id);
             let adopted = process.adopt_token(id, &session.token);
@@ -49,7 +50,7 @@ impl World<'_> {
             return;
         }
         let known_at = (at, self.machines[at].opened());
-        let Some(process) = &self.machines[at].process else { return };
+        let Some(process) = self.machines[at].node() else { return };
         let token = process.session_token(self.sessions.id(client));
         self.sessions.open.insert(client, Session { token, known_at });
     }

@@ -71,6 +71,12 @@ pub struct Setup {
     pub drift_ppm: u32,
     /// When disks flush.
     pub flush: FlushPolicy,
+    /// The longest that a flush takes.
+    pub flush_ms_max: u64,
+    /// Turns do this many times less work than in production.
+    pub work_divisor: u64,
+    /// How many bytes of replies can be on their way to a client.
+    pub window_size: usize,
     /// Above this size, logs are not kept for owners that are down.
     pub log_bytes_max: u64,
     /// How long a request waits for enough answers before it fails.
@@ -287,6 +293,9 @@ impl Default for Setup {
             skew_ms: 0,
             drift_ppm: 0,
             flush: store.flush,
+            flush_ms_max: 3,
+            work_divisor: 64,
+            window_size: 1 << 16,
             log_bytes_max: store.log_bytes_max,
             request_timeout_ms: Config::REQUEST_TIMEOUT_MS,
             exchange_interval_ms: Config::EXCHANGE_INTERVAL_MS,

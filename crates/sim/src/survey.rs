@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::FlushPolicy;
 
 use crate::check::{self, Observed};
+use crate::machine::Machine;
 use crate::measures::Meter;
 use crate::world::{Due, START, World};
 
@@ -16,7 +17,7 @@ impl World<'_> {
     pub(crate) fn measure(&mut self) {
         let mut owners: BTreeMap<u16, BTreeSet<usize>> = BTreeMap::new();
         for (at, machine) in self.machines.iter().enumerate() {
-            let summaries = machine.process.iter().flat_map(|node| node.shard_summaries());
+            let summaries = machine.node().into_iter().flat_map(|node| node.shard_summaries());
             for (shard, _) in summaries {
                 owners.entry(shard).or_default().insert(at);
             }
@@ -36,7 +37,7 @@ impl World<'_> {
     pub(crate) fn collect_status(&mut self) {
         if let Some(meter) = &mut self.meter {
             let up = self.machines.iter().filter_map(|machine| {
-                Some(machine.process.as_ref()?.introspect(machine.clock.monotonic(self.now)))
+                Some(machine.node()?.introspect(machine.clock.monotonic(self.now)))
             });
             meter.measures.nodes = up.collect();
         }
@@ -44,7 +45,8 @@ impl World<'_> {
 
     /// Records when all owners are equal, undamaged and flushed.
     pub(crate) fn survey(&mut self) {
-        if self.machines.iter().all(|machine| machine.paused > 0) || !check::is_settled(self) {
+        let is_paused = self.machines.iter().all(|machine| machine.paused > 0);
+        if is_paused || !check::is_settled(self) || !self.machines.iter().all(Machine::is_flushed) {
             return;
         }
         let count = self.history.records().len();

@@ -1,12 +1,13 @@
 //! The world of a run: machines, the network between them, clients, and time.
 
+use std::cell::Ref;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use api::Outcome;
 use causality::{Millis, NodeId};
 use fastrand::Rng;
-use node::{Event, Node, Outbox, RequestId};
+use node::{Event, Node, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
@@ -21,6 +22,7 @@ use crate::measures::Meter;
 use crate::network::{Arrival, Network};
 use crate::operator::Orders;
 use crate::plan::{Act, Step};
+use crate::process::Output;
 use crate::run::Violation;
 use crate::sessions::Sessions;
 use crate::setup::Setup;
@@ -276,8 +278,8 @@ impl<'a> World<'a> {
     }
 
     /// The running nodes.
-    pub(crate) fn processes(&self) -> impl Iterator<Item = &Node<SimStore>> {
-        self.machines.iter().filter_map(|machine| machine.process.as_ref())
+    pub(crate) fn processes(&self) -> impl Iterator<Item = Ref<'_, Node<SimStore>>> {
+        self.machines.iter().filter_map(Machine::node)
     }
 
     pub(crate) fn index(&self, id: NodeId) -> usize {
@@ -307,7 +309,7 @@ impl<'a> World<'a> {
             self.observe(Observed::Arrived { from, at: to, message: &message });
             self.event(to, Event::Received { from: self.machines[from].id, message });
         } else if let Some((_, at)) = self.wakes.first().copied() {
-            self.event(at, Event::Woken);
+            self.run(at);
         }
     }
 
@@ -329,47 +331,55 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Lets a node handle an event, now or when it is no longer paused.
+    /// Hands an event to a process, now or when it is no longer paused. The events of one
+    /// millisecond share a turn.
     pub(crate) fn event(&mut self, at: usize, event: Event) {
-        if self.machines[at].paused > 0 && self.machines[at].is_up() {
-            self.machines[at].waiting.push(event);
+        if !self.machines[at].is_up() {
             return;
         }
+        if self.machines[at].paused > 0 {
+            return self.machines[at].waiting.push(event);
+        }
         self.event_count += 1;
-        let was_up = self.machines[at].is_up();
-        let line = self.trace.is_enabled().then(|| describe::event(&event)).flatten();
+        if let Some(line) = self.trace.is_enabled().then(|| describe::event(&event)).flatten() {
+            self.log(at, || line);
+        }
         self.trace.sum(&[self.now.0, at as u64, describe::number(&event)]);
-        let brought = self.meter.as_ref().map(|meter| meter.brought(at, &event));
-        let out = self.machines[at]
-            .turn(self.now, self.setup, |node, clock, out| node.handle(clock, event, out));
-        if let Some(line) = line.filter(|_| was_up) {
-            let then = out.as_ref().map_or_else(|| ", and crashes".into(), describe::outbox);
-            self.log(at, || line + &then);
+        if let Some(meter) = &mut self.meter {
+            meter.arrived(at, &event);
         }
-        if let (Some(meter), Some(process)) = (&mut self.meter, &self.machines[at].process) {
-            for ((shard, dot), path) in brought.into_iter().flatten() {
-                if process.has_applied(shard, dot) {
-                    meter.applied(self.now, at, (shard, dot), path);
-                }
-            }
-        }
-        self.turned(at, out, was_up);
+        self.machines[at].awake(self.now).expect("it is up").push(event);
+        self.reschedule_wake(at);
     }
 
-    /// Finishes a turn: delivers the outbox, or handles the node's crash.
-    pub(crate) fn turned(&mut self, at: usize, out: Option<Outbox>, was_up: bool) {
-        match out {
-            Some(out) => self.deliver(at, out),
-            None if was_up => {
-                self.died(at, Crash::Process);
-                self.after(RESTART_MS, Due::Restart(at));
-            }
-            None => {}
+    /// Runs a process until it waits, and delivers what it has sent.
+    pub(crate) fn run(&mut self, at: usize) {
+        let Some(mut out) = self.machines[at].run(self.now) else { return };
+        let failure = out.failure.take();
+        if let (Some(meter), Some(node)) = (&mut self.meter, self.machines[at].node()) {
+            meter.ran(self.now, at, |(shard, dot)| node.has_applied(shard, dot));
+        }
+        let lines = self.machines[at].awake(self.now).map(|process| process.platform.take_lines());
+        for (_, line) in lines.into_iter().flatten() {
+            self.log(at, || format!("logs: {line}"));
+        }
+        if !out.sends.is_empty() || !out.replies.is_empty() {
+            let line = self.trace.is_enabled().then(|| describe::output(&out));
+            self.log(at, || line.unwrap_or_default());
+        }
+        self.deliver(at, out);
+        self.receive_replies(at);
+        if let Some(failure) = failure {
+            self.log(at, || failure.to_string());
+            self.crash(at, Crash::Process);
+            self.after(RESTART_MS, Due::Restart(at));
+        } else {
+            self.observe(Observed::Turned { at });
         }
         self.reschedule_wake(at);
     }
 
-    fn deliver(&mut self, at: usize, out: Outbox) {
+    fn deliver(&mut self, at: usize, out: Output) {
         for (id, message) in out.sends {
             let to = self.index(id);
             self.observe(Observed::Sent { at, message: &message });
@@ -384,7 +394,6 @@ impl<'a> World<'a> {
         for node::Reply { request, outcome, is_sloppy } in out.replies {
             self.reply(request, outcome, is_sloppy);
         }
-        self.observe(Observed::Turned { at });
     }
 
     pub(crate) fn observe(&mut self, observed: Observed<'_>) {
@@ -410,7 +419,7 @@ impl<'a> World<'a> {
         self.log(at, || format!("crashed: {crash:?}"));
         self.reschedule_wake(at);
         self.network.forget(at);
-        self.applications.disconnect(at);
+        self.receive_replies(at);
         self.open.retain(|_, open| open.at != at);
         for other in (0..self.machines.len()).filter(|other| *other != at) {
             self.believed.remove(&(at, other));

@@ -194,7 +194,7 @@ impl Client {
             state.end_wait(clients);
         }
         let (now, mut at) = (clients.shared.now(), clients.shared.platform.steady());
-        let slice = Slice::begin_at(clients.work(), Work::PHASE, &*clients.shared.platform, at);
+        let slice = clients.slice_at(Work::PHASE, at);
         if let Some((ticket, calls)) = state.settle(slice) {
             clients.ask(self, ticket, calls, at);
         }

@@ -122,7 +122,7 @@ impl Clients {
     /// Runs the queued transactions until all are done, or one yields.
     fn resume_transactions(&self, node: &mut Node<DurableStore>, at: Now, out: &mut Outbox) {
         let (view, now, begun) = (self.view(), at.instant, self.shared.platform.steady());
-        let slice = Slice::begin_at(self.work(), SLICE_WORK, &*self.shared.platform, begun);
+        let slice = self.slice_at(SLICE_WORK, begun);
         while let Some(mut running) = self.next_transaction() {
             node.set_origin(running.run.origin().map(|(node, client)| (node, client.0)));
             let mut here = NodeWorld { clients: self, node, now, slice };

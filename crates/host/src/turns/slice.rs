@@ -22,18 +22,16 @@ pub(crate) struct Slice<'a> {
 }
 
 impl<'a> Slice<'a> {
-    pub(crate) fn begin(work: &'a Work, units: u64, platform: &'a dyn Platform) -> Self {
-        Self::begin_at(work, units, platform, platform.steady())
-    }
-
-    pub(crate) fn begin_at(
+    /// Begins a slice at `now` that lasts as long as `units` of work take, but counts only to a
+    /// part of them if the divisor is above 1.
+    pub(crate) fn begin(
         work: &'a Work,
-        units: u64,
+        (units, divisor): (u64, u64),
         platform: &'a dyn Platform,
         now: Micros,
     ) -> Self {
         let until = Micros(now.0 + units / UNITS_PER_MICRO);
-        Self { work, platform, share: work.share(units), until }
+        Self { work, platform, share: work.share(units.div_ceil(divisor)), until }
     }
 
     /// Whether the slice is over at `now`. One that has run out of time counts as used up.

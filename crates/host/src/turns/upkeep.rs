@@ -17,13 +17,15 @@ const WORK_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Upkeep {
     platform: Rc<dyn Platform>,
+    idle_size: usize,
     is_more: bool,
     paused_until: Option<Micros>,
 }
 
 impl Upkeep {
-    pub(crate) const fn new(platform: Rc<dyn Platform>) -> Self {
-        Self { platform, is_more: true, paused_until: None }
+    pub(crate) fn new(platform: Rc<dyn Platform>, divisor: u64) -> Self {
+        let idle_size = WORK_SIZE.div_ceil(usize::try_from(divisor).unwrap_or(usize::MAX));
+        Self { platform, idle_size, is_more: true, paused_until: None }
     }
 
     /// Whether background work remains, even without new input.
@@ -53,7 +55,7 @@ impl Upkeep {
             return;
         }
         self.paused_until = None;
-        let bytes = if is_idle { WORK_SIZE } else { store.due_work() };
+        let bytes = if is_idle { self.idle_size } else { store.due_work() };
         if bytes == 0 {
             return;
         }

@@ -26,7 +26,7 @@ fn difference(world: &World<'_>) -> Option<String> {
     let mut first = BTreeMap::new();
     for machine in world.machines.iter().filter(|machine| !machine.is_lost) {
         let id = machine.id.0;
-        let Some(process) = &machine.process else { return Some(format!("n{id} is down")) };
+        let Some(process) = machine.node() else { return Some(format!("n{id} is down")) };
         for (shard, summary) in process.shard_summaries() {
             let (other, held) = first.entry(shard).or_insert_with(|| (id, summary.clone()));
             if held.clock != summary.clock {

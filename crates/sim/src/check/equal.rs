@@ -11,7 +11,7 @@ use crate::world::World;
 pub(super) fn check(world: &World<'_>) -> Result<(), String> {
     let mut held: BTreeMap<(u16, Millis), Vec<(usize, wire::shard::Summary)>> = BTreeMap::new();
     for (at, machine) in world.machines.iter().enumerate() {
-        let Some(process) = &machine.process else { continue };
+        let Some(process) = machine.node() else { continue };
         for (shard, summary) in process.shard_summaries() {
             let health = process.health(shard);
             if matches!(health, Some(ReplicaHealth::Damaged | ReplicaHealth::Repairing)) {

@@ -2,17 +2,19 @@
 //! is eventually reported. After data loss on a disk, the check is suspended until all owners are
 //! equal again.
 
+use std::cell::Ref;
+
 use causality::{Clock, NodeId};
 
 use crate::machine::SimStore;
 use crate::world::World;
 
 /// A node, and its clocks in shard order.
-type NodeClocks<'a> = (&'a node::Node<SimStore>, Vec<(u16, Clock)>);
+type NodeClocks<'a> = (Ref<'a, node::Node<SimStore>>, Vec<(u16, Clock)>);
 
 pub(super) fn check(world: &World<'_>) -> Result<(), String> {
     let up: Vec<NodeClocks<'_>> =
-        world.processes().map(|process| (process, process.open_clocks())).collect();
+        world.processes().map(|process| (Ref::clone(&process), process.open_clocks())).collect();
     for mine in &up {
         let me = mine.0.id();
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {

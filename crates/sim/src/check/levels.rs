@@ -43,7 +43,7 @@ pub(super) fn overlaps(world: &World<'_>, asker: &Record, write: &Record) -> boo
 /// Returns whether two nodes have different views and a level relies on a single owner. Nothing is
 /// guaranteed in that case.
 fn are_apart(world: &World<'_>, asker: &Record, level: Level, write: &Record) -> bool {
-    let view = |at: usize| world.machines[at].process.as_ref().map(|node| node.view_hash());
+    let view = |at: usize| world.machines[at].node().map(|node| node.view_hash());
     let is_single = |level| matches!(level, Level::Any | Level::One | Level::LocalOne);
     world.setup.replication > 1
         && (is_single(level) || is_single(write.levels.1))

@@ -56,7 +56,7 @@ impl World<'_> {
         let now = since_start(self.now);
         match observed {
             Observed::Turned { at } => {
-                let Some(node) = &self.machines[at].process else { return };
+                let Some(node) = self.machines[at].node() else { return };
                 let count = node.primary_counts().unordered;
                 let (known, times) = self.order.unordered.entry(at).or_default();
                 if std::mem::replace(known, count) != count && count > 0 {

@@ -6,8 +6,11 @@ use crate::world::World;
 /// What one turn may add after a bound was last checked: one command's operations.
 const SLACK_BYTES: u64 = 4 << 10;
 
+/// For how many request timeouts a node may have some call pending without a break.
+const PENDING_TIMEOUTS: u64 = 4;
+
 pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
-    let Some(process) = &world.machines[at].process else { return Ok(()) };
+    let Some(process) = world.machines[at].node() else { return Ok(()) };
     let (limits, status, node) = (&world.setup.coordination, process.status(), at + 1);
     let (waiting, most) = (status.waiting_count, limits.calls_max);
     if waiting > most {
@@ -28,9 +31,14 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn check_none_pending(world: &World<'_>, at: usize) -> Result<(), String> {
-    match world.machines[at].process.as_ref().map(|node| node.status().waiting_count) {
-        Some(count @ 1..) => Err(format!("n{} still waits: {count}", at + 1)),
-        _ => Ok(()),
+/// A node reads its users and settings every few seconds, so it gets time to have no call at all.
+pub(super) fn check_none_pending(world: &mut World<'_>, at: usize) -> Result<(), String> {
+    let end = world.now.plus(PENDING_TIMEOUTS * world.setup.request_timeout_ms);
+    loop {
+        match world.machines[at].node().map_or(0, |node| node.status().waiting_count) {
+            0 => return Ok(()),
+            count if world.now > end => return Err(format!("n{} still waits: {count}", at + 1)),
+            _ => world.run_for(10),
+        }
     }
 }

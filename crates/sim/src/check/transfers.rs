@@ -32,7 +32,7 @@ impl Transfers {
     }
 
     pub(super) fn turned(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
-        let Some(process) = &world.machines[at].process else { return Ok(()) };
+        let Some(process) = &world.machines[at].node() else { return Ok(()) };
         let before = self.held.remove(&at).unwrap_or_default();
         let now = process.shard_summaries().into_iter();
         // A node that regains a shard is responsible for it once it has fetched it; until
@@ -94,7 +94,7 @@ impl Transfers {
             let missing = clock.difference(held.unwrap_or(&Clock::new()));
             // Late operations of a retired actor are minted again under new dots.
             let is_renamed = |actor| {
-                let process = world.machines[at].process.as_ref();
+                let process = world.machines[at].node();
                 process.is_none_or(|process| process.has_retired(shard, actor))
             };
             if held.is_none() || !missing.iter().all(|(actor, _)| is_renamed(actor)) {
@@ -140,9 +140,9 @@ fn owner_count(world: &World<'_>, process: &node::Node<SimStore>) -> usize {
 pub(super) fn check_ownership(world: &World<'_>) -> Result<(), String> {
     let mut agreed: Option<Vec<Vec<NodeId>>> = None;
     for machine in &world.machines {
-        let Some(process) = &machine.process else { continue };
+        let Some(process) = machine.node() else { continue };
         let (id, owners) = (machine.id.0, process.owners());
-        let expected = owner_count(world, process);
+        let expected = owner_count(world, &process);
         for (shard, owners) in owners.iter().enumerate() {
             let distinct: BTreeSet<&NodeId> = owners.iter().collect();
             if distinct.len() != expected || owners.len() != expected {

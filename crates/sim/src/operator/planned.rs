@@ -66,7 +66,7 @@ impl Load<'_> {
     fn run_until(&mut self, state: MemberState) -> Result<(), String> {
         for _ in 0..600 {
             self.run_for(100).map_err(|error| format!("before {state}: {error}"))?;
-            let members = self.world.machines[0].process.as_ref().unwrap().members();
+            let members = self.world.machines[0].node().unwrap().members();
             if members.iter().any(|one| one.id == GUEST && one.state == state) {
                 return self.run_for(3_000).map_err(|error| format!("when {state}: {error}"));
             }
@@ -82,7 +82,7 @@ impl Load<'_> {
         let is_script = kind == 2;
         if is_script {
             // As a surface does, it decides by the view in which the command arrives.
-            let spans_all = self.world.machines[at].process.as_ref().unwrap().has_one_primary();
+            let spans_all = self.world.machines[at].node().unwrap().has_one_primary();
             call = actions::scripted(&call, !spans_all, self.world.setup.shards).unwrap();
         }
         let what = format!("`{action}`{} at n{}", if is_script { " in Lua" } else { "" }, at + 1);

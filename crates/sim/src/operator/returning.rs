@@ -29,8 +29,8 @@ fn run(world: &mut World<'_>, span_ms: u64) {
     assert_eq!(world.violation, None);
 }
 
-fn node<'a>(world: &'a World<'_>, at: usize) -> &'a Node<SimStore> {
-    world.machines[at].process.as_ref().unwrap()
+fn node<'a>(world: &'a World<'_>, at: usize) -> std::cell::Ref<'a, Node<SimStore>> {
+    world.machines[at].node().unwrap()
 }
 
 fn ask(world: &mut World<'_>, at: usize, action: &Action) -> Option<Outcome> {
@@ -79,7 +79,7 @@ fn writes_after_two_losses(seed: u64, mutation: Option<node::Mutation>) -> bool 
     run(world, 20_000);
     world.admit(0, 0, Some(NodeId(3)), 0);
     let is_replaced = |world: &World<'_>, at: usize| {
-        let mut members = world.machines[at].process.iter().flat_map(|node| node.members());
+        let mut members = world.machines[at].node().into_iter().flat_map(|node| node.members());
         members.any(|one| one.id == NodeId(3) && one.state == MemberState::Removed)
     };
     let is_over = (0..20_000).any(|_| {

@@ -50,7 +50,7 @@ fn close(
 ) -> Option<(Ticket, Vec<Call>)> {
     replies.close(ticket, call, outcome, Span::default());
     let platform = SimPlatform::new(0, 0);
-    replies.settle(Slice::begin(&Work::default(), u64::MAX / 2, &*platform))
+    replies.settle(Slice::begin(&Work::default(), (u64::MAX / 2, 1), &*platform, platform.steady()))
 }
 
 fn value(text: &str) -> Outcome {
@@ -147,7 +147,7 @@ fn complete_replies_wait_for_the_next_turn_when_the_slice_is_over() {
     let ticket = open(&mut replies, 1);
     replies.close(ticket, 0, value("v"), Span::default());
     let platform = SimPlatform::new(0, 0);
-    let slice = |units| Slice::begin(&work, units, &*platform);
+    let slice = |units| Slice::begin(&work, (units, 1), &*platform, platform.steady());
     assert_eq!(replies.settle(slice(0)), Some((ticket, Vec::new())));
     assert!(replies.output().is_empty());
     assert_eq!(replies.settle(slice(1)), None);

@@ -1,0 +1,144 @@
+//! A simulated process: the production host, with a platform, files and links that are not real.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+
+use api::Call;
+use causality::{Incarnation, NodeId};
+use host::platform::Platform as _;
+use host::platform::{Directory, LinkState, Links};
+use host::simulated::SimPlatform;
+use host::{Config, Host, HostError, Inbox};
+use node::{Event, MemberStatus, Node, Reply, RequestId, SavedTime};
+use storage::DurableStore;
+use wire::Message;
+
+/// A running host. Dropping it is a crash.
+pub(crate) struct Process {
+    pub(crate) host: Rc<Host>,
+    pub(crate) platform: Rc<SimPlatform>,
+    inbox: Rc<Inbox>,
+    outside: Rc<Outside>,
+}
+
+/// What a process has done since it was last asked.
+#[derive(Default)]
+pub(crate) struct Output {
+    pub(crate) sends: Vec<(NodeId, Message)>,
+    pub(crate) replies: Vec<Reply>,
+    /// Why the process has ended.
+    pub(crate) failure: Option<HostError>,
+}
+
+/// The small files of a data directory.
+#[derive(Clone, Default)]
+pub(crate) struct Files {
+    /// 0 when the directory is empty.
+    pub(crate) incarnation: Cell<u32>,
+    /// The cluster time saved by the last process; invalid after a reboot.
+    pub(crate) saved_time: Cell<Option<SavedTime>>,
+    texts: RefCell<BTreeMap<String, String>>,
+}
+
+#[derive(Default)]
+struct Outside {
+    output: RefCell<Output>,
+    is_linked: RefCell<BTreeMap<NodeId, bool>>,
+}
+
+struct SimLinks(Rc<Outside>);
+
+impl Process {
+    pub(crate) fn start(
+        config: Config,
+        node: Node<DurableStore>,
+        platform: Rc<SimPlatform>,
+        files: Rc<Files>,
+    ) -> Self {
+        let (outside, mut inbox) = (Rc::<Outside>::default(), None);
+        let host =
+            Rc::new(Host::open(config, node, (Rc::clone(&platform) as _, files), |made, _| {
+                inbox = Some(made);
+                Box::new(SimLinks(Rc::clone(&outside)))
+            }));
+        let (running, told) = (Rc::clone(&host), Rc::clone(&outside));
+        platform.spawn(Box::pin(async move {
+            let failure = running.run().await;
+            told.output.borrow_mut().failure = Some(failure);
+        }));
+        Self { host, platform, inbox: inbox.expect("the host has asked for its links"), outside }
+    }
+
+    /// Queues an event for the next turn. The reply to a call comes under its `request`.
+    pub(crate) fn push(&self, event: Event) {
+        if let Event::LinkUp(peer) | Event::LinkDown(peer) = event {
+            self.outside.is_linked.borrow_mut().insert(peer, matches!(event, Event::LinkUp(_)));
+        }
+        match event {
+            Event::Called { request, call } => self.call(request, call),
+            event => self.inbox.push(event),
+        }
+    }
+
+    /// Runs the tasks until all wait.
+    pub(crate) fn run(&self) -> Output {
+        self.platform.run();
+        self.outside.output.take()
+    }
+
+    fn call(&self, request: RequestId, call: Call) {
+        let (reply, outside) = (self.host.call(call), Rc::clone(&self.outside));
+        self.platform.spawn(Box::pin(async move {
+            let reply = Reply { request, ..reply.await };
+            outside.output.borrow_mut().replies.push(reply);
+        }));
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.platform.kill();
+    }
+}
+
+impl Directory for Files {
+    fn read(&self, name: &str) -> Option<String> {
+        self.texts.borrow().get(name).cloned()
+    }
+
+    fn write(&self, name: &str, text: &str) -> io::Result<()> {
+        self.texts.borrow_mut().insert(name.into(), text.into());
+        Ok(())
+    }
+
+    fn save_incarnation(&self, incarnation: Incarnation) -> io::Result<()> {
+        self.incarnation.set(incarnation.0);
+        Ok(())
+    }
+
+    fn save_time(&self, time: SavedTime) -> io::Result<()> {
+        self.saved_time.set(Some(time));
+        Ok(())
+    }
+}
+
+impl Links for SimLinks {
+    fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>) {
+        self.0.output.borrow_mut().sends.extend(messages);
+    }
+
+    fn follow(&self, _: &[MemberStatus]) {}
+
+    fn set_incarnation(&self, _: Incarnation) {}
+
+    fn state(&self, peer: NodeId) -> LinkState {
+        let is_up = self.0.is_linked.borrow().get(&peer) == Some(&true);
+        LinkState { is_up, ..LinkState::default() }
+    }
+
+    fn lets_nodes_join(&self) -> bool {
+        true
+    }
+}
