@@ -29,6 +29,7 @@ use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, S
 use wire::ClientMessage;
 
 use crate::evictable::EvictableConnections;
+use crate::mutation::Mutation;
 use crate::platform::{Socket, unless};
 use crate::shared::Shared;
 use crate::signal::Signal;
@@ -80,6 +81,10 @@ impl Clients {
         let hub = ClientHub::new(shared.metadata.default_consistency(), Rc::clone(&shared.memory));
         for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
+        }
+        #[cfg(feature = "mutation")]
+        if let Some(Mutation::Redis(mutation)) = shared.platform.mutation() {
+            hub.mutation.set(Some(mutation));
         }
         let hub = Rc::new(hub);
         shared.metadata.parameters.follow_in(&hub);
@@ -308,6 +313,8 @@ impl Clients {
             }
             ClientMessage::Ready(ready) => {
                 let woken = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
+                let woken =
+                    woken.filter(|_| !self.shared.platform.is_mutated(Mutation::NotAnnouncedAgain));
                 if let Some(client) = woken.and_then(|id| self.connected.borrow().get(&id).cloned())
                 {
                     client.note_woken_by_peer();
@@ -337,7 +344,9 @@ impl Clients {
         *self.view.borrow_mut() = Rc::new(view);
         if self.hub.is_tracking() {
             self.subscribe();
-            self.hub.invalidate_all();
+            if !self.shared.platform.is_mutated(Mutation::NoDropAfterFailover) {
+                self.hub.invalidate_all();
+            }
         }
     }
 

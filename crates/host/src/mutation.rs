@@ -12,4 +12,19 @@ pub enum Mutation {
     AllSentAhead,
     /// A checkpoint stores the current rows with the clocks of an earlier checkpoint.
     CheckpointWithoutClocks,
+    /// The reply to a write on the fast path leaves before the write is logged.
+    PointReplyNotHeld,
+    /// A reply that needs no call leaves before those of earlier commands.
+    ReplyOvertakes,
+    /// A client that has hung up stays blocked, and pops.
+    BlockedAfterHangUp,
+    /// A wake-up is dropped if it comes while the client looks at its keys.
+    WakeUpDuringRetryLost,
+    /// A waiter that a peer has woken in vain is not announced to it again.
+    NotAnnouncedAgain,
+    /// Caches are kept when the primary changes, or a link breaks.
+    NoDropAfterFailover,
+    /// A wrong rule of the Redis layer.
+    #[cfg(feature = "mutation")]
+    Redis(redis::Mutation),
 }

@@ -29,6 +29,7 @@ use causality::{Instant, Millis, NodeId};
 use crate::atomic::scripts::Scripts;
 use crate::client_info::{ClientId, ClientInfo};
 use crate::memory::MemoryBudget;
+use crate::mutation::Mutation;
 use crate::work::Work;
 pub(crate) use channels::{Channels, Name};
 pub use channels::{Message, Push};
@@ -95,6 +96,9 @@ pub struct ClientHub {
     pub memory: Rc<MemoryBudget>,
     /// What the node's thread has done for them.
     pub work: Work,
+    /// The wrong rule that a test has enabled.
+    #[cfg(feature = "mutation")]
+    pub mutation: Cell<Option<Mutation>>,
     pub(crate) settings: RefCell<Settings>,
     pub(crate) cursors: RefCell<Cursors>,
     pub(crate) channels: RefCell<Channels>,
@@ -123,6 +127,16 @@ impl ClientHub {
     #[must_use]
     pub fn new(default_consistency: Rc<KeyspaceConsistency>, memory: Rc<MemoryBudget>) -> Self {
         Self { default_consistency, memory, ..Self::default() }
+    }
+
+    #[cfg(feature = "mutation")]
+    pub(crate) fn is_mutated(&self, mutation: Mutation) -> bool {
+        self.mutation.get() == Some(mutation)
+    }
+
+    #[cfg(not(feature = "mutation"))]
+    pub(crate) const fn is_mutated(&self, _: Mutation) -> bool {
+        false
     }
 
     /// Returns a new random seed for a forwarded command.

@@ -33,6 +33,7 @@ mod hub;
 mod keyspec;
 mod memory;
 mod monitors;
+mod mutation;
 mod permissions;
 mod point_commands;
 mod refusal;
@@ -63,6 +64,8 @@ pub use hub::{
     is_cluster_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};
+#[cfg(feature = "mutation")]
+pub use mutation::Mutation;
 pub use point_commands::{Classified, PointCommand, prefetch_target};
 pub use refusal::{BUSY_FUNCTION, BUSY_SCRIPT};
 pub use session::Session;

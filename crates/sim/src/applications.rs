@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 use histories::Call;
+use host::Host;
 use resp::{ParsedReply, Reply, ReplyLimits, ReplyParser};
 
 use crate::check::since_start;
-use crate::connection::Connection;
+use crate::connections::connection::Connection;
 use crate::world::World;
 use jobs::Job;
 use promises::Promises;
@@ -71,7 +72,7 @@ impl World<'_> {
             }
             if let Some(reply) = one.connection.reply() {
                 one.replies.push(reply);
-                one.commands.get(one.replies.len()).inspect(|line| one.connection.send(line));
+                one.commands.get(one.replies.len()).inspect(|line| one.connection.send(&[line]));
             }
             if one.replies.len() == one.commands.len() || one.connection.is_closed() {
                 ended.push(*client);
@@ -107,7 +108,7 @@ impl World<'_> {
     }
 
     fn begin_job(&mut self, client: u32, at: usize, job: Job) {
-        let Some(connection) = self.connect_client(at) else { return };
+        let Some(connection) = self.connect_to(at, Host::accept_redis) else { return };
         let Applications { running, promises } = &mut self.applications;
         promises.begin(job);
         if let Job::Ordered(job) = job {
@@ -116,7 +117,7 @@ impl World<'_> {
             calls.push(Call { node: at + 1, begun, commands: job.commands(), ..Call::default() });
         }
         let commands = job.commands(client, promises);
-        connection.send(&commands[0]);
+        connection.send(&commands[..1]);
         running.insert(client, Running { connection, job, commands, replies: Vec::new() });
         self.reschedule_wake(at);
     }

@@ -25,6 +25,9 @@ pub(crate) struct Open {
 impl World<'_> {
     /// Sends a client's next command to a random serving node, unless its last is still pending.
     pub(crate) fn ask(&mut self, client: u32, rng: &mut Rng) {
+        if self.setup.workload == Workload::Connections {
+            return self.step_connection(client, rng);
+        }
         let count = self.machines.len();
         let first = rng.usize(0..count);
         let up = (0..count).map(|step| (first + step) % count);

@@ -15,7 +15,7 @@ mod check;
 mod churn;
 mod clients;
 mod clock;
-mod connection;
+mod connections;
 #[cfg(test)]
 mod demonstrations;
 mod describe;

@@ -144,13 +144,12 @@ impl Machine {
         })?;
         let platform = SimPlatform::new(self.seed ^ self.opened << 32, setup.flush_ms_max);
         platform.set_time(Micros::from_millis(self.clock.monotonic(now)), wall);
+        #[cfg(feature = "mutation")]
+        platform.mutation.set(setup.mutation.and_then(Mutation::of_host));
         let process =
             Process::start(self.host_config(setup), node, platform, Rc::clone(&self.files));
         #[cfg(feature = "mutation")]
-        if let Some(mutation) = setup.mutation {
-            process.host.node_mut().mutate(mutation.of_node());
-            process.platform.mutation.set(mutation.of_host());
-        }
+        process.host.node_mut().mutate(setup.mutation.and_then(Mutation::of_node));
         self.process = Some(process);
         Ok(())
     }

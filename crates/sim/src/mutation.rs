@@ -31,6 +31,19 @@ impl Mutation {
         Self::ReplaySkipped,
     ];
 
+    /// The wrong rules between the socket and the node, which the profile `connections` catches.
+    pub const OF_CONNECTIONS: [Self; 9] = [
+        Self::Host(host::Mutation::PointReplyNotHeld),
+        Self::Host(host::Mutation::ReplyOvertakes),
+        Self::Host(host::Mutation::BlockedAfterHangUp),
+        Self::Host(host::Mutation::WakeUpDuringRetryLost),
+        Self::Host(host::Mutation::NotAnnouncedAgain),
+        Self::Host(host::Mutation::NoDropAfterFailover),
+        Self::Host(host::Mutation::Redis(redis::Mutation::OwnWriteEndsTracking)),
+        Self::Node(node::Mutation::EventOfIdlePush),
+        Self::Node(node::Mutation::EventOfIdleSet),
+    ];
+
     /// The mutation to enable in the host, if any.
     pub(crate) const fn of_host(self) -> Option<host::Mutation> {
         if let Self::Host(mutation) = self { Some(mutation) } else { None }

@@ -23,7 +23,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -39,6 +39,7 @@ impl Profile {
         Self { name: "applications", draw: applications },
         Self { name: "ordeal", draw: ordeal },
         Self { name: "failover", draw: failover },
+        Self { name: "connections", draw: connections },
         Self { name: "sessions", draw: sessions },
         Self { name: "stock", draw: stock },
         Self { name: "sellout", draw: sellout },
@@ -391,6 +392,29 @@ fn failover(rng: &mut Rng) -> Setup {
         noise: Noise { lost_permille: *pick(rng, &[0, 0, 20, 150]), ..noise(rng) },
         near: Delay::between(1, *pick(rng, &[2, 10])),
         ..applications(rng)
+    }
+}
+
+/// Clients that keep their connections. Every other run has no faults, and is predicted exactly.
+fn connections(rng: &mut Rng) -> Setup {
+    let datacenters = [vec![1], vec![3], vec![3], vec![3], vec![4], vec![3, 3], vec![1, 1]];
+    let others = ["cut", "crash", "crash", "kill", "pause", "slow", "clog", "primary"];
+    Setup {
+        workload: Workload::Connections,
+        datacenters: pick(rng, &datacenters).clone(),
+        clients: *pick(rng, &[8, 16]),
+        duration_ms: 5_000,
+        ask_every_ms: *pick(rng, &[2, 5]),
+        fault_every_ms: rng.bool().then(|| *pick(rng, &[500, 1_500])),
+        faults: swarm(rng, &others),
+        near: Delay::between(1, *pick(rng, &[2, 10])),
+        notice_ms: *pick(rng, &[0, 50, 700]),
+        flush_ms_max: *pick(rng, &[0, 3, 10]),
+        work_divisor: *pick(rng, &[1, 64, 1_000]),
+        window_size: *pick(rng, &[7, 200, 1 << 16]),
+        shards: *pick(rng, &[1, 4]),
+        coordination: CoordinationConfig { spreads_primaries: rng.bool(), ..Default::default() },
+        ..Setup::default()
     }
 }
 

@@ -104,14 +104,21 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     }
     world.run_until(START.plus(setup.duration_ms));
     world.verdict()?;
+    if setup.workload == Workload::Connections {
+        world.end_connections();
+        world.verdict()?;
+    }
     world.collect_status();
     let converged_after_ms = heal(world)?;
     // Latent corruption can ruin a disk this late, once for each corrupted disk.
     while !world.check_end()? {
         heal(world)?;
     }
-    let (done_count, begun_count) = world.applications.counts();
-    if setup.workload != Workload::Calls {
+    let (done_count, begun_count) = match setup.workload {
+        Workload::Connections => world.connections.counts(),
+        _ => world.applications.counts(),
+    };
+    if !matches!(setup.workload, Workload::Calls | Workload::Connections) {
         world.end_applications();
     }
     let verdict = world.check_order();

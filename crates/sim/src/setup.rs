@@ -120,6 +120,8 @@ pub enum Workload {
     Calls,
     /// Applications that were written for one Redis.
     Applications,
+    /// Pipelines, keyspace events, caches and blocked clients, on connections that stay open.
+    Connections,
     /// Sessions and rate limiters.
     Sessions,
     /// Shops that sell from bounded counters.
@@ -186,6 +188,10 @@ impl Setup {
             coordination: CoordinationConfig { ops_given_max, ..usual.coordination },
             ..self
         }
+    }
+
+    pub(crate) const fn has_faults(&self) -> bool {
+        self.fault_every_ms.is_some()
     }
 
     /// Whether one node of each datacenter is primary of everything.

@@ -14,6 +14,7 @@ use crate::applications::Applications;
 use crate::check::{self, Checkers, Observed, Order};
 use crate::clients::Open;
 use crate::clock::Clock;
+use crate::connections::Connections;
 use crate::describe;
 use crate::faults::Fault;
 use crate::history::History;
@@ -71,6 +72,7 @@ pub(crate) struct World<'a> {
     pub(crate) sessions: Sessions,
     pub(crate) applications: Applications,
     pub(crate) order: Order,
+    pub(crate) connections: Connections,
     pub(crate) event_count: u64,
     /// `None` unless the run is measured.
     pub(crate) meter: Option<Meter>,
@@ -113,6 +115,7 @@ impl<'a> World<'a> {
             sessions: Sessions::default(),
             applications: Applications::default(),
             order: Order::default(),
+            connections: Connections::default(),
             event_count: 0,
             meter: None,
             violation: None,
@@ -247,12 +250,17 @@ impl<'a> World<'a> {
         self.agenda.insert((self.now.plus(span_ms), self.agenda_count), due);
     }
 
-    /// Ends all active faults and restarts every node.
-    pub(crate) fn end_all_faults(&mut self) {
+    /// Ends all active faults.
+    pub(crate) fn end_faults(&mut self) {
         let ends = self.agenda.extract_if(.., |_, due| matches!(due, Due::End(_)));
         for (_, due) in ends.collect::<Vec<_>>() {
             self.now_due(due);
         }
+    }
+
+    /// Ends all active faults and restarts every node.
+    pub(crate) fn end_all_faults(&mut self) {
+        self.end_faults();
         if self.setup.has_churn {
             self.find_lost_machines();
         }
@@ -369,6 +377,7 @@ impl<'a> World<'a> {
         }
         self.deliver(at, out);
         self.receive_replies(at);
+        self.read_connections(at);
         if let Some(failure) = failure {
             self.log(at, || failure.to_string());
             self.crash(at, Crash::Process);
@@ -420,6 +429,7 @@ impl<'a> World<'a> {
         self.reschedule_wake(at);
         self.network.forget(at);
         self.receive_replies(at);
+        self.read_connections(at);
         self.open.retain(|_, open| open.at != at);
         for other in (0..self.machines.len()).filter(|other| *other != at) {
             self.believed.remove(&(at, other));

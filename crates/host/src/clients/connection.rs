@@ -26,6 +26,7 @@ use super::queries;
 use super::replies::{Replies, Ticket};
 use super::state::{State, Unparsed, Waiting};
 use crate::metadata::logins::LastLogin;
+use crate::mutation::Mutation;
 use crate::platform::{Socket, Timer, unless};
 use crate::shared::Shared;
 use crate::signal::Signal;
@@ -125,7 +126,7 @@ impl Client {
     /// Serves the client until either side closes the connection.
     pub(crate) async fn run(self: &Rc<Self>, clients: &Clients) -> io::Result<()> {
         let (platform, mut timer) = (&*clients.shared.platform, Timer::default());
-        while let Some(wants) = self.wants() {
+        while let Some(wants) = self.wants(clients) {
             if self.state.borrow().may_resume() {
                 clients.queue(self);
             }
@@ -289,7 +290,8 @@ impl Client {
         }
         let waiting = state.waiting.as_mut()?;
         // If a retry is in flight and finds nothing, another one must follow.
-        waiting.needs_retry = state.replies.blocked().is_none();
+        waiting.needs_retry = state.replies.blocked().is_none()
+            && !clients.shared.platform.is_mutated(Mutation::WakeUpDuringRetryLost);
         if let Some(blocked) = state.replies.blocked() {
             waiting.retry_at = next_retry(clients, blocked);
         }
@@ -388,14 +390,15 @@ impl Client {
     }
 
     /// What to wait for; `None` if the connection is done.
-    fn wants(&self) -> Option<Wants> {
+    fn wants(&self, clients: &Clients) -> Option<Wants> {
         let unread = self.arrived.borrow().unread().len();
         let state = &mut *self.state.borrow_mut();
         let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
         // A blocked command must not pop an element for a client that has disconnected.
         let is_cut_off = state.replies.is_cut_off() || self.account.is_evicted();
-        let is_gone = is_cut_off || is_waiting && state.has_ended;
+        let stays = clients.shared.platform.is_mutated(Mutation::BlockedAfterHangUp);
+        let is_gone = is_cut_off || is_waiting && state.has_ended && !stays;
         let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
         let is_suspended = is_waiting || state.paused_until.is_some();

@@ -22,6 +22,7 @@ use smallvec::SmallVec;
 
 use super::open_calls::Span;
 use super::output::Output;
+use crate::mutation::Mutation;
 use crate::platform::Platform;
 use crate::turns::slice::Slice;
 
@@ -160,7 +161,9 @@ impl Replies {
         {
             let begun = std::mem::replace(at, self.platform.steady());
             let took = at.0.saturating_sub(begun.0);
-            let written = self.open.back().map_or(&self.output, |open| &open.behind);
+            let last =
+                self.open.back().filter(|_| !self.platform.is_mutated(Mutation::ReplyOvertakes));
+            let written = last.map_or(&self.output, |open| &open.behind);
             self.timer.answered(
                 command,
                 took,
@@ -203,7 +206,8 @@ impl Replies {
     /// Like [`Self::write`], but also returns the offset of the reply.
     fn write_from<T>(&mut self, write: impl FnOnce(&mut Writer<'_>) -> T) -> (T, usize) {
         // The caller sets the protocol that the connection speaks.
-        let Some(open) = self.open.back_mut() else {
+        let overtakes = self.platform.is_mutated(Mutation::ReplyOvertakes);
+        let Some(open) = self.open.back_mut().filter(|_| !overtakes) else {
             let before = self.output.bytes.len();
             return (write(&mut Writer::new(&mut self.output.bytes, Protocol::Resp2)), before);
         };

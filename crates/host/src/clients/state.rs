@@ -12,6 +12,7 @@ use super::Clients;
 use super::connection::Client;
 use super::queries;
 use super::replies::{Replies, Ticket};
+use crate::mutation::Mutation;
 use crate::turns::slice::Slice;
 
 /// How many commands are prefetched.
@@ -182,7 +183,8 @@ impl State {
         }
         let Self { session, replies, .. } = self;
         let answer = |done: PointResult<'_>| {
-            if !matches!(done, PointResult::Read(_)) {
+            let is_early = clients.shared.platform.is_mutated(Mutation::PointReplyNotHeld);
+            if !matches!(done, PointResult::Read(_)) && !is_early {
                 clients.held_replies.note_written();
             }
             clients.held_replies.serve(client, has_more, |turn| replies.hold(turn));

@@ -14,6 +14,7 @@ use resp::Protocol;
 use super::{ClientAction, ClientHub, Kind, Push};
 use crate::client_info::{ClientId, ClientInfo};
 use crate::memory::Charge;
+use crate::mutation::Mutation;
 use crate::users::Guard;
 use crate::work::Work;
 
@@ -186,6 +187,8 @@ impl ClientHub {
                 // A writer that is not notified stays registered: it may have read the key since.
                 if is_notified(&tracking.trackers[&client], change) {
                     self.invalidate_at(&mut tracking, client, &change.key);
+                } else if self.is_mutated(Mutation::OwnWriteEndsTracking) {
+                    tracking.forget(client, &change.key);
                 }
             }
         }

@@ -55,7 +55,7 @@ impl Job {
             Workload::Editors => return Self::Open,
             Workload::Sessions => return Self::Session(SessionJob::draw(rng, number, setup)),
             Workload::Stock => return Self::Stock(StockJob::draw(rng, number)),
-            Workload::Calls | Workload::Applications => {}
+            Workload::Calls | Workload::Connections | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
         let may_spread = setup.has_changes() && setup.goal != Some(Goal::GrowthKeepsAtomicity);

@@ -74,6 +74,13 @@ impl World<'_> {
         }
     }
 
+    /// Whether a call that began then may have run without a primary.
+    pub(crate) fn may_be_unordered(&self, begun: Millis) -> bool {
+        let (begun, now) = (since_start(begun), since_start(self.now));
+        let mut last = self.order.unordered.values().filter_map(|(_, times)| times.last());
+        last.any(|time| *time >= begun) || now >= begun + PRIMARY_TIMEOUT
+    }
+
     /// Judges the history of the run.
     pub(crate) fn check_order(&mut self) -> Verdict {
         let mut history = std::mem::take(&mut self.order.history);

@@ -109,6 +109,13 @@ fn application_level_mutations_are_caught() {
 }
 
 #[test]
+fn wrong_rules_of_connections_are_caught() {
+    for mutation in Mutation::OF_CONNECTIONS {
+        check_caught_in("connections", mutation, 0, 300);
+    }
+}
+
+#[test]
 fn a_logout_that_is_undone_is_caught() {
     check_caught_in("sessions", Mutation::Node(node::Mutation::OrphansKept), 0, 100);
 }

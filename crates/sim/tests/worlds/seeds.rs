@@ -126,6 +126,11 @@ fn failover() {
 }
 
 #[test]
+fn connections() {
+    check("connections", 24, 80);
+}
+
+#[test]
 fn editors() {
     check("editors", 20, 40);
 }
