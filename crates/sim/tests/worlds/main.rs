@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "a test reports")]
 
+mod aims;
 mod mutations;
 mod seeds;
 

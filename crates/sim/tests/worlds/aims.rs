@@ -1,0 +1,88 @@
+//! Worlds that are aimed at one mutation each. Random profiles catch these mutations too, but only
+//! once in hundreds of seeds, and in other seeds whenever the protocol changes.
+
+use api::Level;
+use node::{CoordinationConfig, Mutation as M};
+use sim::{Mix, Mutation, Noise, Profile, Setup};
+
+/// Returns a world in which a mutation is likely to be caught, if it needs one.
+pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
+    let mutation = match mutation {
+        Mutation::Node(mutation) => mutation,
+        // Peers report which dots a node has used. If all were restored from backups of different
+        // ages, only a new incarnation prevents reuse.
+        Mutation::IncarnationKept => {
+            let echoes = variant("echoes", seed);
+            return Some(Setup { faults: vec!["restore"], fault_every_ms: Some(150), ..echoes });
+        }
+        Mutation::Host(host::Mutation::ReleasedBeforeFlush | host::Mutation::AllSentAhead) => {
+            let (faults, fault_every_ms) = (vec!["crash"], Some(1_000));
+            return Some(Setup { faults, fault_every_ms, flush_ms_max: 100, ..lossy(seed) });
+        }
+        _ => return None,
+    };
+    let at = |read, write| Setup { levels: vec![(read, write)], ..lossy(seed) };
+    Some(match mutation {
+        M::WriteAnsweredEarly | M::ReadAnsweredEarly | M::AcknowledgementOfAnyCall => lossy(seed),
+        M::TwoIsOne => at(Level::Two, Level::Two),
+        M::ThreeIsTwo => at(Level::One, Level::Three),
+        M::LocalQuorumIsOne => at(Level::LocalQuorum, Level::LocalQuorum),
+        M::AllIsQuorum | M::TimeoutIsSuccess => at(Level::One, Level::All),
+        M::RemovalReadsLocalOnly => at(Level::One, Level::Quorum),
+        M::EachQuorumIsLocal => {
+            Setup { datacenters: vec![1, 1], ..at(Level::LocalOne, Level::EachQuorum) }
+        }
+        M::SessionForgotten => Setup { sessions: 32, clients: 8, ..at(Level::One, Level::One) },
+        M::HintCountsAsOwner => Setup {
+            noise: Noise::default(),
+            faults: vec!["cut"],
+            fault_every_ms: Some(1_500),
+            ..at(Level::One, Level::All)
+        },
+        M::RepeatedAnswerCounts => {
+            let noise = Noise { doubled_permille: 500, ..lossy(seed).noise };
+            Setup { noise, ..at(Level::One, Level::All) }
+        }
+        // An owner is busy while a write waits for the one that it replaces.
+        M::BusyCounts => Setup { mix: Mix::values(1), ..at(Level::One, Level::All) },
+        M::SnapshotSyncUnsaved => Setup {
+            coordination: CoordinationConfig { ops_given_max: 0, ..CoordinationConfig::default() },
+            faults: vec!["tear"],
+            fault_every_ms: Some(100),
+            mix: Mix::values(1),
+            ..lossy(seed)
+        },
+        M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
+        M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
+        _ => return None,
+    })
+}
+
+fn variant(name: &str, seed: u64) -> Setup {
+    Profile::named(name).expect("the profile exists").variant(seed)
+}
+
+/// Busy clients without sessions, on links that lose much: owners differ most of the time.
+fn lossy(seed: u64) -> Setup {
+    Setup {
+        clients: 32,
+        sessions: 0,
+        ask_every_ms: 8,
+        faults: vec!["cut", "slow"],
+        noise: Noise { lost_permille: 150, ..Noise::default() },
+        ..variant("small", seed)
+    }
+}
+
+/// Shards with a single copy move under load, so no other owner hides a mistake.
+fn moving(seed: u64) -> Setup {
+    Setup {
+        datacenters: vec![3],
+        replication: 1,
+        clients: 16,
+        duration_ms: 20_000,
+        ask_every_ms: 10,
+        fault_every_ms: Some(3_000),
+        ..variant("churn", seed)
+    }
+}
