@@ -76,9 +76,10 @@ fn seed_from_the_environment() {
     else {
         return;
     };
-    println!("{:#?}", pass(&name, seed));
+    let draw = if number("STARLING_VARIANT").is_some() { Profile::variant } else { Profile::setup };
+    let plan = Plan::draw(seed, draw(&profile(&name), seed));
+    println!("{:#?}", pass_plan(&name, &plan));
     if number("STARLING_TRACE").is_some() {
-        let plan = Plan::draw(seed, profile(&name).setup(seed));
         replay(&plan, |line| println!("{line}")).expect("it has just passed");
     }
 }
@@ -96,7 +97,7 @@ fn sessions() {
 #[test]
 fn an_orphan_that_is_renewed_in_the_same_batch_is_removed() {
     for seed in [7_700_059, 7_700_532, 7_700_830, 7_701_116] {
-        pass("sessions", seed);
+        pass_plan("sessions", &Plan::draw(seed, profile("sessions").variant(seed)));
     }
 }
 
@@ -159,12 +160,12 @@ fn members() {
 
 #[test]
 fn churn() {
-    let count = number("STARLING_SEEDS").map_or(11, |count| count / 10);
+    let count = number("STARLING_SEEDS").map_or(18, |count| count / 10);
     let changes = check_first("churn", count, 51);
     let made = |kind| changes.iter().filter(|change| **change == kind).count();
     let lost = made(Change::Remove) + made(Change::Replace);
     let has_all = made(Change::Join) > 5 && made(Change::Leave) > 5 && lost > 1;
-    assert!(has_all || count < 11, "too few changes: {changes:?}");
+    assert!(has_all || count < 18, "too few changes: {changes:?}");
 }
 
 #[test]
@@ -240,7 +241,7 @@ fn tracing_does_not_change_a_run() {
     assert!(lines > 100);
 }
 
-/// Seeds that once failed with a variant of the configuration.
+/// Seeds that once failed with a variant of the configuration; `STARLING_VARIANT=1` replays them.
 #[test]
 fn named_seeds() {
     let named = [
