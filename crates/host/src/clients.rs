@@ -3,59 +3,55 @@
 //! Invariant: a call is in the table of open calls from entering the inbox until its outcome
 //! arrives. Nothing waits for a client that has disconnected.
 
+mod blocking;
 mod changes;
+mod client;
 mod connection;
+mod delivery;
 pub(crate) mod eviction;
 mod held_replies;
 mod info;
+mod input;
 mod open_calls;
 mod output;
 mod parsing;
 mod queries;
 mod replies;
+mod span;
+mod starting;
 mod state;
 mod transactions;
 pub(crate) mod view;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
-use std::time::Duration;
+use std::rc::{Rc, Weak};
 
-use api::{Call, KeyHash, Wakes};
-use causality::{Millis, NodeId};
-use node::{Event, Micros, Reply, RequestId, WaitProgress};
-use redis::{Blocked, ClientAction, ClientHub, ClientId, ClusterView, Liveness, Share, Work};
+use api::Call;
+use causality::NodeId;
+use node::{Event, Micros, RequestId};
+use redis::{ClientHub, ClientId, ClusterView, Liveness, Share, Work};
 use wire::ClientMessage;
 
 use crate::evictable::EvictableConnections;
-use crate::mutation::Mutation;
-use crate::platform::{Socket, unless};
 use crate::shared::Shared;
 use crate::signal::Signal;
 use crate::turns::slice::Slice;
-use connection::Client;
+use client::Client;
 use held_replies::HeldReplies;
-use open_calls::{OpenCall, OpenCalls, Span};
+use input::InputPool;
+use open_calls::{OpenCall, OpenCalls};
 use replies::Ticket;
+use span::Span;
 use transactions::TransactionQueue;
 
 pub(crate) use held_replies::Served;
 
-/// The timeout of the TLS handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The work of writing replies after a flush, which may cover the calls of several turns.
-const ANSWERS_WORK: u64 = 10 * Work::PHASE;
-
-/// The most keys that one message announces.
-const ANNOUNCED_COUNT_MAX: usize = 512;
-/// For how many of a blocked client's recheck intervals its announcement holds.
-const LEASE_INTERVALS: u64 = 3;
-
 /// The clients of one node.
 pub(crate) struct Clients {
     pub(crate) shared: Rc<Shared>,
+    /// For the tasks that outlast a turn.
+    this: Weak<Self>,
     view: RefCell<Rc<ClusterView>>,
     /// What all connections share.
     hub: Rc<ClientHub>,
@@ -70,25 +66,26 @@ pub(crate) struct Clients {
     transactions: RefCell<TransactionQueue>,
     subscriptions: RefCell<changes::Subscriptions>,
     /// A pool of input buffers.
-    inputs: RefCell<Vec<Vec<u8>>>,
+    inputs: InputPool,
     pub(crate) held_replies: HeldReplies,
     /// Connections that are in their TLS handshake.
     handshakes: EvictableConnections,
 }
 
 impl Clients {
-    pub(crate) fn new(shared: Rc<Shared>, view: ClusterView) -> Self {
+    pub(crate) fn new(shared: Rc<Shared>, view: ClusterView) -> Rc<Self> {
         let hub = ClientHub::new(shared.metadata.default_consistency(), Rc::clone(&shared.memory));
         for (name, value) in &shared.config.redis_parameters {
             hub.set(name, value).expect("the configuration was checked");
         }
         #[cfg(feature = "mutation")]
-        if let Some(Mutation::Redis(mutation)) = shared.platform.mutation() {
+        if let Some(crate::Mutation::Redis(mutation)) = shared.platform.mutation() {
             hub.mutation.set(Some(mutation));
         }
         let hub = Rc::new(hub);
         shared.metadata.parameters.follow_in(&hub);
-        Self {
+        Rc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             view: RefCell::new(Rc::new(view)),
             hub,
             connected: RefCell::default(),
@@ -103,7 +100,7 @@ impl Clients {
             held_replies: HeldReplies::new(Rc::clone(&shared.inbox)),
             handshakes: EvictableConnections::default(),
             shared,
-        }
+        })
     }
 
     /// Begins a slice of so many units of work.
@@ -137,161 +134,6 @@ impl Clients {
         requests.for_each(|request| open_calls.end(request, at));
     }
 
-    /// Sends the held replies and the outcomes of flushed turns, with one write per connection.
-    pub(crate) fn answer(
-        &self,
-        served: impl IntoIterator<Item = Served>,
-        outcomes: impl IntoIterator<Item = Reply>,
-    ) {
-        let mut touched: Vec<Rc<Client>> = Vec::new();
-        let slice = self.slice(ANSWERS_WORK);
-        for Served { turn, clients, .. } in served {
-            clients.iter().for_each(|client| client.release(turn));
-            touched.extend(clients);
-        }
-        for Reply { request, outcome, is_sloppy } in outcomes {
-            let open_call = self.open_calls.borrow_mut().take(request);
-            if let Some(OpenCall { client, ticket, call, work }) = open_call {
-                if is_sloppy {
-                    client.note_sloppy();
-                }
-                if let Some((ticket, calls)) = client.answer(ticket, call, outcome, (work, slice)) {
-                    self.ask(&client, ticket, calls, self.shared.platform.steady());
-                }
-                client.track_blocking(self);
-                // Outcomes for the same client are usually consecutive.
-                if touched.last().is_none_or(|last| last.id != client.id) {
-                    touched.push(client);
-                }
-            }
-        }
-        self.deliver();
-        touched.sort_unstable_by_key(|client| client.id);
-        touched.dedup_by_key(|client| client.id);
-        for client in &touched {
-            client.flush();
-        }
-    }
-
-    /// Stops taking commands, and waits until all replies are sent or `limit` has passed.
-    pub(crate) async fn drain(&self, limit: Duration) {
-        for client in self.connected.borrow().values() {
-            client.close();
-        }
-        let gone = async {
-            while !self.connected.borrow().is_empty() {
-                self.left.notified().await;
-            }
-        };
-        if self.shared.platform.timeout(limit, gone).await.is_none() {
-            let count = self.connected.borrow().len();
-            self.shared
-                .platform
-                .warn(format_args!("{count} client(s) did not read their replies in time"));
-        }
-    }
-
-    /// Runs the actions queued in the hub, and flushes the affected clients.
-    pub(crate) fn deliver(&self) {
-        let mut touched: BTreeMap<ClientId, Rc<Client>> = BTreeMap::new();
-        loop {
-            let actions = self.hub.take_actions();
-            if actions.is_empty() {
-                break;
-            }
-            for action in actions {
-                let client = self.run(action);
-                touched.extend(client.map(|client| (client.id, client)));
-            }
-        }
-        for client in touched.values() {
-            client.flush();
-        }
-        if self.hub.has_undelivered() {
-            self.shared.inbox.arrived.notify();
-        }
-    }
-
-    /// Runs an action; returns the client that it touched.
-    fn run(&self, action: ClientAction) -> Option<Rc<Client>> {
-        let client = |id: ClientId| self.connected.borrow().get(&id).map(Rc::clone);
-        match action {
-            ClientAction::Push(id, push) => {
-                let client = client(id)?;
-                client.push(&push);
-                Some(client)
-            }
-            ClientAction::Retry(id) => {
-                let client = client(id)?;
-                if let Some((ticket, calls)) = client.retry(self) {
-                    self.ask(&client, ticket, calls, self.shared.platform.steady());
-                }
-                None
-            }
-            ClientAction::Recheck(id) => {
-                client(id)?.recheck_soon(self.shared.platform.steady());
-                None
-            }
-            ClientAction::Unblock(id, how) => {
-                let client = client(id)?;
-                client.unblock(how);
-                client.track_blocking(self);
-                Some(client)
-            }
-            ClientAction::Close(id) => {
-                client(id)?.close();
-                None
-            }
-            ClientAction::Resume => {
-                self.connected.borrow().values().for_each(|client| client.resume());
-                None
-            }
-            ClientAction::FollowChanges => {
-                self.subscribe();
-                None
-            }
-            ClientAction::Feed(key) => {
-                self.hub.feed(self.view().me, &key, self.shared.platform.now());
-                None
-            }
-            ClientAction::RetryAt(node, key) => {
-                self.send_to_peers(Some(node), &ClientMessage::Ready(key));
-                None
-            }
-            ClientAction::Publish(message) => {
-                self.send_to_peers(None, &ClientMessage::Published(message.publication.clone()));
-                None
-            }
-        }
-    }
-
-    /// Updates the replica count of a client's `WAIT`, and unblocks the client if it is enough.
-    pub(crate) fn count_replicas(&self, WaitProgress { session, wait, reached }: WaitProgress) {
-        let Some(client) = self.connected.borrow().get(&ClientId(session.0)).cloned() else {
-            return;
-        };
-        let state = client.state.borrow();
-        let wanted = state.replies.blocked().and_then(Blocked::acks_wanted);
-        if let Some(wanted) = wanted.filter(|_| state.wait == Some(wait)) {
-            wanted.reached.set(reached);
-            if reached >= wanted.count {
-                self.hub.unblock(client.id);
-            }
-        }
-    }
-
-    /// Announces to the other nodes which keys a client is blocked on.
-    pub(crate) fn announce(&self, client: &Client) {
-        self.announce_to(None, &self.hub.awaited_by(client.id));
-    }
-
-    fn announce_to(&self, to: Option<NodeId>, keys: &[(KeyHash, Millis)]) {
-        let lease = Millis(LEASE_INTERVALS * self.hub.recheck_interval_ms(keys.len()));
-        for keys in keys.chunks(ANNOUNCED_COUNT_MAX) {
-            self.send_to_peers(to, &ClientMessage::Blocked { keys: keys.to_vec(), lease });
-        }
-    }
-
     /// Sends a message to one node, or to all that are up.
     fn send_to_peers(&self, to: Option<NodeId>, message: &ClientMessage) {
         let view = self.view();
@@ -304,52 +146,6 @@ impl Clients {
         self.shared.peers.send(messages);
     }
 
-    /// Handles a message from another node. [`Self::deliver`] follows.
-    pub(crate) fn on_peer_message(&self, from: NodeId, message: ClientMessage) {
-        match message {
-            ClientMessage::Published(publication) => self.hub.deliver_locally(publication),
-            ClientMessage::Blocked { keys, lease } => {
-                self.hub.add_remote_waiters(from, &keys, self.shared.platform.now().plus(lease.0));
-            }
-            ClientMessage::Ready(ready) => {
-                let woken = self.hub.first_waiter(&ready.0).filter(|_| ready.1 == Wakes::First);
-                let woken =
-                    woken.filter(|_| !self.shared.platform.is_mutated(Mutation::NotAnnouncedAgain));
-                if let Some(client) = woken.and_then(|id| self.connected.borrow().get(&id).cloned())
-                {
-                    client.note_woken_by_peer();
-                }
-                if let Some(since) =
-                    self.hub.feed_from_peer(self.view().me, &ready, self.shared.platform.now())
-                {
-                    self.announce_to(Some(from), &[(KeyHash::of(&ready.0), since)]);
-                }
-            }
-            ClientMessage::Busy(script, took) => {
-                self.hub.set_busy((took.0 > 0).then_some(script), took, self.shared.platform.now());
-            }
-            ClientMessage::Changed { number, read, changes } => {
-                self.on_changes(from, number, read, &changes)
-            }
-            ClientMessage::Subscribed { .. } => {}
-        }
-    }
-
-    /// Replaces the cluster view that clients see.
-    pub(crate) fn set_view(&self, view: ClusterView) {
-        let is_up = |id| view.nodes.iter().any(|it| it.id == id && it.liveness == Liveness::Up);
-        self.hub.keep_waiters_of(is_up);
-        // Wake-ups may have been lost, and a new primary must learn who waits.
-        self.hub.recheck_all();
-        *self.view.borrow_mut() = Rc::new(view);
-        if self.hub.is_tracking() {
-            self.subscribe();
-            if !self.shared.platform.is_mutated(Mutation::NoDropAfterFailover) {
-                self.hub.invalidate_all();
-            }
-        }
-    }
-
     pub(crate) fn view(&self) -> Rc<ClusterView> {
         Rc::clone(&self.view.borrow())
     }
@@ -358,60 +154,16 @@ impl Clients {
         self.connected.borrow().len()
     }
 
-    /// Serves a new connection, if there is room for it.
-    pub(crate) fn admit(self: &Rc<Self>, socket: Box<Socket>) {
-        let is_full =
-            self.count() + self.handshakes.count() >= self.shared.config.clients_count_max;
-        if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
-            socket.reject(b"-ERR max number of clients reached\r\n");
-        } else if socket.handshake().is_some() {
-            self.shared.platform.spawn(Box::pin(Rc::clone(self).handshake(socket)));
-        } else {
-            self.begin(socket);
+    /// Queues a client, so that its commands run in the next turn.
+    fn queue(&self, client: &Rc<Client>) {
+        if client.is_queued.replace(true) {
+            return;
         }
-    }
-
-    /// Closes the oldest unauthenticated connection; false if there is none.
-    fn close_unauthenticated(&self) -> bool {
-        let connected = self.connected.borrow();
-        let unauthenticated = connected.values().find(|client| client.is_unauthenticated());
-        unauthenticated.inspect(|client| client.close()).is_some()
-    }
-
-    /// Runs the TLS handshake, then serves the client.
-    async fn handshake(self: Rc<Self>, socket: Box<Socket>) {
-        let (platform, registration) =
-            (&self.shared.platform, self.handshakes.enter(socket.address()));
-        let Some(handshake) = socket.handshake() else { return };
-        let established =
-            unless(platform.timeout(HANDSHAKE_TIMEOUT, handshake), registration.evicted()).await;
-        drop(registration);
-        match established {
-            Some(Some(Ok(()))) => self.begin(socket),
-            Some(Some(Err(error))) => {
-                platform.debug(format_args!("a client was rejected: {error}"))
-            }
-            Some(None) => platform.debug("a client was rejected: it sent no request"),
-            None => {}
+        let mut queue = self.queue.borrow_mut();
+        if queue.is_empty() {
+            self.shared.inbox.arrived.notify();
         }
-    }
-
-    fn begin(self: &Rc<Self>, socket: Box<Socket>) {
-        let id = ClientId(self.last_id.get() + 1);
-        self.last_id.set(id.0);
-        // `Client::new` fails if the client has already disconnected.
-        let Ok(client) = Client::new(id, socket, self).map(Rc::new) else { return };
-        self.connected.borrow_mut().insert(id, Rc::clone(&client));
-        let clients = Rc::clone(self);
-        self.shared.platform.spawn(Box::pin(async move {
-            if let Err(error) = client.run(&clients).await {
-                clients.shared.platform.debug(format_args!("client {} left: {error}", id.0));
-            }
-            client.end(&clients);
-            clients.connected.borrow_mut().remove(&id);
-            clients.shared.node.borrow_mut().end_session(client.session());
-            clients.left.notify();
-        }));
+        queue.push(Rc::clone(client));
     }
 
     /// Puts the calls of one command into the inbox. Without any, it continues in the next turn.

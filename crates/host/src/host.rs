@@ -1,7 +1,7 @@
 //! A node with its clients: what a driver opens, feeds and stops.
 
-use std::cell::{Ref, RefCell, RefMut};
-use std::rc::{Rc, Weak};
+use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::rc::Rc;
 use std::time::Duration;
 
 use api::Call;
@@ -52,26 +52,23 @@ impl Host {
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));
         let metadata = Metadata::new(&config, &caller, (&platform, &directory));
-        let clients = Rc::new_cyclic(|clients| {
-            let shared = Shared {
-                node: RefCell::new(node),
-                peers: links(Rc::clone(&inbox), metadata.accounts.guard()),
-                inbox,
-                caller,
-                peer_queries: PeerQueries::default(),
-                clients: Weak::clone(clients),
-                memory: Rc::new(MemoryBudget::new(config.clients_memory)),
-                metadata,
-                admissions: Throttle::new("cluster secret in a request to join", &platform),
-                profile: Profile::default(),
-                space: FreeSpace::default(),
-                config,
-                platform,
-                directory,
-            };
-            Clients::new(Rc::new(shared), view)
+        let shared = Rc::new(Shared {
+            node: RefCell::new(node),
+            peers: links(Rc::clone(&inbox), metadata.accounts.guard()),
+            inbox,
+            caller,
+            peer_queries: PeerQueries::default(),
+            clients_count: Cell::new(0),
+            memory: Rc::new(MemoryBudget::new(config.clients_memory)),
+            metadata,
+            admissions: Throttle::new("cluster secret in a request to join", &platform),
+            profile: Profile::default(),
+            space: FreeSpace::default(),
+            config,
+            platform,
+            directory,
         });
-        let shared = Rc::clone(&clients.shared);
+        let clients = Clients::new(Rc::clone(&shared), view);
         Self { http: Rc::new(Http::new(&shared)), shared, clients }
     }
 
@@ -118,6 +115,12 @@ impl Host {
     #[must_use]
     pub fn node_mut(&self) -> RefMut<'_, Node<DurableStore>> {
         self.shared.node.borrow_mut()
+    }
+
+    /// Counts the events that the node has handled.
+    #[must_use]
+    pub fn events_count(&self) -> u64 {
+        self.shared.profile.events_count.get()
     }
 
     /// Accepts the remaining rows of a damaged shard as correct, durably; false if it cannot.

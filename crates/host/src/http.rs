@@ -22,7 +22,7 @@ use std::time::Duration;
 use http::OriginPolicy;
 
 use crate::evictable::EvictableConnections;
-use crate::platform::{Socket, Stream};
+use crate::platform::Socket;
 use crate::shared::Shared;
 use crate::signal::Waiters;
 use history::History;
@@ -84,25 +84,6 @@ impl Http {
     /// Returns when the node is about to stop.
     async fn closing(&self) {
         self.closing.until(|| self.is_closing.get()).await;
-    }
-
-    pub(crate) fn accept(self: &Rc<Self>, socket: Box<dyn Stream>) {
-        let is_full = self.connections_count.get() >= self.shared.config.http_count_max;
-        if is_full && !self.evictable.evict_one() {
-            connection::reject(&*socket);
-            return;
-        }
-        self.connections_count.set(self.connections_count.get() + 1);
-        let http = Rc::clone(self);
-        self.shared.platform.spawn(Box::pin(async move {
-            if let Err(error) = connection::serve(&http, &*socket).await {
-                http.shared.platform.debug(format_args!("an HTTP connection ended: {error}"));
-            }
-            http.connections_count.set(http.connections_count.get() - 1);
-            if http.is_closing.get() {
-                http.closing.wake_all();
-            }
-        }));
     }
 
     /// Writes all bytes, or fails if the client does not read them in time.

@@ -3,8 +3,8 @@
 //! All tasks run on one thread. A task may borrow the node between turns, but never across an
 //! `await`. Status reports and administration are built on these handles in [`crate::admin`].
 
-use std::cell::RefCell;
-use std::rc::{Rc, Weak};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 
 use causality::{Instant, Millis};
@@ -13,7 +13,6 @@ use redis::{MemoryBudget, Now};
 use storage::{DurableStore, Usage};
 
 use crate::admin::peer_queries::PeerQueries;
-use crate::clients::Clients;
 use crate::config::Config;
 use crate::error::HostError;
 use crate::metadata::Metadata;
@@ -37,8 +36,8 @@ pub(crate) struct Shared {
     pub(crate) caller: Rc<Caller>,
     pub(crate) peers: Box<dyn Links>,
     pub(crate) peer_queries: PeerQueries,
-    /// Weak, because the clients hold this struct.
-    pub(crate) clients: Weak<Clients>,
+    /// How many Redis clients are connected.
+    pub(crate) clients_count: Cell<usize>,
     /// What is held for Redis and HTTP connections.
     pub(crate) memory: Rc<MemoryBudget>,
     pub(crate) metadata: Metadata,

@@ -229,7 +229,9 @@ impl<'a> Turns<'a> {
         for (from, message) in for_driver {
             match message {
                 Message::Clients(message) => self.clients.on_peer_message(from, message),
-                message => self.shared.on_status_message(from, message),
+                message => self
+                    .shared
+                    .on_status_message(from, message, |query| self.clients.answer_query(query)),
             }
         }
         self.clients.deliver();
@@ -345,6 +347,7 @@ impl<'a> Turns<'a> {
     ) -> Micros {
         let (replies_before, elements_before) = (out.replies.len(), node.elements_count());
         node.handle(now, event, out);
+        self.shared.profile.events_count.update(|count| count + 1);
         let size = out.replies[replies_before..].iter().map(|reply| reply.outcome.size()).sum();
         self.clients.work().spend_step(size, node.elements_count() - elements_before);
         if !out.commands.is_empty() {

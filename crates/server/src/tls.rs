@@ -10,6 +10,7 @@
 //! proves its identity with the cluster's secret, bound to the TLS connection.
 
 mod client;
+mod config;
 mod files;
 pub(crate) mod renewal;
 mod subject;
@@ -17,7 +18,6 @@ mod verifier;
 
 use std::cell::RefCell;
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -26,60 +26,15 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use thiserror::Error;
 
 pub use client::{ClientTls, Stream, connect, explain_io_error};
+pub use config::{ClientsTls, TlsConfig, TlsError};
 use files::Identity;
 pub(crate) use subject::Subject;
 use verifier::AnyName;
 
 /// The exporter label for channel binding (RFC 9266).
 pub(crate) const BINDING_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
-
-/// Where certificates are, and which side must present one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsConfig {
-    /// The CA that signs node and client certificates.
-    pub ca: PathBuf,
-    /// This node's certificate and any intermediates.
-    pub certificate: PathBuf,
-    /// The key of the certificate.
-    pub key: PathBuf,
-    /// The TLS mode for clients.
-    pub clients: ClientsTls,
-}
-
-/// The TLS mode of the client ports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientsTls {
-    /// No TLS.
-    Off,
-    /// TLS with an optional client certificate.
-    On,
-    /// TLS with a required client certificate.
-    Certificate,
-    /// Like `Certificate`, and the common name selects the user.
-    User,
-}
-
-/// Why certificates cannot be used. Any previously loaded certificates stay in use.
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum TlsError {
-    /// A file cannot be read or parsed, or no peer would accept the certificate in it.
-    #[error("`{key}` is {path}: {what}")]
-    File {
-        /// The setting that names the file.
-        key: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        what: String,
-    },
-    /// An error from rustls.
-    #[error("TLS: {0}")]
-    Library(#[from] rustls::Error),
-}
 
 /// The certificates of a node, ready for use; replaced when their files change.
 pub(crate) struct Tls {

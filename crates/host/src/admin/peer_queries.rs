@@ -23,7 +23,7 @@ const OPEN_COUNT_MAX: usize = 256;
 /// The largest reply that is accepted.
 const ANSWER_SIZE_MAX: usize = 8 * 1024 * 1024;
 /// The timeout of a report; shorter than `REPORT_INTERVAL`.
-const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
+pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 /// The number of round-trip times kept per peer.
 const TRIPS_COUNT: usize = 64;
 /// How often reports are gathered while a client watches.
@@ -61,12 +61,17 @@ struct LastReport {
 pub(crate) struct Watcher<'a>(&'a PeerQueries);
 
 impl Shared {
-    /// Handles a peer's request or reply.
-    pub(crate) fn on_status_message(&self, from: NodeId, message: Message) {
+    /// Handles a peer's request or reply. `answer` answers a request that is for this node.
+    pub(crate) fn on_status_message(
+        &self,
+        from: NodeId,
+        message: Message,
+        answer: impl Fn(&Value) -> Value,
+    ) {
         match message {
             Message::StatusRequest { request, bytes } => {
                 let Ok(query) = serde_json::from_slice(&bytes) else { return };
-                self.peers.send([self.answer_or_forward(from, request, &query)]);
+                self.peers.send([self.answer_or_forward(from, request, &query, answer)]);
             }
             Message::StatusResponse { request, bytes } if bytes.len() <= ANSWER_SIZE_MAX => {
                 let Ok(answer) = serde_json::from_slice::<Value>(&bytes) else { return };
@@ -101,12 +106,13 @@ impl Shared {
         from: NodeId,
         request: RequestId,
         query: &Value,
+        answer: impl Fn(&Value) -> Value,
     ) -> (NodeId, Message) {
         let me = self.config.node.me;
         if let Some(to) = node_of(&query["to"]).filter(|to| *to != me) {
             return (to, Message::StatusRequest { request, bytes: to_bytes(query) });
         }
-        let mut answer = self.answer_query(query);
+        let mut answer = answer(query);
         if query["to"].is_number() {
             answer = json!({ "for": query["for"], "of": me.0, "answer": answer });
         }
@@ -120,24 +126,6 @@ impl Shared {
         Ok(())
     }
 
-    /// Kills the running script, on whichever node it runs.
-    pub(crate) async fn end_script(&self, is_function: bool) -> Result<(), String> {
-        let query = json!({ "what": "end_script", "function": is_function });
-        let here = self.answer_query(&query);
-        let mut answers = vec![here];
-        if answers[0].is_null() {
-            let is_ended =
-                |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
-            answers
-                .extend(self.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values());
-        }
-        match answers.iter().find(|answer| !answer.is_null()) {
-            Some(Value::String(problem)) => Err(problem.clone()),
-            Some(_) => Ok(()),
-            None => Err("NOTBUSY No scripts in execution right now.".into()),
-        }
-    }
-
     /// Queries every reachable peer, and returns the replies that arrive in time.
     pub(crate) async fn ask_peers(
         &self,
@@ -148,7 +136,7 @@ impl Shared {
     }
 
     /// Like [`Self::ask_peers`], but returns as soon as `is_enough` holds.
-    async fn ask_peers_until(
+    pub(crate) async fn ask_peers_until(
         &self,
         query: &Value,
         limit: Duration,

@@ -44,15 +44,6 @@ impl Shared {
                 self.metadata.parameters.apply(&pairs);
                 Value::Bool(true)
             }
-            Some("end_script") => {
-                let is_function = query["function"] == true;
-                let ended = self.clients.upgrade().and_then(|one| one.end_script(is_function));
-                match ended {
-                    Some(Ok(())) => Value::Bool(true),
-                    Some(Err(text)) => text.into(),
-                    None => Value::Null,
-                }
-            }
             Some("trace") => self.versions_here(query),
             Some("applied") => self.applied_here(query),
             Some("converged") => {
@@ -112,7 +103,7 @@ impl Shared {
         let node = self.node.borrow();
         Basics {
             http: self.config.own().http.as_ref().map(ToString::to_string),
-            clients: self.clients_count(),
+            clients: self.clients_count.get(),
             shards: status.shard_count,
             elements: status.element_count,
             waiting: status.waiting_count,
@@ -144,10 +135,6 @@ impl Shared {
             member.redis = configured.unwrap_or_default();
         }
         members
-    }
-
-    pub(crate) fn clients_count(&self) -> usize {
-        self.clients.upgrade().map_or(0, |clients| clients.count())
     }
 
     /// Returns this node's view of each peer. A link is up only if the node and the driver agree.

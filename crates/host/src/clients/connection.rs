@@ -6,68 +6,29 @@
 //! Many libraries send a whole pipeline before they read a reply, and would then wait for ever. So
 //! the input of a client that has stopped reading is buffered, as far as its budget goes.
 
-use core::net::IpAddr;
-use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use api::{Call, Outcome, SessionId};
 use futures_lite::FutureExt as _;
-use node::Micros;
-use redis::{Account, ClientId, OverBudget, Push, Query, Session, UnblockReason};
+use redis::{ClientId, OverBudget, Query};
 
-use super::Clients;
-use super::open_calls::Span;
-use super::parsing::Input;
-use super::queries;
-use super::replies::{Replies, Ticket};
-use super::state::{State, Unparsed, Waiting};
-use crate::metadata::logins::LastLogin;
+use super::client::Client;
+use super::state::{State, Unparsed};
+use super::{Clients, queries};
 use crate::mutation::Mutation;
 use crate::platform::{Socket, Timer, unless};
-use crate::shared::Shared;
-use crate::signal::Signal;
-use crate::turns::slice::Slice;
 
-/// The delay before a blocked client first rechecks its keys. This catches writes that were in
-/// flight when it blocked.
-const RETRY_FIRST: Duration = Duration::from_millis(20);
-/// The delay of a recheck after a key has changed, so that an older waiter on another node can take
-/// the element first. Clients add up to as much again, so that many do not look at once.
-const RECHECK_DELAY_MS: u64 = 250;
 /// How much is read beyond what can run now, so that a blocked client's disconnect is noticed.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 /// After this long without taking any output, a client counts as one that has stopped reading.
 const STUCK_TIME: Duration = Duration::from_millis(50);
-/// The memory that a client may hold before its login: enough for the longest password.
-const ANONYMOUS_SIZE_MAX: usize = 48 * 1024;
-/// The most writes to a socket at once. Output has several parts only with shared payloads.
-const WRITES_COUNT_MAX: usize = 64;
+/// The timeout of the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const WITHDRAWN: &str = "TRYAGAIN the connection ended before its secret was checked";
-
-/// A connected client, shared by its own task and the node's turns.
-#[derive(Debug)]
-pub(crate) struct Client {
-    pub(crate) id: ClientId,
-    address: IpAddr,
-    last_login: LastLogin,
-    socket: Box<Socket>,
-    pub(super) state: RefCell<State>,
-    pub(super) arrived: RefCell<Input>,
-    /// The client is in the queue whose commands run in the next turn.
-    pub(super) is_queued: Cell<bool>,
-    /// The client has stopped reading, perhaps because it cannot finish sending.
-    is_stuck: Cell<bool>,
-    /// Wakes the task: there is more to send, or reading may go on.
-    changed: Rc<Signal>,
-    pub(super) account: Account,
-    /// Ends a wait for the throttle: the node closes the connection.
-    closed: Signal,
-}
 
 /// What the task of a connection waits for.
 struct Wants {
@@ -84,45 +45,87 @@ enum Woken {
     Readable,
 }
 
-impl Client {
-    pub(crate) fn new(id: ClientId, socket: Box<Socket>, clients: &Clients) -> io::Result<Self> {
-        let Shared { config, metadata, platform, .. } = &*clients.shared;
-        let ((peer, local), certified) = (socket.ends()?, socket.certified_user());
-        let session = Session::new(id, peer, local, platform.now());
-        let mut session = session.guarded(metadata.accounts.guard(), certified);
-        session.enter(Rc::clone(&clients.hub));
-        let changed = Rc::new(Signal::default());
-        let signal = Rc::clone(&changed);
-        let account = clients.shared.memory.open(ANONYMOUS_SIZE_MAX, move || signal.notify());
-        session.charge_to(account.clone());
-        let state = State {
-            replies: Replies::new(session.timer(), &account, Rc::clone(platform)),
-            session,
-            has_ended: false,
-            is_closing: false,
-            waiting: None,
-            wait: None,
-            has_slow_request: false,
-            used_fast_path: false,
-            is_listening: false,
-            paused_until: None,
-            unparsed: Unparsed::Nothing,
-        };
-        Ok(Self {
-            id,
-            address: socket.address(),
-            last_login: LastLogin::default(),
-            socket,
-            state: RefCell::new(state),
-            arrived: RefCell::new(Input::new(config.request_size_max, &account)),
-            is_queued: Cell::new(false),
-            is_stuck: Cell::new(false),
-            changed,
-            account,
-            closed: Signal::default(),
-        })
+impl Clients {
+    /// Serves a new connection, if there is room for it.
+    pub(crate) fn admit(self: &Rc<Self>, socket: Box<Socket>) {
+        let is_full =
+            self.count() + self.handshakes.count() >= self.shared.config.clients_count_max;
+        if is_full && !self.handshakes.evict_one() && !self.close_unauthenticated() {
+            socket.reject(b"-ERR max number of clients reached\r\n");
+        } else if socket.handshake().is_some() {
+            self.shared.platform.spawn(Box::pin(Rc::clone(self).handshake(socket)));
+        } else {
+            self.begin(socket);
+        }
     }
 
+    /// Closes the oldest unauthenticated connection; false if there is none.
+    fn close_unauthenticated(&self) -> bool {
+        let connected = self.connected.borrow();
+        let unauthenticated = connected.values().find(|client| client.is_unauthenticated());
+        unauthenticated.inspect(|client| client.close()).is_some()
+    }
+
+    /// Runs the TLS handshake, then serves the client.
+    async fn handshake(self: Rc<Self>, socket: Box<Socket>) {
+        let (platform, registration) =
+            (&self.shared.platform, self.handshakes.enter(socket.address()));
+        let Some(handshake) = socket.handshake() else { return };
+        let established =
+            unless(platform.timeout(HANDSHAKE_TIMEOUT, handshake), registration.evicted()).await;
+        drop(registration);
+        match established {
+            Some(Some(Ok(()))) => self.begin(socket),
+            Some(Some(Err(error))) => {
+                platform.debug(format_args!("a client was rejected: {error}"))
+            }
+            Some(None) => platform.debug("a client was rejected: it sent no request"),
+            None => {}
+        }
+    }
+
+    fn begin(self: &Rc<Self>, socket: Box<Socket>) {
+        let id = ClientId(self.last_id.get() + 1);
+        self.last_id.set(id.0);
+        // `Client::new` fails if the client has already disconnected.
+        let Ok(client) = Client::new(id, socket, &self.shared, &self.hub).map(Rc::new) else {
+            return;
+        };
+        self.connected.borrow_mut().insert(id, Rc::clone(&client));
+        self.shared.clients_count.set(self.count());
+        let clients = Rc::clone(self);
+        self.shared.platform.spawn(Box::pin(async move {
+            if let Err(error) = client.run(&clients).await {
+                clients.shared.platform.debug(format_args!("client {} left: {error}", id.0));
+            }
+            client.end(&clients);
+            clients.connected.borrow_mut().remove(&id);
+            clients.shared.clients_count.set(clients.count());
+            clients.shared.node.borrow_mut().end_session(client.session());
+            clients.left.notify();
+        }));
+    }
+
+    /// Stops taking commands, and waits until all replies are sent or `limit` has passed.
+    pub(crate) async fn drain(&self, limit: Duration) {
+        for client in self.connected.borrow().values() {
+            client.close();
+        }
+        let gone = async {
+            while !self.connected.borrow().is_empty() {
+                self.left.notified().await;
+            }
+        };
+        if self.shared.platform.timeout(limit, gone).await.is_none() {
+            let count = self.connected.borrow().len();
+            self.shared
+                .platform
+                .warn(format_args!("{count} client(s) did not read their replies in time"));
+        }
+    }
+}
+
+impl Client {
     /// Serves the client until either side closes the connection.
     pub(crate) async fn run(self: &Rc<Self>, clients: &Clients) -> io::Result<()> {
         let (platform, mut timer) = (&*clients.shared.platform, Timer::default());
@@ -203,184 +206,6 @@ impl Client {
         state.session.leave();
     }
 
-    /// Stores a call's outcome; [`Self::flush`] sends the reply. Returns the next round's calls.
-    pub(crate) fn answer(
-        &self,
-        ticket: Ticket,
-        call: usize,
-        outcome: Outcome,
-        (work, slice): (Span, Slice<'_>),
-    ) -> Option<(Ticket, Vec<Call>)> {
-        let state = &mut *self.state.borrow_mut();
-        state.replies.close(ticket, call, outcome, work);
-        state.settle(slice)
-    }
-
-    /// Releases the replies held for a turn; [`Self::flush`] sends them.
-    pub(super) fn release(&self, turn: u64) {
-        self.state.borrow_mut().replies.release(turn);
-    }
-
-    /// Records that fallback nodes took part in an outcome.
-    pub(crate) fn note_sloppy(&self) {
-        self.state.borrow_mut().session.note_sloppy();
-    }
-
-    /// Sends ready output, and wakes the task if work remains.
-    pub(crate) fn flush(&self) {
-        // The task handles a broken connection.
-        let is_broken = self.send().is_err();
-        if is_broken || !self.only_awaits_input() {
-            self.changed.notify();
-        }
-    }
-
-    /// Whether the task only waits for input, so that it need not be woken.
-    fn only_awaits_input(&self) -> bool {
-        let state = self.state.borrow();
-        let is_sent = state.replies.output().is_empty() && !self.socket.has_unsent();
-        let is_parsed = state.unparsed == Unparsed::Nothing;
-        let is_ready = state.may_take() && state.waiting.is_none();
-        state.is_listening && is_sent && is_ready && is_parsed && !state.has_ended
-    }
-
-    /// Returns the id of the client's session in the node.
-    pub(crate) fn session(&self) -> SessionId {
-        self.state.borrow().session.session_id()
-    }
-
-    /// Wakes the task after `CLIENT PAUSE` has ended.
-    pub(crate) fn resume(&self) {
-        self.changed.notify();
-    }
-
-    /// Whether the client still has to authenticate.
-    pub(crate) fn is_unauthenticated(&self) -> bool {
-        let state = self.state.borrow();
-        !state.is_closing && !state.is_known()
-    }
-
-    /// Stops accepting commands. The connection closes once the open ones are answered.
-    pub(crate) fn close(&self) {
-        self.state.borrow_mut().close();
-        self.closed.notify();
-        self.changed.notify();
-    }
-
-    /// Queues a push message; [`Self::flush`] sends it. Closes the connection instead if the user
-    /// has lost the permission to receive it.
-    pub(crate) fn push(&self, push: &Push) {
-        let state = &mut *self.state.borrow_mut();
-        if !state.session.may_receive(push) {
-            state.close();
-            return;
-        }
-        let protocol = state.session.protocol();
-        state.replies.push(push, protocol);
-    }
-
-    /// Retries a blocked command and returns its calls. Closes the connection instead if the user
-    /// has lost the permission to run it.
-    pub(crate) fn retry(&self, clients: &Clients) -> Option<(Ticket, Vec<Call>)> {
-        let state = &mut *self.state.borrow_mut();
-        if state.replies.blocked().is_some_and(|blocked| !state.session.may_resume(blocked)) {
-            state.close();
-            self.changed.notify();
-            return None;
-        }
-        let waiting = state.waiting.as_mut()?;
-        // If a retry is in flight and finds nothing, another one must follow.
-        waiting.needs_retry = state.replies.blocked().is_none()
-            && !clients.shared.platform.is_mutated(Mutation::WakeUpDuringRetryLost);
-        if let Some(blocked) = state.replies.blocked() {
-            waiting.retry_at = next_retry(clients, blocked);
-        }
-        state.replies.retry()
-    }
-
-    /// Brings a blocked client's next look at its keys forward.
-    pub(super) fn recheck_soon(&self, now: Micros) {
-        if let Some(waiting) = &mut self.state.borrow_mut().waiting {
-            let delay = Duration::from_millis(RECHECK_DELAY_MS + self.id.0 % RECHECK_DELAY_MS);
-            waiting.retry_at = waiting.retry_at.min(now + delay);
-            self.changed.notify();
-        }
-    }
-
-    /// Has the client announced again if its next retry finds nothing.
-    pub(super) fn note_woken_by_peer(&self) {
-        if let Some(waiting) = &mut self.state.borrow_mut().waiting {
-            waiting.needs_announcement = true;
-        }
-    }
-
-    pub(crate) fn unblock(&self, how: UnblockReason) {
-        self.state.borrow_mut().replies.unblock(how);
-    }
-
-    /// Updates the hub when the client has blocked or unblocked.
-    pub(super) fn track_blocking(&self, clients: &Clients) {
-        let state = &mut *self.state.borrow_mut();
-        if state.replies.is_cut_off() {
-            // A command may block after its client has gone, and would then take wake-ups for ever.
-            return state.replies.forget_blocked();
-        }
-        match (state.replies.blocked(), &mut state.waiting) {
-            (Some(blocked), None) => {
-                state.waiting = Some(first_wait(clients));
-                clients.hub.wait(self.id, blocked.keys(), blocked.since());
-                clients.announce(self);
-            }
-            (Some(_), Some(waiting)) if waiting.needs_retry => {
-                waiting.needs_retry = false;
-                clients.hub.retry(self.id);
-            }
-            (Some(_), Some(waiting)) if waiting.needs_announcement => {
-                *waiting = first_wait(clients);
-                clients.announce(self);
-            }
-            // While a retry is in flight, the client keeps its place in the hub.
-            (None, Some(_)) if !state.replies.is_in_rounds() => {
-                state.waiting = None;
-                clients.hub.stop_waiting(self.id);
-                state.end_wait(clients);
-            }
-            _ => {}
-        }
-    }
-
-    /// When a blocked or paused client next retries or times out.
-    fn retry_at(&self) -> Option<Micros> {
-        let state = self.state.borrow();
-        if let Some(until) = state.paused_until {
-            return Some(Micros::from_millis(until));
-        }
-        let (waiting, blocked) = (state.waiting?, state.replies.blocked()?);
-        let until = blocked.until().map(Micros::from_millis);
-        let retry_at = (!blocked.keys().is_empty()).then_some(waiting.retry_at);
-        until.into_iter().chain(retry_at).min()
-    }
-
-    /// Retries a blocked command, or times it out.
-    fn retry_or_time_out(self: &Rc<Self>, clients: &Clients) {
-        let until = self.state.borrow().replies.blocked().and_then(redis::Blocked::until);
-        if until.is_some_and(|until| until <= clients.shared.platform.now()) {
-            self.unblock(UnblockReason::Timeout);
-        } else if clients.hub.is_queued(self.id)
-            && let State { waiting: Some(waiting), replies, .. } = &mut *self.state.borrow_mut()
-            && let Some(blocked) = replies.blocked()
-        {
-            // A retry could overtake clients that have waited longer.
-            waiting.retry_at = next_retry(clients, blocked);
-            clients.announce(self);
-        } else if let Some((ticket, calls)) = self.retry(clients) {
-            clients.announce(self);
-            clients.ask(self, ticket, calls, clients.shared.platform.steady());
-        }
-        self.track_blocking(clients);
-        self.flush();
-    }
-
     fn has_ended(&self) -> bool {
         self.state.borrow().has_ended
     }
@@ -420,7 +245,7 @@ impl Client {
         }
         let arrived = &mut *self.arrived.borrow_mut();
         let is_known = self.state.borrow().is_known();
-        if let Err(error) = arrived.reserve(clients, is_known) {
+        if let Err(error) = arrived.reserve(&clients.inputs, is_known) {
             arrived.discard();
             let state = &mut *self.state.borrow_mut();
             state.refuse_input(error);
@@ -435,33 +260,11 @@ impl Client {
                 Ok(true)
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                arrived.release(clients);
+                arrived.release(&clients.inputs);
                 Ok(false)
             }
             Err(error) => Err(error),
         }
-    }
-
-    /// Writes the ready output, as far as the socket takes it.
-    fn send(&self) -> io::Result<()> {
-        let mut state = self.state.borrow_mut();
-        if state.replies.output().is_empty() {
-            return self.socket.flush();
-        }
-        for _ in 0..WRITES_COUNT_MAX {
-            let size = state.replies.output().len();
-            let count = match self.socket.try_write(state.replies.output()) {
-                Ok(count) => count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                Err(error) => return Err(error),
-            };
-            state.replies.sent(count);
-            self.is_stuck.set(false);
-            if count < size || state.replies.output().is_empty() {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Runs a slow request of `size` bytes in its own task, and writes the reply when it completes.
@@ -472,12 +275,13 @@ impl Client {
     ) -> Result<(), OverBudget> {
         let mut charge = self.account.charge();
         charge.resize(size)?;
-        let (client, shared) = (Rc::clone(self), Rc::clone(&clients.shared));
+        let (client, all) = (Rc::clone(self), clients.this.upgrade().expect("they are in use"));
         clients.shared.platform.spawn(Box::pin(async move {
+            let shared = &all.shared;
             // An attempt that waits for the throttle must not outlast its connection.
             let is_throttled = matches!(query, Query::Login { .. } | Query::Members(_));
             let sender = (client.address, &client.last_login);
-            let answer = queries::answer_later(&shared, sender, query);
+            let answer = queries::answer_later(&all, sender, query);
             let ended = client.socket.abandoned(&*shared.platform).or(client.closed.notified());
             let answer = match is_throttled {
                 true => unless(answer, ended).await.unwrap_or_else(|| Err(WITHDRAWN.into())),
@@ -495,16 +299,4 @@ impl Client {
         }));
         Ok(())
     }
-}
-
-/// When a blocked client next looks at its keys unasked.
-fn next_retry(clients: &Clients, blocked: &redis::Blocked) -> Micros {
-    clients.shared.platform.steady()
-        + Duration::from_millis(clients.hub.recheck_interval_ms(blocked.keys().len()))
-}
-
-/// The state of a blocked client that is being announced to the other nodes.
-fn first_wait(clients: &Clients) -> Waiting {
-    let retry_at = clients.shared.platform.steady() + RETRY_FIRST;
-    Waiting { retry_at, needs_retry: false, needs_announcement: false }
 }

@@ -8,7 +8,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use super::connection::Client;
+use super::client::Client;
 use crate::turns::inbox::Inbox;
 
 /// The most replies held for one turn. Further commands become ordinary calls.

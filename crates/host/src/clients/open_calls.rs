@@ -7,8 +7,9 @@ use std::rc::Rc;
 
 use node::{Micros, RequestId};
 
-use super::connection::Client;
+use super::client::Client;
 use super::replies::Ticket;
+use super::span::Span;
 
 /// A request id is a slot index in its low bits, and the slot's generation above them.
 const SLOT_BITS: u32 = 24;
@@ -23,31 +24,6 @@ pub(super) struct OpenCall {
     pub(super) call: usize,
     /// The time that the call spent in the node, including waits for other owners.
     pub(super) work: Span,
-}
-
-/// A start and an end time; `None` before the start.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Span(Option<(Micros, Micros)>);
-
-impl Span {
-    fn begin(&mut self, at: Micros) {
-        self.0 = Some((at, at));
-    }
-
-    fn end(&mut self, at: Micros) {
-        self.0 = self.0.map(|(begun, _)| (begun, at));
-    }
-
-    /// The smallest span that covers both.
-    pub(super) fn with(self, other: Self) -> Self {
-        let both = self.0.zip(other.0);
-        let joined = both.map(|((a, b), (c, d))| (a.min(c), b.max(d)));
-        Self(joined.or(self.0).or(other.0))
-    }
-
-    pub(super) fn micros(self) -> u64 {
-        self.0.map_or(0, |(begun, ended)| ended.0.saturating_sub(begun.0))
-    }
 }
 
 /// A slab of open calls.

@@ -7,111 +7,21 @@
 use std::rc::Rc;
 
 use node::Micros;
-use redis::{Account, Charge, Now, OverBudget, Work};
-use resp::{Limits, Parsed, Parser};
+use redis::{Now, Work};
+use resp::Parsed;
 use smallvec::SmallVec;
 
 use super::Clients;
-use super::connection::Client;
-use super::state::{Incoming, PREFETCH_COUNT, Started, State, Unparsed};
+use super::client::Client;
+use super::input::Input;
+use super::starting::{Incoming, PREFETCH_COUNT, Started};
+use super::state::{State, Unparsed};
 use crate::turns::slice::{FEW_COUNT, Slice};
-
-/// The bounds of the input buffer pool: the number of buffers, and the size of each.
-const INPUTS_COUNT_MAX: usize = 64;
-const INPUT_SIZE_MAX: usize = 64 * 1024;
-
-/// The space for one read, after a login and before it.
-const READ_SIZE: usize = 16 * 1024;
-const ANONYMOUS_READ_SIZE: usize = 2 * 1024;
 
 /// Commands that run outside of turns are queued instead once this much was done since the last.
 const BETWEEN_TURNS_WORK: u64 = 4 * Work::PHASE;
 
-/// Client input that has not been consumed yet.
-#[derive(Debug)]
-pub(super) struct Input {
-    parser: Parser,
-    pub(super) input: Vec<u8>,
-    /// How many bytes of `input` were consumed.
-    start: usize,
-    charge: Charge,
-}
-
-impl Input {
-    pub(super) fn new(request_size_max: usize, account: &Account) -> Self {
-        let limits = Limits {
-            bulk_size_max: request_size_max,
-            command_size_max: request_size_max,
-            ..Limits::default()
-        };
-        Self { parser: Parser::new(limits), input: Vec::new(), start: 0, charge: account.charge() }
-    }
-
-    pub(super) fn unread(&self) -> &[u8] {
-        &self.input[self.start..]
-    }
-
-    /// Drops bytes that were parsed. Moving the rest forward every time would be quadratic in a
-    /// long pipeline.
-    fn consume(&mut self, count: usize, needs_more: bool) {
-        self.start += count;
-        if needs_more || self.start >= self.unread().len() {
-            self.input.drain(..std::mem::take(&mut self.start));
-        }
-    }
-
-    /// Makes space for one read, if the connection's budget allows it.
-    pub(super) fn reserve(&mut self, clients: &Clients, is_known: bool) -> Result<(), OverBudget> {
-        if self.input.capacity() == 0 && is_known {
-            self.input = clients.inputs.borrow_mut().pop().unwrap_or_default();
-        }
-        let (size, read_size) =
-            (self.input.len(), if is_known { READ_SIZE } else { ANONYMOUS_READ_SIZE });
-        let capacity = match self.input.capacity() {
-            capacity if capacity - size >= read_size => capacity,
-            _ => size + read_size.max(size / 2),
-        };
-        self.charge.resize(capacity + self.parser.memory_size())?;
-        self.input.reserve_exact(capacity - size);
-        Ok(())
-    }
-
-    /// Frees the space that is not used. An empty buffer returns to the pool, so that idle clients
-    /// hold no memory.
-    pub(super) fn release(&mut self, clients: &Clients) {
-        if self.input.is_empty() {
-            let (input, mut pool) = (std::mem::take(&mut self.input), clients.inputs.borrow_mut());
-            let is_usual = (READ_SIZE..=INPUT_SIZE_MAX).contains(&input.capacity());
-            if is_usual && pool.len() < INPUTS_COUNT_MAX {
-                pool.push(input);
-            }
-        } else if self.input.capacity() > INPUT_SIZE_MAX.max(4 * self.input.len()) {
-            self.input.shrink_to_fit();
-        }
-        let size = self.input.capacity() + self.parser.memory_size();
-        self.charge.shrink(self.charge.size().saturating_sub(size));
-    }
-
-    /// Drops all input of a connection that takes no more.
-    pub(super) fn discard(&mut self) {
-        (self.input, self.start, self.parser) = (Vec::new(), 0, Parser::new(Limits::default()));
-        self.charge.shrink(self.charge.size());
-    }
-}
-
 impl Clients {
-    /// Queues a client, so that its commands run in the next turn.
-    pub(super) fn queue(&self, client: &Rc<Client>) {
-        if client.is_queued.replace(true) {
-            return;
-        }
-        let mut queue = self.queue.borrow_mut();
-        if queue.is_empty() {
-            self.shared.inbox.arrived.notify();
-        }
-        queue.push(Rc::clone(client));
-    }
-
     /// Whether commands or published messages wait for a turn.
     pub(crate) fn has_input(&self) -> bool {
         !self.queue.borrow().is_empty() || self.hub.has_undelivered()
@@ -191,7 +101,7 @@ impl Client {
         let arrived = &mut *self.arrived.borrow_mut();
         let state = &mut *self.state.borrow_mut();
         if state.replies.blocked().is_none() {
-            state.end_wait(clients);
+            state.end_wait(&clients.shared);
         }
         let (now, mut at) = (clients.shared.now(), clients.shared.platform.steady());
         let slice = clients.slice_at(Work::PHASE, at);
@@ -202,7 +112,7 @@ impl Client {
         let consumed = self.start_commands(clients, (state, arrived), (now, slice), &mut at);
         arrived.consume(consumed, state.unparsed == Unparsed::Nothing);
         clients.shared.inbox.note_read(consumed);
-        arrived.release(clients);
+        arrived.release(&clients.inputs);
         match (was_paused, state.paused_until.is_some()) {
             (false, true) => clients.hub.wait(self.id, &[], now.time),
             (true, false) => clients.hub.stop_waiting(self.id),

@@ -1,12 +1,15 @@
 //! The Redis commands that the driver answers, not the node: status, members, sessions and users.
 
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redis::{Now, Query, Session, UsersChange};
 use resp::Writer;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::Clients;
+use crate::admin::peer_queries::REPORT_TIMEOUT;
 use crate::admin::trace;
 use crate::metadata::logins::LastLogin;
 use crate::metadata::passwords;
@@ -46,10 +49,11 @@ pub(super) fn answer_now(
 
 /// Runs a slow query of the client at `from`. An error is the text of an error reply.
 pub(super) async fn answer_later(
-    shared: &Shared,
+    clients: &Clients,
     (from, last_login): (IpAddr, &LastLogin),
     query: Query,
 ) -> Result<Answer, String> {
+    let shared = &clients.shared;
     let (accounts, keyspaces) = (&shared.metadata.accounts, &shared.metadata.keyspaces);
     match query {
         Query::Trace { keyspace, key } => {
@@ -60,7 +64,7 @@ pub(super) async fn answer_later(
             Ok(Answer::Count(shared.await_converged(Duration::from_millis(ms)).await.into()))
         }
         Query::KillScript { is_function } => {
-            shared.end_script(is_function).await.map(|()| Answer::Done)
+            clients.kill_script(is_function).await.map(|()| Answer::Done)
         }
         Query::Login { user, password } => {
             let connection = (from, last_login);
@@ -100,5 +104,38 @@ pub(super) fn write_answer(
         Ok(Answer::Count(count)) => writer.integer(count),
         Ok(Answer::Text(text)) => writer.bulk(text.as_bytes()),
         Err(text) => writer.error(text),
+    }
+}
+
+impl Clients {
+    /// Answers a JSON query from a peer, or from this node.
+    pub(crate) fn answer_query(&self, query: &Value) -> Value {
+        if query["what"] != "end_script" {
+            return self.shared.answer_query(query);
+        }
+        match self.end_script(query["function"] == true) {
+            Some(Ok(())) => Value::Bool(true),
+            Some(Err(text)) => text.into(),
+            None => Value::Null,
+        }
+    }
+
+    /// Kills the running script, on whichever node it runs.
+    async fn kill_script(&self, is_function: bool) -> Result<(), String> {
+        let query = json!({ "what": "end_script", "function": is_function });
+        let here = self.answer_query(&query);
+        let mut answers = vec![here];
+        if answers[0].is_null() {
+            let is_ended =
+                |answers: &BTreeMap<_, Value>| answers.values().any(|one| !one.is_null());
+            answers.extend(
+                self.shared.ask_peers_until(&query, REPORT_TIMEOUT, is_ended).await.into_values(),
+            );
+        }
+        match answers.iter().find(|answer| !answer.is_null()) {
+            Some(Value::String(problem)) => Err(problem.clone()),
+            Some(_) => Ok(()),
+            None => Err("NOTBUSY No scripts in execution right now.".into()),
+        }
     }
 }

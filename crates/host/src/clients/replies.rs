@@ -20,8 +20,8 @@ use redis::{
 use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
-use super::open_calls::Span;
 use super::output::Output;
+use super::span::Span;
 use crate::mutation::Mutation;
 use crate::platform::Platform;
 use crate::turns::slice::Slice;

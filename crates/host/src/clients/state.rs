@@ -1,25 +1,14 @@
-//! The state of one client connection, and how each of its commands is started.
+//! The state of one client connection.
 
-use std::rc::Rc;
-
-use api::{Call, PointResult};
+use api::Call;
 use cells::Keyspace;
-use node::{Event, Micros};
-use redis::{AcksWanted, Classified, Now, OverBudget, Pending, PointCommand, Query, Session, Step};
-use resp::{ProtocolError, Trust, Writer};
+use node::Micros;
+use redis::{OverBudget, Session};
+use resp::{ProtocolError, Trust};
 
-use super::Clients;
-use super::connection::Client;
-use super::queries;
 use super::replies::{Replies, Ticket};
-use crate::mutation::Mutation;
+use crate::shared::Shared;
 use crate::turns::slice::Slice;
-
-/// How many commands are prefetched.
-pub(super) const PREFETCH_COUNT: usize = 16;
-
-/// After this long, the rest of a pipeline goes through the inbox, which is handled in slices.
-const DIRECT_MS: u64 = 10;
 
 /// Before its login, a client with this many bytes of unread replies is served no further.
 const ANONYMOUS_OUTPUT_SIZE_MAX: usize = 4096;
@@ -69,33 +58,6 @@ pub(super) struct Waiting {
     pub(super) needs_announcement: bool,
 }
 
-/// A parsed command, about to be started.
-pub(super) struct Incoming<'a> {
-    pub(super) clients: &'a Clients,
-    pub(super) client: &'a Rc<Client>,
-    pub(super) args: &'a [&'a [u8]],
-    /// More input follows this command.
-    pub(super) has_more: bool,
-    pub(super) now: Now,
-    pub(super) slice: Slice<'a>,
-    /// The start time. If the command is answered at once, it advances to the next one's start.
-    pub(super) at: &'a mut Micros,
-}
-
-/// The result of starting a command.
-pub(super) enum Started {
-    /// Its reply is written, or will be after those before it.
-    Now,
-    /// It needs these calls.
-    Calls(Ticket, Vec<Call>),
-    /// It waits for a slow request, such as a login.
-    SlowRequest(Query),
-    /// It must be started again once all earlier commands are answered.
-    Later,
-    /// It must be started again at this time, because of `CLIENT PAUSE`.
-    Paused(causality::Instant),
-}
-
 impl State {
     /// Selects the input limits: an unauthenticated client gets little memory.
     pub(super) fn trust(&self) -> Trust {
@@ -132,9 +94,9 @@ impl State {
     }
 
     /// Stops counting replicas for a `WAIT` that is answered.
-    pub(super) fn end_wait(&mut self, clients: &Clients) {
+    pub(super) fn end_wait(&mut self, shared: &Shared) {
         if self.wait.take().is_some() {
-            clients.shared.node.borrow_mut().end_wait(self.session.session_id());
+            shared.node.borrow_mut().end_wait(self.session.session_id());
         }
     }
 
@@ -154,140 +116,5 @@ impl State {
     /// The keyspace of the next commands, if they are likely to take the fast path.
     pub(super) fn prefetched_in(&self) -> Option<Keyspace> {
         self.used_fast_path.then(|| self.session.keyspace())
-    }
-
-    /// Prefetches for the next [`PREFETCH_COUNT`] commands, if they are likely to take the fast
-    /// path.
-    pub(super) fn prefetch(&self, clients: &Clients, input: &[u8]) {
-        let Some(keyspace) = self.prefetched_in() else { return };
-        let commands = resp::peek_commands(input).take(PREFETCH_COUNT);
-        let mut items = commands.map(|command| redis::prefetch_target(keyspace, command));
-        // A single item needs no prefetch, however often it repeats.
-        if let (Some(first), Some(second)) = (items.next(), items.next())
-            && first != second
-        {
-            let items = [first, second].into_iter().chain(items);
-            clients.shared.node.borrow().prefetch_items(items);
-        }
-    }
-
-    /// Runs a point command on the fast path; false when it needs a call.
-    fn serve_point_command(
-        &mut self,
-        point: &PointCommand<'_>,
-        incoming: &mut Incoming<'_>,
-    ) -> bool {
-        let Incoming { clients, client, args, has_more, now, .. } = *incoming;
-        if !clients.held_replies.is_open() || !self.replies.is_settled() {
-            return false;
-        }
-        let Self { session, replies, .. } = self;
-        let answer = |done: PointResult<'_>| {
-            let is_early = clients.shared.platform.is_mutated(Mutation::PointReplyNotHeld);
-            if !matches!(done, PointResult::Read(_)) && !is_early {
-                clients.held_replies.note_written();
-            }
-            clients.held_replies.serve(client, has_more, |turn| replies.hold(turn));
-            replies.answer(args, incoming.at, |writer| {
-                session.answer_point_command(point, done, now.instant, writer)
-            });
-        };
-        clients.shared.node.borrow_mut().run_point(now.instant, &point.call, answer).is_some()
-    }
-
-    /// Runs a command that involves no other node. Hands it back if it needs ordinary calls.
-    fn serve_unreplicated(
-        &mut self,
-        pending: Pending,
-        calls: Vec<Call>,
-        incoming: &mut Incoming<'_>,
-    ) -> Option<(Pending, Vec<Call>)> {
-        let Incoming { clients, client, args, now, .. } = *incoming;
-        let is_alone = clients.held_replies.is_open()
-            && self.replies.is_settled()
-            && !self.session.is_caching()
-            && *incoming.at < Micros::from_millis(now.instant.plus(DIRECT_MS))
-            && pending.is_last_round();
-        let ([call], true) = (&calls[..], is_alone) else { return Some((pending, calls)) };
-        let Some(outcome) = clients.shared.node.borrow_mut().run_unreplicated(now.instant, call)
-        else {
-            return Some((pending, calls));
-        };
-        clients.held_replies.note_written();
-        clients.held_replies.serve(client, false, |turn| self.replies.hold(turn));
-        self.replies.answer(args, incoming.at, |writer| {
-            let command = pending.command();
-            let step = redis::finish(pending, &[outcome], writer);
-            assert!(matches!(step, Step::Reply), "it was the last round");
-            command
-        });
-        None
-    }
-
-    /// Takes one command: classifies it, and runs it on the fast path if it can.
-    #[inline]
-    pub(super) fn take(&mut self, incoming: &mut Incoming<'_>) -> Started {
-        let classified = self.session.classify(incoming.args);
-        self.used_fast_path = match &classified {
-            Classified::Point(point) => self.serve_point_command(point, incoming),
-            Classified::Other(_) => false,
-        };
-        if self.used_fast_path { Started::Now } else { self.begin(&classified, incoming) }
-    }
-
-    /// Begins a command that needs more than the fast path.
-    fn begin(&mut self, classified: &Classified<'_>, incoming: &mut Incoming<'_>) -> Started {
-        let Incoming { clients, args, now, .. } = *incoming;
-        if let Some(until) = self.session.paused_until(args, now.instant) {
-            return Started::Paused(until);
-        }
-        let (session, view) = (&mut self.session, clients.view());
-        if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"info"))
-            && session.user().is_some()
-        {
-            clients.measure_for_info(now);
-        }
-        let begin = |writer: &mut Writer<'_>| {
-            session.begin_classified(classified, args, now, &view, writer)
-        };
-        match self.replies.begin(args, incoming.at, begin) {
-            Step::Reply => Started::Now,
-            Step::Calls { calls, pending } => {
-                let Some((pending, calls)) = self.serve_unreplicated(pending, calls, incoming)
-                else {
-                    return Started::Now;
-                };
-                let ticket = self.replies.open(pending, calls.len(), args);
-                if !calls.is_empty() {
-                    return Started::Calls(ticket, calls);
-                }
-                // It goes on at once if nothing is open before it.
-                let next = self.settle(incoming.slice);
-                next.map_or(Started::Now, |(ticket, calls)| Started::Calls(ticket, calls))
-            }
-            Step::Wait(_) | Step::Query(_) if !self.replies.is_settled() => Started::Later,
-            Step::Wait(blocked) => {
-                if let Some(AcksWanted { count, is_durable, .. }) = blocked.acks_wanted() {
-                    let mut node = clients.shared.node.borrow_mut();
-                    self.wait =
-                        Some(node.begin_wait(self.session.session_id(), *count, *is_durable));
-                    clients.shared.inbox.push_at(*incoming.at, Event::Woken);
-                }
-                self.replies.block(blocked);
-                Started::Now
-            }
-            Step::Query(query) => {
-                let answer = |writer: &mut Writer<'_>| {
-                    queries::answer_now(&clients.shared, &mut self.session, &query, writer)
-                };
-                self.has_slow_request = !self.replies.write(answer);
-                *incoming.at = clients.shared.platform.steady();
-                if self.has_slow_request { Started::SlowRequest(query) } else { Started::Now }
-            }
-            Step::Close => {
-                self.is_closing = true;
-                Started::Now
-            }
-        }
     }
 }

@@ -58,8 +58,30 @@ struct Input {
     charge: Charge,
 }
 
+impl Http {
+    /// Serves a new connection, if there is room for it.
+    pub(crate) fn accept(self: &Rc<Self>, socket: Box<Socket>) {
+        let is_full = self.connections_count.get() >= self.shared.config.http_count_max;
+        if is_full && !self.evictable.evict_one() {
+            reject(&*socket);
+            return;
+        }
+        self.connections_count.set(self.connections_count.get() + 1);
+        let http = Rc::clone(self);
+        self.shared.platform.spawn(Box::pin(async move {
+            if let Err(error) = serve(&http, &*socket).await {
+                http.shared.platform.debug(format_args!("an HTTP connection ended: {error}"));
+            }
+            http.connections_count.set(http.connections_count.get() - 1);
+            if http.is_closing.get() {
+                http.closing.wake_all();
+            }
+        }));
+    }
+}
+
 /// Serves a connection until it closes.
-pub(super) async fn serve(http: &Http, socket: &Socket) -> io::Result<()> {
+async fn serve(http: &Http, socket: &Socket) -> io::Result<()> {
     let address = socket.address();
     if let Some(handshake) = socket.handshake() {
         let registration = http.evictable.enter(address);
@@ -131,7 +153,7 @@ async fn serve_requests(
 }
 
 /// Sends 503 to a connection over the limit, if that does not block.
-pub(super) fn reject(socket: &Socket) {
+fn reject(socket: &Socket) {
     let mut out = Vec::new();
     let problem = Problem::busy("too many connections are open");
     problem.response().encode(Shape::Whole, Persistence::Close, &mut out);

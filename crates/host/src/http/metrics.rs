@@ -44,7 +44,7 @@ families! { |it|
         => count(it.status.element_count);
     Gauge "starling_clients" "Connected clients, by protocol."
         => by("protocol", [
-            ("redis", it.shared.clients_count() as u64),
+            ("redis", it.shared.clients_count.get() as u64),
             ("http", it.http_count as u64),
         ]);
     Gauge "starling_clients_memory_bytes"

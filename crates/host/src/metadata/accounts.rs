@@ -9,8 +9,8 @@ use api::{Operation, Outcome};
 use redis::{Guard, User, Users};
 
 use super::logins::{Attempt, LastLogin, Logins};
-use super::passwords::Work;
-use super::{Record, passwords};
+use super::passwords::{self, Work};
+use super::record::Record;
 use crate::config::Config;
 
 /// The limit of all users' names and rules. Every node reads them every few seconds.

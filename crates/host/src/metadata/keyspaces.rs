@@ -5,7 +5,7 @@ use std::rc::Rc;
 use api::{Consistency, KeyspaceConsistency, keyspaces, parse_keyspace};
 use cells::Keyspace;
 
-use super::Record;
+use super::record::Record;
 
 pub(crate) struct Keyspaces {
     record: Record,

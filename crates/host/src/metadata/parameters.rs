@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use redis::{ClientHub, is_cluster_parameter};
 
-use super::{Pairs, Record};
+use super::record::{Pairs, Record};
 
 pub(crate) struct Parameters {
     record: Record,

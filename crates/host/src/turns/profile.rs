@@ -39,6 +39,8 @@ impl Phase {
 /// Turn durations since the node started.
 #[derive(Debug, Default)]
 pub(crate) struct Profile {
+    /// How many events the node has handled.
+    pub(crate) events_count: Cell<u64>,
     turns: RefCell<Histogram>,
     /// Long turns, by the phase that took longest.
     long: RefCell<[u64; Phase::ALL.len()]>,

@@ -8,7 +8,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::{TlsConfig, TlsError};
+use super::config::{TlsConfig, TlsError};
 
 /// A certificate chain and its private key.
 #[derive(Debug)]

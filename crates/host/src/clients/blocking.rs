@@ -1,0 +1,168 @@
+//! Blocked clients: when they look at their keys again, and what other nodes are told of them.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use api::{Call, KeyHash};
+use causality::{Millis, NodeId};
+use node::{Micros, WaitProgress};
+use redis::{Blocked, ClientId, UnblockReason};
+use wire::ClientMessage;
+
+use super::Clients;
+use super::client::Client;
+use super::replies::Ticket;
+use super::state::{State, Waiting};
+use crate::mutation::Mutation;
+
+/// The delay before a blocked client first rechecks its keys. This catches writes that were in
+/// flight when it blocked.
+const RETRY_FIRST: Duration = Duration::from_millis(20);
+/// The delay of a recheck after a key has changed, so that an older waiter on another node can take
+/// the element first. Clients add up to as much again, so that many do not look at once.
+const RECHECK_DELAY_MS: u64 = 250;
+/// The most keys that one message announces.
+const ANNOUNCED_COUNT_MAX: usize = 512;
+/// For how many of a blocked client's recheck intervals its announcement holds.
+const LEASE_INTERVALS: u64 = 3;
+
+impl Client {
+    /// Retries a blocked command and returns its calls. Closes the connection instead if the user
+    /// has lost the permission to run it.
+    pub(crate) fn retry(&self, clients: &Clients) -> Option<(Ticket, Vec<Call>)> {
+        let state = &mut *self.state.borrow_mut();
+        if state.replies.blocked().is_some_and(|blocked| !state.session.may_resume(blocked)) {
+            state.close();
+            self.changed.notify();
+            return None;
+        }
+        let waiting = state.waiting.as_mut()?;
+        // If a retry is in flight and finds nothing, another one must follow.
+        waiting.needs_retry = state.replies.blocked().is_none()
+            && !clients.shared.platform.is_mutated(Mutation::WakeUpDuringRetryLost);
+        if let Some(blocked) = state.replies.blocked() {
+            waiting.retry_at = next_retry(clients, blocked);
+        }
+        state.replies.retry()
+    }
+
+    /// Brings a blocked client's next look at its keys forward.
+    pub(super) fn recheck_soon(&self, now: Micros) {
+        if let Some(waiting) = &mut self.state.borrow_mut().waiting {
+            let delay = Duration::from_millis(RECHECK_DELAY_MS + self.id.0 % RECHECK_DELAY_MS);
+            waiting.retry_at = waiting.retry_at.min(now + delay);
+            self.changed.notify();
+        }
+    }
+
+    /// Has the client announced again if its next retry finds nothing.
+    pub(super) fn note_woken_by_peer(&self) {
+        if let Some(waiting) = &mut self.state.borrow_mut().waiting {
+            waiting.needs_announcement = true;
+        }
+    }
+
+    /// Updates the hub when the client has blocked or unblocked.
+    pub(super) fn track_blocking(&self, clients: &Clients) {
+        let state = &mut *self.state.borrow_mut();
+        if state.replies.is_cut_off() {
+            // A command may block after its client has gone, and would then take wake-ups for ever.
+            return state.replies.forget_blocked();
+        }
+        match (state.replies.blocked(), &mut state.waiting) {
+            (Some(blocked), None) => {
+                state.waiting = Some(first_wait(clients));
+                clients.hub.wait(self.id, blocked.keys(), blocked.since());
+                clients.announce(self);
+            }
+            (Some(_), Some(waiting)) if waiting.needs_retry => {
+                waiting.needs_retry = false;
+                clients.hub.retry(self.id);
+            }
+            (Some(_), Some(waiting)) if waiting.needs_announcement => {
+                *waiting = first_wait(clients);
+                clients.announce(self);
+            }
+            // While a retry is in flight, the client keeps its place in the hub.
+            (None, Some(_)) if !state.replies.is_in_rounds() => {
+                state.waiting = None;
+                clients.hub.stop_waiting(self.id);
+                state.end_wait(&clients.shared);
+            }
+            _ => {}
+        }
+    }
+
+    /// When a blocked or paused client next retries or times out.
+    pub(super) fn retry_at(&self) -> Option<Micros> {
+        let state = self.state.borrow();
+        if let Some(until) = state.paused_until {
+            return Some(Micros::from_millis(until));
+        }
+        let (waiting, blocked) = (state.waiting?, state.replies.blocked()?);
+        let until = blocked.until().map(Micros::from_millis);
+        let retry_at = (!blocked.keys().is_empty()).then_some(waiting.retry_at);
+        until.into_iter().chain(retry_at).min()
+    }
+
+    /// Retries a blocked command, or times it out.
+    pub(super) fn retry_or_time_out(self: &Rc<Self>, clients: &Clients) {
+        let until = self.state.borrow().replies.blocked().and_then(Blocked::until);
+        if until.is_some_and(|until| until <= clients.shared.platform.now()) {
+            self.unblock(UnblockReason::Timeout);
+        } else if clients.hub.is_queued(self.id)
+            && let State { waiting: Some(waiting), replies, .. } = &mut *self.state.borrow_mut()
+            && let Some(blocked) = replies.blocked()
+        {
+            // A retry could overtake clients that have waited longer.
+            waiting.retry_at = next_retry(clients, blocked);
+            clients.announce(self);
+        } else if let Some((ticket, calls)) = self.retry(clients) {
+            clients.announce(self);
+            clients.ask(self, ticket, calls, clients.shared.platform.steady());
+        }
+        self.track_blocking(clients);
+        self.flush();
+    }
+}
+
+impl Clients {
+    /// Updates the replica count of a client's `WAIT`, and unblocks the client if it is enough.
+    pub(crate) fn count_replicas(&self, WaitProgress { session, wait, reached }: WaitProgress) {
+        let Some(client) = self.connected.borrow().get(&ClientId(session.0)).cloned() else {
+            return;
+        };
+        let state = client.state.borrow();
+        let wanted = state.replies.blocked().and_then(Blocked::acks_wanted);
+        if let Some(wanted) = wanted.filter(|_| state.wait == Some(wait)) {
+            wanted.reached.set(reached);
+            if reached >= wanted.count {
+                self.hub.unblock(client.id);
+            }
+        }
+    }
+
+    /// Announces to the other nodes which keys a client is blocked on.
+    pub(crate) fn announce(&self, client: &Client) {
+        self.announce_to(None, &self.hub.awaited_by(client.id));
+    }
+
+    pub(super) fn announce_to(&self, to: Option<NodeId>, keys: &[(KeyHash, Millis)]) {
+        let lease = Millis(LEASE_INTERVALS * self.hub.recheck_interval_ms(keys.len()));
+        for keys in keys.chunks(ANNOUNCED_COUNT_MAX) {
+            self.send_to_peers(to, &ClientMessage::Blocked { keys: keys.to_vec(), lease });
+        }
+    }
+}
+
+/// When a blocked client next looks at its keys unasked.
+fn next_retry(clients: &Clients, blocked: &Blocked) -> Micros {
+    clients.shared.platform.steady()
+        + Duration::from_millis(clients.hub.recheck_interval_ms(blocked.keys().len()))
+}
+
+/// The state of a blocked client that is being announced to the other nodes.
+fn first_wait(clients: &Clients) -> Waiting {
+    let retry_at = clients.shared.platform.steady() + RETRY_FIRST;
+    Waiting { retry_at, needs_retry: false, needs_announcement: false }
+}
