@@ -28,6 +28,8 @@ pub(crate) struct Process {
 pub(crate) struct Output {
     pub(crate) sends: Vec<(NodeId, Message)>,
     pub(crate) replies: Vec<Reply>,
+    /// Whether the node has handled an event.
+    pub(crate) has_turned: bool,
     /// Why the process has ended.
     pub(crate) failure: Option<HostError>,
 }
@@ -84,8 +86,9 @@ impl Process {
 
     /// Runs the tasks until all wait.
     pub(crate) fn run(&self) -> Output {
+        let before = self.host.events_count();
         self.platform.run();
-        self.outside.output.take()
+        Output { has_turned: self.host.events_count() > before, ..self.outside.output.take() }
     }
 
     fn call(&self, request: RequestId, call: Call) {

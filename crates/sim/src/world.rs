@@ -50,6 +50,8 @@ pub(crate) enum Due {
     Notice(usize, usize),
     /// Two nodes try to connect.
     Connect(usize, usize),
+    /// A machine loses power, and all that it has not flushed.
+    PowerCut(usize),
     /// A process is started again.
     Restart(usize),
     /// The operator retries removing the member of a lost machine.
@@ -329,6 +331,10 @@ impl<'a> World<'a> {
             }
             Due::Notice(left, right) => self.notice(left, right),
             Due::Connect(left, right) => self.connect(left, right),
+            Due::PowerCut(at) => {
+                self.crash(at, Crash::PowerLosesAll);
+                self.after(RESTART_MS, Due::Restart(at));
+            }
             Due::Restart(at) => self.boot(at),
             Due::RemoveLostMember => self.remove_lost_member(),
             Due::Sample => self.sample(),
@@ -363,7 +369,7 @@ impl<'a> World<'a> {
     /// Runs a process until it waits, and delivers what it has sent.
     pub(crate) fn run(&mut self, at: usize) {
         let Some(mut out) = self.machines[at].run(self.now) else { return };
-        let failure = out.failure.take();
+        let (failure, has_turned) = (out.failure.take(), out.has_turned);
         if let (Some(meter), Some(node)) = (&mut self.meter, self.machines[at].node()) {
             meter.ran(self.now, at, |(shard, dot)| node.has_applied(shard, dot));
         }
@@ -382,7 +388,7 @@ impl<'a> World<'a> {
             self.log(at, || failure.to_string());
             self.crash(at, Crash::Process);
             self.after(RESTART_MS, Due::Restart(at));
-        } else {
+        } else if has_turned {
             self.observe(Observed::Turned { at });
         }
         self.reschedule_wake(at);

@@ -11,7 +11,7 @@ use super::Checked;
 use super::connection::{Connection, encode, show};
 use super::model::{Exchange, Model};
 use crate::setup::Setup;
-use crate::world::World;
+use crate::world::{Due, World};
 
 const PROMISE: &str = "replies of one connection";
 
@@ -32,6 +32,8 @@ pub(super) struct Writer {
     since: Millis,
     /// The end of a pipeline, which follows at the next step.
     unsent: Vec<u8>,
+    /// The machine that loses power as soon as it has answered.
+    doomed: Option<usize>,
     pub(super) begun_count: usize,
     pub(super) done_count: usize,
 }
@@ -49,6 +51,7 @@ impl Writer {
             open: VecDeque::new(),
             since: Millis(0),
             unsent: Vec::new(),
+            doomed: None,
             begun_count: 0,
             done_count: 0,
         };
@@ -78,6 +81,8 @@ impl Writer {
         let count = if rng.bool() { 1 } else { rng.u8(2..12) };
         self.open.extend((0..count).flat_map(|_| self.model.draw(rng)));
         self.begun_count += 1;
+        let may_crash = world.setup.has_faults() && world.setup.faults.contains(&"crash");
+        self.doomed = (may_crash && rng.u8(..50) == 0).then_some(connection.at);
         let lines: Vec<&String> = self.open.iter().map(|(line, _)| line).collect();
         world.log(connection.at, || format!("<- client {}: {lines:?}", self.client));
         let mut bytes = encode(&lines);
@@ -156,6 +161,7 @@ impl Writer {
             return Err((PROMISE, text));
         } else if self.open.is_empty() {
             self.done_count += 1;
+            self.doomed.take().inspect(|at| world.after(0, Due::PowerCut(*at)));
         }
         Ok(())
     }
