@@ -149,6 +149,23 @@ impl Config {
         addresses.into_iter().flatten().all(|address| address.ip().is_loopback())
     }
 
+    /// Returns the configuration of the host around a node.
+    pub(crate) fn of_host(&self, node: node::Config) -> host::Config {
+        host::Config {
+            password: self.password.clone(),
+            redis_parameters: self.redis_parameters.clone(),
+            clients_count_max: self.clients_count_max,
+            request_size_max: self.request_size_max,
+            clients_memory: self.clients_memory,
+            http_origins: self.http_origins.clone(),
+            is_http_on_loopback: self.listen.http.is_none_or(|address| address.ip().is_loopback()),
+            has_clients_tls: self.clients_tls() != ClientsTls::Off,
+            ready_lag_max_ms: self.ready_lag_max_ms,
+            disk_free_min: self.disk_free_min,
+            ..host::Config::new(node, self.members.clone())
+        }
+    }
+
     /// Returns the TLS mode for clients.
     #[must_use]
     pub fn clients_tls(&self) -> ClientsTls {

@@ -26,7 +26,7 @@ use crate::net::client;
 use crate::net::open_files::Connections;
 use crate::peers::{PeerLinks, Peers};
 use crate::serve::joining::{Join, JoinError};
-use crate::tls::{ClientsTls, Tls, TlsError, renewal};
+use crate::tls::{Tls, TlsError, renewal};
 use crate::{clock, system};
 
 /// Connections that may wait to be accepted.
@@ -202,20 +202,9 @@ fn open(
     let of_node = config.of_node(incarnation, origin);
     let node = Node::open(of_node.clone(), store, clocks)?;
     let of_host = host::Config {
-        node: of_node,
-        members: config.members.clone(),
-        password: config.password.clone(),
-        redis_parameters: config.redis_parameters.clone(),
         clients_count_max: connections.clients,
         http_count_max: connections.http,
-        request_size_max: config.request_size_max,
-        clients_memory: config.clients_memory,
-        http_origins: config.http_origins.clone(),
-        is_http_on_loopback: config.listen.http.is_none_or(|address| address.ip().is_loopback()),
-        has_clients_tls: config.clients_tls() != ClientsTls::Off,
-        ready_lag_max_ms: config.ready_lag_max_ms,
-        disk_free_min: config.disk_free_min,
-        work_divisor: 1,
+        ..config.of_host(of_node)
     };
     let directory = DataDirectory { path: config.data.clone(), identity: RefCell::new(identity) };
     let mut peers = None;

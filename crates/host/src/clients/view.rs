@@ -93,21 +93,8 @@ mod tests {
                     .unwrap()
             })
             .collect();
-        let node = node::Config {
-            me: NodeId(2),
-            incarnation: causality::Incarnation(1),
-            datacenter: "dc1".into(),
-            members: Vec::new(),
-            cluster: 1,
-            secret: causality::ContextKey::new([0; 16]),
-            shard_count: 64,
-            replication: 3,
-            request_timeout_ms: 1,
-            exchange_interval_ms: 1,
-            gossip: node::GossipConfig::default(),
-            coordination: node::CoordinationConfig::default(),
-            verification: node::VerificationConfig::default(),
-        };
+        let me = node::MemberConfig { id: NodeId(2), datacenter: "dc1".into(), rack: "r2".into() };
+        let node = node::Config::new(&me, causality::ContextKey::new([0; 16]));
         Config::new(node, members)
     }
 

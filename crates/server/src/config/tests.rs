@@ -30,13 +30,15 @@ fn a_node_id_is_all_that_is_needed() {
     assert_eq!(config.flush, Flush::Always);
 }
 
-/// The simulator and the tests take their defaults from `node` and `storage`.
+/// The simulator and the tests take their defaults from `host`, `node` and `storage`.
 #[test]
 fn the_default_settings_are_those_that_are_simulated() {
     let config = config("node_id = 7").unwrap();
     let served = config.of_node(Incarnation(1), Origin::Founder);
     let mut expected = node::Config::new(&served.members[0], config.context_key());
     (expected.cluster, expected.gossip.contacts) = (served.cluster, served.gossip.contacts.clone());
+    let (served, expected) =
+        (config.of_host(served), host::Config::new(expected, config.members.clone()));
     assert_eq!(format!("{served:#?}"), format!("{expected:#?}"));
 
     let (served, usual) = (config.of_store(0), Options::default());
