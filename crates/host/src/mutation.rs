@@ -22,8 +22,6 @@ pub enum Mutation {
     WakeUpDuringRetryLost,
     /// A waiter that a peer has woken in vain is not announced to it again.
     NotAnnouncedAgain,
-    /// Caches are kept when the primary changes, or a link breaks.
-    NoDropAfterFailover,
     /// A wrong rule of the Redis layer.
     #[cfg(feature = "mutation")]
     Redis(redis::Mutation),

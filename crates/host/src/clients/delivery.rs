@@ -169,9 +169,7 @@ impl Clients {
         *self.view.borrow_mut() = Rc::new(view);
         if self.hub.is_tracking() {
             self.subscribe();
-            if !self.shared.platform.is_mutated(Mutation::NoDropAfterFailover) {
-                self.hub.invalidate_all();
-            }
+            self.hub.invalidate_all();
         }
     }
 }

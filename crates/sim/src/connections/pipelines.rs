@@ -82,7 +82,9 @@ impl Writer {
         self.open.extend((0..count).flat_map(|_| self.model.draw(rng)));
         self.begun_count += 1;
         let may_crash = world.setup.has_faults() && world.setup.faults.contains(&"crash");
-        self.doomed = (may_crash && rng.u8(..50) == 0).then_some(connection.at);
+        // A lone `SET` is the likeliest to be answered too early.
+        let odds = if self.open.len() == 1 && self.open[0].0.starts_with("SET") { 3 } else { 100 };
+        self.doomed = (may_crash && rng.u8(..odds) == 0).then_some(connection.at);
         let lines: Vec<&String> = self.open.iter().map(|(line, _)| line).collect();
         world.log(connection.at, || format!("<- client {}: {lines:?}", self.client));
         let mut bytes = encode(&lines);

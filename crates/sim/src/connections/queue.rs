@@ -40,6 +40,8 @@ impl Queue {
     pub(super) fn step(&mut self, world: &mut World<'_>, rng: &mut Rng) -> Checked {
         let (at, now) = (world.any_of(0, rng), world.now);
         let is_quiet = self.producer.is_none() && self.changed.plus(100) < now;
+        // Pushes come in bursts, or the next one would make up for a wake-up that was lost.
+        let may_push = self.producer.is_none() && self.left.plus(100) < now && now.0 % 600 < 150;
         match rng.u8(..40) {
             0..=7 if self.waiters.len() < rng.usize(1..=8) / 8 + 1 => {
                 if let Some(connection) = world.connect_to(at, Host::accept_redis) {
@@ -55,14 +57,14 @@ impl Queue {
                     .for_each(|(connection, _)| world.hang_up(connection));
                 (self.changed, self.left) = (now, now);
             }
-            9..=14 if is_quiet => {
+            9..=30 if may_push => {
                 let Some(connection) = world.connect_to(at, Host::accept_redis) else {
                     return Ok(());
                 };
                 self.last_element += 1;
                 let push = format!("RPUSH jobs {}", self.last_element);
                 // Waiters that are woken for an element which the producer takes back find nothing.
-                let lines = match rng.u8(..4) {
+                let lines = match rng.u8(..3) {
                     0 => vec!["MULTI", &push, "RPOP jobs", "EXEC"],
                     1 => vec![&push, "RPOP jobs"],
                     _ => vec![push.as_str()],
