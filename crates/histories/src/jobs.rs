@@ -92,7 +92,7 @@ impl Jobs {
         let kind = [Register, Ids, Ids, Lock, Queue, Accounts, Stream][rng.usize(..7)];
         let group = Group { kind, datacenter, generation: number / JOBS_PER_GENERATION, slots };
         let open_count = self.open_counts.entry((group, node)).or_default();
-        let is_write = *open_count < OPEN_COUNT_MAX && (kind == Stream || rng.u8(..4) > 0);
+        let is_write = *open_count < OPEN_COUNT_MAX && rng.u8(..4) > 0;
         *open_count += u32::from(is_write);
         let expected = *self.values.entry(group).or_default();
         Job { group, node, number, expected, dice: is_write.then(|| rng.u8(..24)) }
@@ -147,7 +147,10 @@ impl Job {
             (Kind::Queue, None) if number % 3 == 1 => format!("LRANGE {key}:taken 0 -1"),
             (Kind::Queue, None) => format!("LRANGE {key} 0 -1"),
             (Kind::Queue, Some(..11)) => format!("RPUSH {key} {number}"),
-            (Kind::Queue, Some(11..17)) => format!("LPOP {key}"),
+            (Kind::Queue, Some(11..15)) => format!("LPOP {key}"),
+            (Kind::Queue, Some(15..17)) => {
+                format!("MULTI\nLPOP {key}\nRPUSH {key}:taken {number}\nEXEC")
+            }
             (Kind::Queue, Some(17..22)) => format!("LMOVE {key} {key}:taken LEFT RIGHT"),
             (Kind::Queue, Some(22)) => format!("BLPOP {key} 0.1"),
             (Kind::Queue, _) => format!("BLMOVE {key} {key}:taken LEFT RIGHT 0.1"),
@@ -159,8 +162,7 @@ impl Job {
                     _ => format!("MULTI\nDECR {key}:{from}\nINCR {key}:{to}\nEXEC"),
                 }
             }
-            // No read shows what a group has delivered; this one only keeps the client busy.
-            (Kind::Stream, None) => format!("GET {key}:none"),
+            (Kind::Stream, None) => format!("XLEN {key}"),
             (Kind::Stream, Some(..11)) => format!("XADD {key} * n {number}"),
             (Kind::Stream, _) => format!(
                 "XGROUP CREATE {key} g 0 MKSTREAM\nXREADGROUP GROUP g c{} COUNT 1 STREAMS {key} >",

@@ -20,6 +20,7 @@ pub(crate) enum Step<'a> {
     IsWithin(i64, i64),
     /// The queue has exactly these elements.
     Holds(Vec<&'a str>),
+    IsNotEmpty,
     /// Sets a value, which may expire from some time on.
     Write(&'a str, Option<Duration>),
     /// Deletes the key, which had this value.
@@ -30,8 +31,11 @@ pub(crate) enum Step<'a> {
     Push(&'a str, Option<i64>),
     /// Appends an entry, which gets an id.
     Append(&'a str, Option<(u64, u64)>),
+    /// Adds an entry anywhere.
+    Insert(&'a str),
     /// Takes this element from the head.
     Pop(&'a str),
+    /// Takes the head, if there is one.
     PopAny,
 }
 
@@ -40,6 +44,7 @@ pub(crate) enum Step<'a> {
 pub(crate) struct Key<'a> {
     /// The last is shown; the others are siblings that late writes have covered.
     versions: Vec<(&'a str, Option<Duration>)>,
+    /// The counter, or the length of the stream.
     sum: i64,
     elements: Vec<&'a str>,
     /// Elements that came late, and may be anywhere in the queue; sorted.
@@ -49,7 +54,10 @@ pub(crate) struct Key<'a> {
 
 impl Step<'_> {
     pub(crate) const fn is_write(&self) -> bool {
-        !matches!(self, Self::Is(_) | Self::IsNot(_) | Self::IsWithin(..) | Self::Holds(_))
+        !matches!(
+            self,
+            Self::Is(_) | Self::IsNot(_) | Self::IsWithin(..) | Self::Holds(_) | Self::IsNotEmpty
+        )
     }
 }
 
@@ -67,6 +75,7 @@ impl<'a> Key<'a> {
                 let mut rest = self.clone();
                 all.iter().all(|element| rest.pop(element)) && rest.length() == 0
             }
+            Step::IsNotEmpty => self.length() > 0,
             Step::Write(value, expiry) => {
                 self.versions = vec![(value, expiry)];
                 true
@@ -85,10 +94,16 @@ impl<'a> Key<'a> {
             }
             Step::Append(element, id) => {
                 self.elements.push(element);
+                self.sum += 1;
                 id.is_none_or(|id| std::mem::replace(&mut self.last_id, id) < id)
             }
+            Step::Insert(element) => {
+                self.add_stray(element);
+                self.sum += 1;
+                true
+            }
             Step::Pop(element) => self.pop(element),
-            Step::PopAny => self.elements.first().copied().is_some_and(|head| self.pop(head)),
+            Step::PopAny => self.elements.first().copied().is_none_or(|head| self.pop(head)),
         }
     }
 
@@ -108,9 +123,9 @@ impl<'a> Key<'a> {
                 ranges.map(|(from, at)| with(&|key| drop(key.versions.drain(from..=at)))).collect()
             }
             Step::Add(by, _) => vec![with(&|key| key.sum += by)],
-            Step::Push(element, _) | Step::Append(element, _) => {
-                let at = self.strays.partition_point(|stray| *stray < element);
-                vec![with(&|key| key.strays.insert(at, element))]
+            Step::Push(element, _) => vec![with(&|key| key.add_stray(element))],
+            Step::Append(element, _) | Step::Insert(element) => {
+                vec![with(&|key| _ = key.run(&Step::Insert(element), Duration::ZERO))]
             }
             // Pops may arrive in another order than they ran.
             Step::Pop(_) | Step::PopAny => {
@@ -120,8 +135,36 @@ impl<'a> Key<'a> {
                     (0..self.strays.len()).map(|at| with(&|key| _ = key.strays.remove(at)));
                 ordered.chain(strays).collect()
             }
-            Step::Is(_) | Step::IsNot(_) | Step::IsWithin(..) | Step::Holds(_) => Vec::new(),
+            Step::Is(_)
+            | Step::IsNot(_)
+            | Step::IsWithin(..)
+            | Step::Holds(_)
+            | Step::IsNotEmpty => Vec::new(),
         }
+    }
+
+    /// Whether a late write can bring a step nearer to fitting. Any other can wait until after it.
+    pub(crate) fn is_helped(&self, step: &Step<'a>, late: &Step<'a>) -> bool {
+        let is_short = |length: i64| usize::try_from(length).is_ok_and(|it| self.length() + 1 < it);
+        match (step, late) {
+            (Step::Pop(wanted), Step::Push(it, _) | Step::Append(it, _)) => {
+                [*wanted, ANY].contains(it)
+            }
+            (Step::Holds(all), Step::Push(it, _) | Step::Append(it, _)) => {
+                *it == ANY || all.contains(it)
+            }
+            (Step::Push(_, Some(length)), Step::Push(..)) => is_short(*length),
+            (Step::Push(_, Some(length)), _) => !is_short(*length),
+            (Step::IsWithin(..), Step::Pop(_) | Step::PopAny)
+            | (Step::Push(_, None) | Step::Append(..) | Step::Insert(_) | Step::IsNotEmpty, _) => {
+                false
+            }
+            _ => true,
+        }
+    }
+
+    fn add_stray(&mut self, element: &'a str) {
+        self.strays.insert(self.strays.partition_point(|stray| *stray < element), element);
     }
 
     fn pop(&mut self, element: &str) -> bool {
@@ -151,10 +194,12 @@ impl fmt::Display for Key<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.versions.last() {
             Some((value, _)) => f.write_str(value),
+            None if !self.strays.is_empty() => {
+                write!(f, "{:?} and somewhere {:?}", self.elements, self.strays)
+            }
+            None if !self.elements.is_empty() => write!(f, "{:?}", self.elements),
             None if self.sum != 0 => write!(f, "{}", self.sum),
-            None if self.length() == 0 => f.write_str("nothing"),
-            None if self.strays.is_empty() => write!(f, "{:?}", self.elements),
-            None => write!(f, "{:?} and somewhere {:?}", self.elements, self.strays),
+            None => f.write_str("nothing"),
         }
     }
 }

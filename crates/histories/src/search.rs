@@ -180,9 +180,12 @@ impl<'a> Search<'_, 'a> {
     ) -> Vec<State<'a>> {
         let (operation, now) = (&self.answered[call], self.ended(call));
         let merges = self.open_calls == OpenCalls::Merge;
-        let is_relevant = |write: &OpenWrite<'a>| {
-            let shares_key = operation.steps.iter().any(|(key, _)| *key == write.steps[0].0);
-            write.begun <= horizon && (shares_key || !merges)
+        let is_relevant = |write: &OpenWrite<'a>, state: &State<'a>| {
+            let ((name, late), absent) = (&write.steps[0], Key::default());
+            let key = state.keys.get(name).unwrap_or(&absent);
+            let mut steps = operation.steps.iter();
+            write.begun <= horizon
+                && (!merges || steps.any(|(of, step)| of == name && key.is_helped(step, late)))
         };
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         let mut queue = VecDeque::from([(from.clone(), true)]);
@@ -198,7 +201,7 @@ impl<'a> Search<'_, 'a> {
             }
             for (index, write) in self.open.iter().enumerate() {
                 let is_next = write.twin.is_none_or(|twin| state.used.contains(&twin));
-                if state.used.contains(&index) || !is_next || !is_relevant(write) {
+                if state.used.contains(&index) || !is_next || !is_relevant(write, &state) {
                     continue;
                 }
                 // A late value covers the others, so nothing is gained by a write after it.

@@ -68,10 +68,14 @@ impl<'a> Operation<'a> {
         if loss.is_some_and(|loss| loss <= self.call.begun) {
             return None;
         }
-        let is_blind = matches!(self.steps[..], [(_, Step::Write(..) | Step::Append(..))]);
+        let is_blind = matches!(self.steps[..], [(_, Step::Write(..))]);
         let is_late = loss.is_some_and(|loss| self.ended.is_some_and(|ended| loss <= ended));
         if is_late || self.call.is_unordered && (is_blind || !self.is_write()) {
             self.ended = None;
+        } else if let (true, [(key, Step::Append(entry, _))]) =
+            (self.call.is_unordered, &self.steps[..])
+        {
+            self.steps = vec![(key, Step::Insert(entry))];
         } else if self.call.is_unordered && self.call.commands[0].starts_with("WATCH") {
             self.steps.retain(|(_, step)| step.is_write());
         }
@@ -134,6 +138,9 @@ fn steps_of<'a>(
         ["LRANGE", key, "0", "-1"] => {
             reply.map(|reply| (key, Step::Holds(texts(reply)))).into_iter().collect()
         }
+        ["XLEN", key] => {
+            number.map(|length| (key, Step::IsWithin(length, length))).into_iter().collect()
+        }
         ["XADD", key, "*", _, value] => {
             let id = element.and_then(|id| id.split_once('-'));
             let id = id.and_then(|(time, count)| time.parse().ok().zip(count.parse().ok()));
@@ -143,7 +150,11 @@ fn steps_of<'a>(
         | ["XREADGROUP", "GROUP", _, _, "COUNT", "1", "STREAMS", key, ">"] => match *words {
             _ if is_null => vec![(key, Step::Holds(Vec::new()))],
             [_, _, to, "LEFT", "RIGHT", ..] => {
-                vec![(key, pop), (to, Step::Push(element.unwrap_or(ANY), None))]
+                vec![
+                    (key, Step::IsNotEmpty),
+                    (key, pop),
+                    (to, Step::Push(element.unwrap_or(ANY), None)),
+                ]
             }
             _ => vec![(key, pop)],
         },

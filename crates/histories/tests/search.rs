@@ -112,6 +112,7 @@ fn histories_that_nothing_excuses() {
         "0 9 EVAL transfer 2 a b -> *:-1 :1 \n 2 3 MGET a b -> *-1 _",
         "0 9 WATCH n -> OK; GET n -> _; MULTI -> OK; INCR n -> QUEUED; EXEC -> *:2
          1 2 INCR n -> :1",
+        "~0 1 XADD s * n a -> 2-0 \n 2 3 XLEN s -> :0",
         "0 1 XADD s * n a -> 2-0 \n 2 3 XADD s * n b -> 1-0",
         &format!("0 1 XADD s * n a -> 1-0 \n 2 3 {consume} \n 4 5 {consume}"),
     ] {
@@ -152,7 +153,7 @@ no order has 0.0040..0.0050 n1 | INCR n -> 3
 fn giving_up_is_not_a_pass() {
     let pushes: Vec<String> = (0..40).map(|at| format!("0 - RPUSH q {at} -> ?")).collect();
     let verdict =
-        history(&format!("{}\n1 2 LPOP q -> x", pushes.join("\n"))).judge(OpenCalls::Merge);
+        history(&format!("{}\n1 2 RPUSH q x -> :99", pushes.join("\n"))).judge(OpenCalls::Merge);
     assert_eq!((verdict.violations.len(), verdict.undecided.len()), (0, 1));
     assert!(verdict.failure().is_some_and(|text| text.starts_with("the search gave up")));
 }
