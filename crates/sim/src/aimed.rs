@@ -6,7 +6,10 @@ use node::Event;
 use storage::Crash;
 
 use crate::faults::Fault;
-use crate::world::World;
+use crate::world::{START, World};
+
+/// Long enough for a node to take its peers for unresponsive.
+const OVERSLEPT_MS: u64 = 2_500;
 
 /// What happens to the primary.
 #[derive(Clone, Copy, Debug)]
@@ -15,18 +18,23 @@ pub(crate) enum Aim {
     Kill,
     /// It is paused.
     Pause,
-    /// It is cut off from one follower.
+    /// It is paused and hears nothing on waking, and its successor is killed meanwhile.
+    Oversleep,
+    /// It is cut off from one follower. While that asks for votes, another restarts.
     Estrange,
     /// Another node of its datacenter restarts at once, and so forgets its vote.
     RestartFollower,
-    /// A firewall rejects connections to it for a moment, so that the others take it for dead.
+    /// A firewall rejects connections to it, so that the others take it for dead. All but one
+    /// reach it again at once.
     Reject,
 }
 
 impl World<'_> {
-    /// The machine that takes itself for the primary of a datacenter's first shard.
-    pub(crate) fn primary_in(&self, datacenter: usize) -> Option<usize> {
-        self.setup.nodes_of(datacenter).find(|at| self.is_primary(*at))
+    /// The running machine that takes itself for the primary of a datacenter's first shard.
+    fn primary_in(&self, datacenter: usize) -> Option<usize> {
+        self.setup
+            .nodes_of(datacenter)
+            .find(|at| self.machines[*at].paused == 0 && self.is_primary(*at))
     }
 
     pub(crate) fn is_primary(&self, at: usize) -> bool {
@@ -37,6 +45,9 @@ impl World<'_> {
 
     /// Starts a fault at a primary, if there is one with a follower.
     pub(crate) fn aim(&mut self, aim: Aim, rng: &mut Rng) {
+        if self.now >= START.plus(self.setup.duration_ms) {
+            return;
+        }
         let datacenter = rng.usize(..self.setup.datacenters.len());
         let Some(primary) = self.primary_in(datacenter) else { return };
         let others: Vec<usize> =
@@ -47,19 +58,31 @@ impl World<'_> {
         let fault = match aim {
             Aim::Kill => kill(primary, if rng.bool() { moment_ms } else { long_ms }),
             Aim::Pause => Fault::Pause { node: primary, span_ms: long_ms },
-            Aim::Estrange => Fault::Cut {
+            Aim::Oversleep => Fault::Pause { node: primary, span_ms: OVERSLEPT_MS },
+            Aim::Estrange | Aim::Reject => Fault::Cut {
                 ways: vec![(primary, follower), (follower, primary)],
                 span_ms: long_ms,
             },
-            Aim::RestartFollower => kill(follower, moment_ms),
-            Aim::Reject => Fault::cut_off(&[primary], self.setup, moment_ms),
+            Aim::RestartFollower => {
+                let in_reach = others.iter().find(|at| !self.network.is_cut(primary, **at));
+                kill(in_reach.copied().unwrap_or(follower), moment_ms)
+            }
         };
         self.inject(fault.into());
-        if matches!(aim, Aim::Reject) {
+        let mut then = |aim, span_ms| Fault::Aimed { aim, seed: rng.u64(..), span_ms }.into();
+        if matches!(aim, Aim::Estrange) {
+            self.inject(then(Aim::RestartFollower, 1_000 + 4 * moment_ms));
+        } else if matches!(aim, Aim::Oversleep) {
+            self.inject(then(Aim::Kill, 2_000));
+            for from in others {
+                self.inject(Fault::Clog { from, to: primary, span_ms: OVERSLEPT_MS + 1 }.into());
+            }
+        } else if matches!(aim, Aim::Reject) {
             self.order.excuse_reads_for_a_lease(self.now);
             for other in others {
                 self.break_link(primary, other);
                 self.event(other, Event::Gone(self.machines[primary].id));
+                self.connect(primary, other);
             }
         }
     }

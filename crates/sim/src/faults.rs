@@ -13,8 +13,8 @@ use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::{STARTUP, World};
 
-/// The faults that are enabled by default; `members`, `date`, `kill`, `split` and `primary` are
-/// opt-in.
+/// The faults that are enabled by default; `members`, `date`, `kill`, `split`, `low` and
+/// `primary` are opt-in.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
     "full", "flush",
@@ -22,6 +22,9 @@ pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
 
 /// The maximum size of a clock jump.
 pub(crate) const JUMP_MS_MAX: u64 = 5_000;
+
+/// In runs with the fault `low`, a node with less free space refuses writes, but not removals.
+pub(crate) const FREE_BYTES_MIN: u64 = 1 << 20;
 
 /// The maximum error of a wrong date.
 const DATE_OFF_MS_MAX: i64 = 24 * 3_600_000;
@@ -60,8 +63,8 @@ pub(crate) enum Fault {
     Full { node: usize, room: u64, span_ms: u64 },
     /// A disk's `fsync` returns an error.
     Flush { node: usize, span_ms: u64 },
-    /// Whichever node is primary then gets a fault.
-    Aimed { aim: Aim, seed: u64 },
+    /// Whichever node is primary then gets a fault, after a delay.
+    Aimed { aim: Aim, seed: u64, span_ms: u64 },
     /// A node joins, leaves, is replaced or removed.
     Members { change: Change, seed: u64 },
 }
@@ -123,6 +126,9 @@ impl Fault {
             }
             "rot" => Self::Rot { node: node(rng), seed: rng.u64(..), span_ms: span(rng) },
             "full" => Self::Full { node: node(rng), room: rng.u64(0..4_000), span_ms: span(rng) },
+            "low" => {
+                Self::Full { node: node(rng), room: FREE_BYTES_MIN * 5 / 8, span_ms: span(rng) }
+            }
             "flush" => Self::Flush { node: node(rng), span_ms: span(rng) },
             "members" => {
                 use Change::{Join, Leave, Remove, Replace};
@@ -130,9 +136,9 @@ impl Fault {
                 Self::Members { change, seed: rng.u64(..) }
             }
             "primary" => {
-                use Aim::{Estrange, Kill, Pause, Reject, RestartFollower};
-                let aim = [Kill, Pause, Estrange, RestartFollower, Reject][rng.usize(0..5)];
-                Self::Aimed { aim, seed: rng.u64(..) }
+                use Aim::{Estrange, Kill, Oversleep, Pause, Reject};
+                let aim = [Kill, Pause, Estrange, Oversleep, Reject][rng.usize(0..5)];
+                Self::Aimed { aim, seed: rng.u64(..), span_ms: 0 }
             }
             name => panic!("unknown fault `{name}`"),
         }
@@ -157,10 +163,9 @@ impl Fault {
             | Self::Restore { span_ms, .. }
             | Self::Rot { span_ms, .. }
             | Self::Full { span_ms, .. }
+            | Self::Aimed { span_ms, .. }
             | Self::Flush { span_ms, .. } => span_ms,
-            Self::Tear { .. } | Self::Double { .. } | Self::Aimed { .. } | Self::Members { .. } => {
-                0
-            }
+            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => 0,
         }
     }
 
@@ -221,7 +226,7 @@ impl Fault {
             }
             Self::Full { node, room, .. } => world.machines[node].fill(room),
             Self::Flush { node, .. } => world.machines[node].stop_flushing(),
-            Self::Aimed { aim, seed } => world.aim(aim, &mut Rng::with_seed(seed)),
+            Self::Aimed { .. } => {}
             Self::Members { change, seed } => {
                 world.begin_change(change, &mut Rng::with_seed(seed));
             }
@@ -271,9 +276,9 @@ impl Fault {
                 }
             }
             Self::Rot { node, .. } => world.release(node),
+            Self::Aimed { aim, seed, .. } => world.aim(aim, &mut Rng::with_seed(seed)),
             Self::Full { node, .. } | Self::Flush { node, .. } => world.machines[node].heal(),
-            Self::Tear { .. } | Self::Double { .. } | Self::Aimed { .. } | Self::Members { .. } => {
-            }
+            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => {}
         }
     }
 }

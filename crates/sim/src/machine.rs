@@ -15,6 +15,7 @@ use storage::{Crash, Disk as _, DurableStore, Options, SimDisk, Store, StoreErro
 use wire::Roster;
 
 use crate::clock::Clock;
+use crate::faults::FREE_BYTES_MIN;
 use crate::mutation::Mutation;
 use crate::process::{Files, Output, Process};
 use crate::setup::Setup;
@@ -166,7 +167,7 @@ impl Machine {
             store: u128::from(self.seed),
             flush: setup.flush,
             segment_bytes: 4 << 10,
-            free_bytes_min: 0,
+            free_bytes_min: if setup.faults.contains(&"low") { FREE_BYTES_MIN } else { 0 },
             replay_bytes_max: 32 << 10,
             log_bytes_max: setup.log_bytes_max,
             ..Options::default()

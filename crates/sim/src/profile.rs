@@ -360,7 +360,7 @@ fn applications(rng: &mut Rng) -> Setup {
 fn ordeal(rng: &mut Rng) -> Setup {
     let setup = applications(rng);
     let mut faults = swarm(rng, &["cut", "kill", "pause", "split", "primary"]);
-    let others = [DEFAULT_FAULTS.as_slice(), &["date", "members"]].concat();
+    let others = [DEFAULT_FAULTS.as_slice(), &["date", "members", "low"]].concat();
     faults.extend((0..rng.u8(1..=4)).map(|_| *pick(rng, &others)));
     let datacenters = [vec![3], vec![3], vec![3], vec![5], vec![3, 3], vec![4, 3], vec![3, 2, 1]];
     let datacenters = pick(rng, &datacenters).clone();

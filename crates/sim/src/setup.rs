@@ -133,7 +133,7 @@ pub enum Workload {
 /// A guarantee that is not given yet. Runs that demand one are expected to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// A transaction is all or nothing, also on a disk that is full or fails.
+    /// A transaction is all or nothing, also on a disk that is low or fails.
     WholeTransactions,
     /// A write with an unknown end runs at one moment, under its condition, or never.
     NoLateWrite,
@@ -141,8 +141,6 @@ pub enum Goal {
     NoMisleadingError,
     /// Keys without hash tags can still be used together after a node has joined.
     GrowthKeepsAtomicity,
-    /// One restored disk loses no acknowledged write.
-    RestoredFollowerNoticed,
     /// No datacenter sees half of another's transaction.
     WholeInEveryDatacenter,
 }

@@ -1,8 +1,9 @@
 //! What applications rely on where there is no order to search: on keys that all datacenters use.
 //!
-//! - A reader of the stream sees every acknowledged entry exactly once, wherever it reads, and the
-//!   group delivers each at least once, unless the entry's disks were lost.
-//! - In the end no money has appeared or gone, unless a disk failed in the middle of a transfer.
+//! - A reader of the stream sees every acknowledged entry exactly once, wherever it reads, unless
+//!   the entry's disks were lost.
+//! - In the end the group has delivered each at least once, and no money has appeared or gone,
+//!   unless a disk failed in the middle of a call.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,7 +121,9 @@ impl Promises {
         let readers = self.read.iter().filter_map(|(client, (_, seen))| {
             Some((*client, Job::Read(0), format!("client {client} missed entry {}", missed(seen)?)))
         });
+        // Half of an `XREADGROUP` advances the group and makes nothing pending.
         let group = missed(&self.consumed)
+            .filter(|_| self.ends_with_whole_calls(setup))
             .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
         let has_accounts = setup.workload == Workload::Applications;
         let audit = (!self.is_audited && has_accounts)
@@ -145,11 +148,16 @@ impl Promises {
     }
 
     fn are_transfers_whole(&self, setup: &Setup) -> bool {
+        setup.goal == Some(Goal::WholeInEveryDatacenter)
+            || self.is_over && self.ends_with_whole_calls(setup)
+    }
+
+    /// Whether a call with an unknown end has all its writes or none, once the nodes are equal. A
+    /// disk that fails while they are logged keeps the first ones, and so may a peer that is
+    /// fetching them from a disk that is then lost.
+    fn ends_with_whole_calls(&self, setup: &Setup) -> bool {
         let may_break_off = |fault| ["full", "flush", "tear"].contains(fault);
-        match setup.goal {
-            Some(Goal::WholeInEveryDatacenter) => true,
-            Some(Goal::WholeTransactions) => self.is_over,
-            _ => self.is_over && !self.has_lost_disks && !setup.faults.iter().any(may_break_off),
-        }
+        setup.goal == Some(Goal::WholeTransactions)
+            || !self.has_lost_disks && !setup.faults.iter().any(may_break_off)
     }
 }

@@ -103,7 +103,7 @@ impl World<'_> {
         }
         history.clock_error = Duration::from_millis(self.setup.clock_error_ms(self.now));
         let verdict = history.judge(match self.setup.goal {
-            Some(Goal::NoLateWrite) => OpenCalls::RunWhole,
+            Some(Goal::NoLateWrite | Goal::WholeTransactions) => OpenCalls::RunWhole,
             _ => OpenCalls::Merge,
         });
         if let Some(text) = verdict.failure() {
@@ -114,11 +114,9 @@ impl World<'_> {
 
     fn may_have_lost_writes(&self, at: usize) -> bool {
         let (setup, datacenter) = (self.setup, self.machines[at].datacenter);
-        let is_restored =
-            setup.faults.contains(&"restore") && setup.goal != Some(Goal::RestoredFollowerNoticed);
         let is_near = |other: &&usize| self.machines[**other].datacenter == datacenter;
         let owner_count = setup.owner_counts().nth(datacenter).unwrap_or(0) as usize;
-        is_restored
+        setup.faults.contains(&"restore")
             || setup.flush != FlushPolicy::Always
             || self.order.emptied.iter().filter(is_near).count() > owner_count / 2
     }
