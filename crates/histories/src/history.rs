@@ -26,7 +26,7 @@ pub struct Call {
     pub commands: Vec<String>,
     /// The replies that came.
     pub replies: Vec<Reply>,
-    /// It may have run without a primary: what it read may be stale, and a plain `SET` or `XADD` merges.
+    /// It may have run without a primary: a read may be stale, and a plain `SET` or `XADD` merges.
     pub is_unordered: bool,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The simulator and the tests on real processes draw the same [`Job`]s, record the same
 //! [`History`], and have it judged by the same search. This crate knows commands and replies, and
-//! nothing of nodes: what a fault excuses is said by whoever records.
+//! nothing of nodes: what a fault excuses is part of the history.
 //!
 //! ```text
 //! jobs -> history: commands, replies, times -> steps on keys -> search, against the model

@@ -1,5 +1,5 @@
-//! The search for an order of one group's calls: Wing and Gong's (1993), which tries every call that
-//! may be next and backtracks, with Lowe's (2017) memory of the positions that it has been in.
+//! The search for an order of one group's calls: Wing and Gong's (1993), which tries every call
+//! that may be next and backtracks, with Lowe's (2017) memory of the positions that it has been in.
 //!
 //! Open calls would double the positions each, so it departs from theirs in three ways:
 //!

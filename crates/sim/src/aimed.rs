@@ -29,6 +29,12 @@ pub(crate) enum Aim {
     Reject,
 }
 
+impl Aim {
+    pub(crate) fn draw(rng: &mut Rng) -> Self {
+        [Self::Kill, Self::Pause, Self::Estrange, Self::Oversleep, Self::Reject][rng.usize(0..5)]
+    }
+}
+
 impl World<'_> {
     /// The running machine that takes itself for the primary of a datacenter's first shard.
     fn primary_in(&self, datacenter: usize) -> Option<usize> {

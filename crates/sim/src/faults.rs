@@ -135,11 +135,7 @@ impl Fault {
                 let change = [Join, Join, Leave, Replace, Remove][rng.usize(0..5)];
                 Self::Members { change, seed: rng.u64(..) }
             }
-            "primary" => {
-                use Aim::{Estrange, Kill, Oversleep, Pause, Reject};
-                let aim = [Kill, Pause, Estrange, Oversleep, Reject][rng.usize(0..5)];
-                Self::Aimed { aim, seed: rng.u64(..), span_ms: 0 }
-            }
+            "primary" => Self::Aimed { aim: Aim::draw(rng), seed: rng.u64(..), span_ms: 0 },
             name => panic!("unknown fault `{name}`"),
         }
     }

@@ -4,6 +4,8 @@
 //! A profile draws a world and a variant of the configuration; [`Profile::setup`] decides for all
 //! of them which seeds keep the variant, and which run the configuration that ships.
 
+mod applications;
+
 use api::{CallOrder, Level, Staleness};
 use fastrand::Rng;
 use node::{CoordinationConfig, QuorumMode};
@@ -11,7 +13,10 @@ use storage::FlushPolicy;
 
 use crate::actions::Mix;
 use crate::faults::DEFAULT_FAULTS;
-use crate::setup::{Delay, Noise, Setup, Workload};
+use crate::setup::{Delay, Noise, Setup};
+use applications::{
+    applications, connections, editors, failover, ordeal, sellout, sessions, stock,
+};
 
 /// A generator of setups.
 #[derive(Clone, Copy, Debug)]
@@ -330,154 +335,6 @@ fn ordered(rng: &mut Rng) -> Setup {
     };
     let (order, scripts) = (CallOrder::Primary, rng.bool());
     Setup { coordination, levels, order, request_timeout_ms: 2_000, scripts, ..setup }
-}
-
-/// Clients that edit one text, under the faults of `applications`.
-fn editors(rng: &mut Rng) -> Setup {
-    Setup { workload: Workload::Editors, ..applications(rng) }
-}
-
-/// Applications that were written for one Redis, under the faults that lose nothing flushed.
-fn applications(rng: &mut Rng) -> Setup {
-    let setup = if rng.u8(0..5) == 0 { calm(rng) } else { narrow(rng) };
-    let coordination =
-        CoordinationConfig { spreads_primaries: rng.u8(0..4) == 0, ..setup.coordination };
-    Setup {
-        workload: Workload::Applications,
-        clients: 8,
-        ask_every_ms: *pick(rng, &[5, 10, 20]),
-        fault_every_ms: setup.fault_every_ms.map(|every_ms| 2 * every_ms),
-        faults: swarm(rng, &["cut", "crash", "kill", "pause", "jump", "slow", "clog"]),
-        flush: FlushPolicy::Always,
-        request_timeout_ms: 2_000,
-        order: CallOrder::Primary,
-        coordination,
-        ..setup
-    }
-}
-
-/// The same applications under every fault there is.
-fn ordeal(rng: &mut Rng) -> Setup {
-    let setup = applications(rng);
-    let mut faults = swarm(rng, &["cut", "kill", "pause", "split", "primary"]);
-    let others = [DEFAULT_FAULTS.as_slice(), &["date", "members", "low"]].concat();
-    faults.extend((0..rng.u8(1..=4)).map(|_| *pick(rng, &others)));
-    let datacenters = [vec![3], vec![3], vec![3], vec![5], vec![3, 3], vec![4, 3], vec![3, 2, 1]];
-    let datacenters = pick(rng, &datacenters).clone();
-    if datacenters.contains(&1) {
-        faults.retain(|fault| *fault != "members");
-    }
-    Setup {
-        datacenters,
-        replication: 3,
-        clients: 24,
-        duration_ms: 2 * setup.duration_ms,
-        fault_every_ms: Some(*pick(rng, &[600, 1_500, 3_000])),
-        timeout_ms: 300_000,
-        faults,
-        ..setup
-    }
-}
-
-/// The same applications on three nodes, with many clients, while primaries keep changing.
-fn failover(rng: &mut Rng) -> Setup {
-    Setup {
-        datacenters: vec![3],
-        replication: 3,
-        clients: 64,
-        duration_ms: 12_000,
-        ask_every_ms: 4,
-        fault_every_ms: Some(*pick(rng, &[400, 1_000])),
-        faults: [vec!["primary"; 4], swarm(rng, &["split", "cut", "clog"])].concat(),
-        noise: Noise { lost_permille: *pick(rng, &[0, 0, 20, 150]), ..noise(rng) },
-        near: Delay::between(1, *pick(rng, &[2, 10])),
-        ..applications(rng)
-    }
-}
-
-/// Clients that keep their connections. Every other run has no faults, and is predicted exactly.
-fn connections(rng: &mut Rng) -> Setup {
-    let datacenters = [vec![1], vec![3], vec![3], vec![3], vec![4], vec![3, 3], vec![1, 1]];
-    let others = ["cut", "crash", "crash", "kill", "pause", "slow", "clog", "primary"];
-    Setup {
-        workload: Workload::Connections,
-        datacenters: pick(rng, &datacenters).clone(),
-        clients: *pick(rng, &[8, 16]),
-        duration_ms: 5_000,
-        ask_every_ms: *pick(rng, &[2, 5]),
-        fault_every_ms: rng.bool().then(|| *pick(rng, &[500, 1_500])),
-        faults: swarm(rng, &others),
-        near: Delay::between(1, *pick(rng, &[2, 10])),
-        notice_ms: *pick(rng, &[0, 50, 700]),
-        flush_ms_max: *pick(rng, &[0, 3, 10]),
-        work_divisor: *pick(rng, &[1, 64, 1_000]),
-        window_size: *pick(rng, &[7, 200, 1 << 16]),
-        shards: *pick(rng, &[1, 4]),
-        coordination: CoordinationConfig { spreads_primaries: rng.bool(), ..Default::default() },
-        ..Setup::default()
-    }
-}
-
-/// Sessions and rate limiters in several datacenters, which meet by log or by snapshot.
-fn sessions(rng: &mut Rng) -> Setup {
-    let setup = applications(rng);
-    let usual = setup.coordination.ops_given_max;
-    let ops_given_max = *pick(rng, &[0, usual, usual]);
-    let datacenters = [vec![1, 1], vec![1, 1, 1], vec![2, 2], vec![3, 3], vec![4, 2]];
-    let mut faults = setup.faults.clone();
-    faults.push("cut");
-    Setup {
-        workload: Workload::Sessions,
-        datacenters: pick(rng, &datacenters).clone(),
-        coordination: CoordinationConfig { ops_given_max, ..setup.coordination },
-        faults,
-        ..setup
-    }
-}
-
-/// Datacenters sell a fixed stock through cuts, failovers, full disks and changes of members.
-fn stock(rng: &mut Rng) -> Setup {
-    let setup = applications(rng);
-    let datacenters = [vec![3, 3], vec![3, 3], vec![4, 3], vec![3, 3, 3], vec![1, 2, 1], vec![3]];
-    let datacenters = pick(rng, &datacenters).clone();
-    let mut faults = setup.faults.clone();
-    faults.extend(swarm(rng, &["cut", "kill", "pause", "full", "split"]));
-    if datacenters[0] > 1 && rng.u8(0..4) == 0 {
-        faults.push("members");
-    }
-    Setup {
-        workload: Workload::Stock,
-        datacenters,
-        replication: 3,
-        duration_ms: 2 * setup.duration_ms,
-        ask_every_ms: 2 * setup.ask_every_ms,
-        timeout_ms: 300_000,
-        faults,
-        ..setup
-    }
-}
-
-/// A rush on the stock, while primaries are cut off from their own datacenter and not from others.
-fn sellout(rng: &mut Rng) -> Setup {
-    Setup {
-        workload: Workload::Stock,
-        datacenters: vec![3, 3],
-        replication: 3,
-        shards: 1,
-        clients: 64,
-        duration_ms: 8_000,
-        ask_every_ms: 5,
-        fault_every_ms: Some(2_000),
-        faults: vec!["split"],
-        near: Delay::between(1, *pick(rng, &[2, 30])),
-        far: Delay::between(5, *pick(rng, &[10, 100])),
-        notice_ms: *pick(rng, &[700, 3_000]),
-        skew_ms: *pick(rng, &[0, 2_000]),
-        request_timeout_ms: *pick(rng, &[200, 400]),
-        flush: FlushPolicy::Always,
-        order: CallOrder::Primary,
-        ..tight()
-    }
 }
 
 /// No faults.

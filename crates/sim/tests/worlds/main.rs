@@ -3,6 +3,7 @@
 #![expect(clippy::print_stdout, reason = "a test reports")]
 
 mod aims;
+mod expected;
 mod mutations;
 mod seeds;
 

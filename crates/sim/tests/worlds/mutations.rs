@@ -77,6 +77,30 @@ fn primary_mutations_are_caught() {
     check_caught_in("ordered", Mutation::Node(node::Mutation::PrimaryBypassed), 28, 400);
 }
 
+/// Only a history without an order counts, not another checker or an assertion.
+#[test]
+fn the_search_for_an_order_catches_wrong_rules_of_primaries() {
+    use node::Mutation as M;
+    let profile = Profile::named("failover").expect("the profile exists");
+    let draw = |seed| Plan::draw(seed, profile.variant(seed));
+    for (mutation, known) in [
+        (M::PrimaryBypassed, 0),
+        (M::TermsIgnored, 1),
+        (M::PrimaryNotCaughtUp, 2),
+        (M::LeaseTooLong, 7),
+        (M::VotesForgotten, 14),
+    ] {
+        let has_no_order = |seed: &u64| {
+            let how = how_caught(draw(*seed), Mutation::Node(mutation));
+            how.is_some_and(|how| how.starts_with("linearizability: no order"))
+        };
+        let seed = std::iter::once(known).chain(0..300).find(has_no_order);
+        let seed = seed.unwrap_or_else(|| panic!("{mutation:?} survived all seeds"));
+        println!("{mutation:?}: caught by seed {seed} (failover)");
+        assert_eq!(run_plan(&draw(seed)).err(), None, "seed {seed} fails without the mutation");
+    }
+}
+
 #[test]
 fn application_level_mutations_are_caught() {
     use node::Mutation::{FencedLocally, PrimaryBypassed, WatermarkIgnored};

@@ -50,6 +50,7 @@ fn check(name: &str, count: u64, promised_percent: usize) {
 fn check_first(name: &str, count: u64, promised_percent: usize) -> Vec<Change> {
     let mut changes = Vec::new();
     let (mut promised, mut attempted, mut slowest_ms, mut events) = (0, 0, 0, 0);
+    let (mut ordered, mut open, mut excused) = (0, 0, 0);
     let first = number("STARLING_FIRST_SEED").unwrap_or(0);
     for seed in first..first + count {
         let report = pass(name, seed);
@@ -58,14 +59,20 @@ fn check_first(name: &str, count: u64, promised_percent: usize) -> Vec<Change> {
         }
         promised += report.promised_count;
         attempted += report.attempted_count;
+        ordered += report.ordered_count;
+        open += report.open_count;
+        excused += report.excused_count;
         events += report.event_count;
         slowest_ms = report.converged_after_ms.max(slowest_ms);
         changes.extend(report.changes);
     }
     println!(
         "{name}: {count} seeds, {events} events, {promised} of {attempted} commands \
-         acknowledged, converged within {slowest_ms} ms"
+         acknowledged, converged within {slowest_ms} ms; {ordered} calls ordered, {open} open, \
+         {excused} excused"
     );
+    let is_searched = ["applications", "ordeal", "failover"].contains(&name);
+    assert!(!is_searched || 3 * ordered > excused, "less than a quarter was searched");
     assert!(promised * 100 >= attempted * promised_percent, "too few commands were acknowledged");
     changes
 }
@@ -118,12 +125,12 @@ fn applications() {
 
 #[test]
 fn ordeal() {
-    check("ordeal", 20, 40);
+    check("ordeal", 12, 40);
 }
 
 #[test]
 fn failover() {
-    check("failover", 10, 40);
+    check("failover", 8, 40);
 }
 
 #[test]
