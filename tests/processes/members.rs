@@ -195,7 +195,7 @@ fn an_application_is_correct_while_a_member_joins_and_leaves() {
     let mut cluster = start::cluster_with(LINES);
     let addresses = cluster.addresses();
     // With more nodes than copies, only keys of one shard are updated atomically.
-    race(&addresses, "{bank}", || {
+    race(&addresses, histories::Slots::One, || {
         let joined = join(&mut cluster, &[]);
         wait_for(addresses[0], joined, "active");
         let (is_done, text) = node_command(addresses[0], &["leave", "4", "--yes", "--wait"]);

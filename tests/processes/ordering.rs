@@ -1,138 +1,104 @@
 //! An application that was written for one Redis is correct on three nodes, also while the primary
 //! fails.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use histories::{Call, History, Jobs, OpenCalls, Slots, words};
 use kit::{Client, TIMEOUT, now, sleep, until};
 use resp::Reply;
 
 use crate::races::ask;
 use crate::start;
 
-const ACCOUNTS: usize = 8;
-const BALANCE: i64 = 100;
-
-/// One client's results.
-#[derive(Debug, Default)]
-struct Given {
-    ids: Vec<i64>,
-    locks: Vec<usize>,
-    elements: Vec<Vec<u8>>,
-    /// Sums of all accounts, read at once.
-    sums: BTreeSet<i64>,
-    longest: Duration,
+/// What the clients of a race share.
+struct Race {
+    start: Instant,
+    slots: Slots,
+    jobs: Mutex<Jobs>,
+    calls: Mutex<Vec<Call>>,
+    is_over: AtomicBool,
 }
 
-/// Takes ids, locks and elements at one node, and transfers and audits money, until stopped.
-/// Reconnects on failure.
-fn use_as_one_redis(
-    address: SocketAddr,
-    accounts: &[String],
-    round: &AtomicUsize,
-    ends: &AtomicBool,
-) -> Given {
-    let (mut client, mut given) = (None, Given::default());
-
-    while !ends.load(Ordering::Relaxed) {
-        let turn = round.fetch_add(1, Ordering::Relaxed);
-        let Some(mut connected) = client.take().or_else(|| Client::connect(address).ok()) else {
-            sleep(Duration::from_millis(10));
-            continue;
-        };
-        let begun = now();
-        let lock = format!("lock{}", turn / 8);
-        let (from, to) = (&accounts[turn % ACCOUNTS], &accounts[(turn * 3 + 1) % ACCOUNTS]);
-        let is_whole = (|| {
-            if let Reply::Integer(id) = connected.call(&["INCR", "ids"])? {
-                given.ids.push(id);
-            }
-            if connected.call(&["SET", &lock, "mine", "NX"])? == Reply::Simple("OK".into()) {
-                given.locks.push(turn / 8);
-            }
-            if let Reply::Bulk(element) = connected.call(&["LPOP", "queue"])? {
-                given.elements.push(element);
-            }
-            connected.call(&["MULTI"])?;
-            connected.call(&["DECRBY", from, "7"])?;
-            connected.call(&["INCRBY", to, "7"])?;
-            connected.call(&["EXEC"])?;
-            let names = ["MGET"].into_iter().chain(accounts.iter().map(String::as_str));
-            if let Reply::Array(balances) = connected.call(&names.collect::<Vec<_>>())? {
-                let balance = |reply: &Reply| {
-                    let text = String::from_utf8_lossy(reply.as_bytes().unwrap()).into_owned();
-                    text.parse::<i64>().unwrap()
-                };
-                given.sums.insert(balances.iter().map(balance).sum());
-            }
-            std::io::Result::Ok(())
-        })();
-        given.longest = given.longest.max(begun.elapsed());
-        client = is_whole.is_ok().then_some(connected);
+impl Race {
+    /// Runs jobs at one node until the race is over. Reconnects on failure.
+    fn use_as_one_redis(&self, node: usize, address: SocketAddr, seed: u64) {
+        let (mut client, mut rng) = (None, fastrand::Rng::with_seed(seed));
+        while !self.is_over.load(Ordering::Relaxed) {
+            let Some(mut connected) = client.take().or_else(|| Client::connect(address).ok())
+            else {
+                sleep(Duration::from_millis(10));
+                continue;
+            };
+            let job = self.jobs.lock().unwrap().draw(&mut rng, (0, node), self.slots);
+            let (commands, begun) = (job.commands(), self.start.elapsed());
+            let send = |line: &String| connected.call(&line.split(' ').collect::<Vec<_>>()).ok();
+            let replies: Vec<Reply> = commands.iter().map_while(send).collect();
+            let ended = Some(self.start.elapsed());
+            client = (replies.len() == commands.len()).then_some(connected);
+            self.jobs.lock().unwrap().end(job, &replies);
+            let call = Call { node, begun, ended, commands, replies, is_unordered: false };
+            self.calls.lock().unwrap().push(call);
+            // Keys are replaced after some hundred jobs, and are to outlast a failover.
+            sleep(Duration::from_millis(5));
+        }
     }
-    given
+
+    fn go_on(&self) {
+        let count = || self.calls.lock().unwrap().len();
+        let enough = count() + 1_200;
+        until("clients go on", 2 * TIMEOUT, || (count() > enough).then_some(()));
+    }
 }
 
-fn assert_no_two<T: Ord + std::fmt::Debug>(what: &str, given: impl Iterator<Item = T>) {
-    let mut seen = BTreeSet::new();
-    let twice: Vec<String> =
-        given.filter_map(|one| (!seen.insert(one)).then(|| "given twice".to_owned())).collect();
-    assert!(twice.is_empty(), "{} {what} were given twice", twice.len());
-    assert!(seen.len() > 50, "{} {what}", seen.len());
-}
-
-/// Runs two clients at each of three nodes while something happens to the cluster, and checks what
-/// they were given. The first node is the primary at the start; its clients may wait with it.
-pub(crate) fn race(addresses: &[SocketAddr], account_prefix: &str, happen: impl FnOnce()) {
-    let mut first = Client::connect(addresses[0]).unwrap();
-    let elements: Vec<String> = (0..20_000).map(|number| number.to_string()).collect();
-    for part in elements.chunks(1_000) {
-        let words = ["RPUSH", "queue"].into_iter().chain(part.iter().map(String::as_str));
-        first.call(&words.collect::<Vec<_>>()).unwrap();
-    }
-    let accounts: &Vec<_> = &(0..ACCOUNTS).map(|at| format!("{account_prefix}{at}")).collect();
-    for account in accounts {
-        assert!(first.set(account, &BALANCE.to_string()));
-    }
-    let (round, ends) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let given: Vec<Given> = thread::scope(|scope| {
-        let (round, ends) = (&round, &ends);
-        let asks = |at: usize| {
-            scope.spawn(move || use_as_one_redis(addresses[at / 2], accounts, round, ends))
-        };
-        let asking: Vec<_> = (0..6).map(asks).collect();
-        let go_on = || {
-            let enough = round.load(Ordering::Relaxed) + 400;
-            until("clients go on", TIMEOUT, || {
-                (round.load(Ordering::Relaxed) > enough).then_some(())
-            });
-        };
+/// Runs two clients at each of three nodes while something happens to the cluster, and judges their
+/// history. The first node is the primary at the start; its clients may wait with it.
+pub(crate) fn race(addresses: &[SocketAddr], slots: Slots, happen: impl FnOnce()) {
+    assert!(Client::connect(addresses[0]).unwrap().call(&["INCR", "ready"]).is_ok());
+    let (jobs, calls, is_over) = Default::default();
+    let race = &Race { start: now(), slots, jobs, calls, is_over };
+    let happened_at = thread::scope(|scope| {
+        for (seed, node) in (0..).zip([1, 1, 2, 2, 3, 3]) {
+            scope.spawn(move || race.use_as_one_redis(node, addresses[node - 1], seed));
+        }
         let happened = catch_unwind(AssertUnwindSafe(|| {
-            go_on();
+            race.go_on();
+            let happened_at = race.start.elapsed();
             happen();
-            go_on();
+            race.go_on();
+            happened_at
         }));
-        ends.store(true, Ordering::Relaxed);
-        happened.unwrap();
-        asking.into_iter().map(|one| one.join().unwrap()).collect()
+        race.is_over.store(true, Ordering::Relaxed);
+        happened.unwrap()
     });
-    assert_no_two("ids", given.iter().flat_map(|one| one.ids.iter().copied()));
-    assert_no_two("locks", given.iter().flat_map(|one| one.locks.iter().copied()));
-    assert_no_two("elements", given.iter().flat_map(|one| one.elements.iter().cloned()));
-    let sums: BTreeSet<i64> = given.iter().flat_map(|one| one.sums.iter().copied()).collect();
-    assert_eq!(sums, BTreeSet::from([BALANCE * i64::try_from(ACCOUNTS).unwrap()]));
-    let longest = given[2..].iter().map(|one| one.longest).max().unwrap();
-    assert!(longest < Duration::from_millis(1_500), "{longest:?}");
+    let mut calls = std::mem::take(&mut *race.calls.lock().unwrap());
+    for call in &mut calls {
+        // Only the first node may find itself without a majority.
+        call.is_unordered = call.node == 1 && call.ended > Some(happened_at);
+        let waited = call.ended.unwrap() - call.begun;
+        assert!(call.node == 1 || waited < Duration::from_millis(1_500), "{call}");
+        // More than the search demands of a transfer with an unknown end: it shows whole.
+        if let ([Reply::Array(all)], true) =
+            (&call.replies[..], call.commands[0].starts_with("MGET"))
+        {
+            let balances = all.iter().flat_map(words).map(|word| word.parse::<i64>().unwrap());
+            assert_eq!(balances.sum::<i64>(), 0, "{call}");
+        }
+    }
+    let verdict = History { calls, clock_error: Duration::from_millis(50), ..History::default() }
+        .judge(OpenCalls::Merge);
+    assert!(verdict.failure().is_none(), "{}", verdict.failure().unwrap());
+    assert!(verdict.ordered_count > 1_500, "{verdict:?}");
 }
 
 /// Gives the primary a fault for three seconds.
 fn race_through(faults: &[&[&str]], end: &[&str]) {
     let up = start::up(&[]);
-    race(&up.addresses(), "account", || {
+    race(&up.addresses(), Slots::Many, || {
         faults.iter().for_each(|fault| up.order(fault));
         sleep(Duration::from_secs(3));
         up.order(end);
