@@ -83,6 +83,35 @@ fn low_disk_space_refuses_writes_but_allows_reads_and_deletes() {
 }
 
 #[test]
+fn on_a_low_disk_a_transaction_or_script_does_all_or_nothing() {
+    let mut cluster = start::cluster();
+    let mut client = cluster.client(1);
+    client.call(&["ZADD", "delayed", "1", "a", "2", "b", "3", "c"]).unwrap();
+    assert_eq!(client.call(&["WAIT", "2", "5000"]).unwrap(), Reply::Integer(2));
+    cluster.stop_all();
+    (1..=3)
+        .for_each(|id| cluster.edit(id, "node_id", "disk_free_min = 1152921504606846976\nnode_id"));
+    cluster.start_all();
+    let mut client = cluster.client(2);
+    // With that limit no other owner takes a copy of new data.
+    client.call(&["STARLING", "LEVEL", "WRITE", "one"]).unwrap();
+    let mut counts_after = |lines: &[&str]| {
+        let mut call = |line: &str| client.call(&line.split('|').collect::<Vec<_>>()).unwrap();
+        let reply = lines.iter().map(|line| call(line)).last().unwrap();
+        let [left, moved] = ["ZCARD|delayed", "LLEN|wait"].map(|line| kit::text(&call(line)));
+        format!("{} {left} {moved}", kit::text(&reply).split(' ').next().unwrap())
+    };
+    assert_eq!(counts_after(&["MULTI", "ZREM|delayed|a", "LPUSH|wait|a", "EXEC"]), "OOM 3 0");
+    assert_eq!(counts_after(&["MULTI", "LPUSH|wait|a", "ZREM|delayed|a", "EXEC"]), "OOM 3 0");
+    let (remove, push) =
+        ("redis.pcall('zrem', 'delayed', 'a')", "redis.pcall('lpush', 'wait', 'a')");
+    assert_eq!(counts_after(&[&format!("EVAL|{push} return {remove}|0")]), "OOM 3 0");
+    // A script that begins with a removal is admitted, since it may be one that makes room.
+    assert_eq!(counts_after(&[&format!("EVAL|{remove} return {push}|0")]), "1 2 1");
+    assert_eq!(counts_after(&["MULTI", "ZREM|delayed|b", "DEL|wait", "EXEC"]), " 1 0");
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "clients run side by side")]
 fn slow_readers_get_all_replies() {
     let cluster = start::cluster();

@@ -5,7 +5,7 @@
 use crate::bounded::BoundedOperation;
 use crate::streams::StreamOperation;
 use crate::{
-    Batch, FieldAction, FieldStep, Lifetime, ListOperation, Operation, PushRule, ScoreRule,
+    Batch, FieldAction, FieldStep, Lifetime, ListOperation, Operation, PushRule, Reads, ScoreRule,
     SetCondition, ShardOperation, StringOperation, TextOperation, ZsetOperation,
 };
 use Change::{BlindWrite, Read, Removal, Write};
@@ -129,7 +129,9 @@ fn class(operation: &Operation) -> Class {
         | O::MapReplace { .. }
         | O::MapSetAbsent { .. } => (Write, Metadata),
         O::MapIncrementDecimal { .. } => (Write, Content),
-        O::Atomic { is_write, .. } => (if *is_write { Write } else { Read }, Metadata),
+        O::Atomic { is_write: false, .. } => (Read, Content),
+        O::Atomic { reads: Reads::Keys(keys), .. } if keys.is_empty() => (BlindWrite, Content),
+        O::Atomic { needs_room, .. } => (if *needs_room { Write } else { Removal }, Content),
         O::OnShard { operation, .. } => of_shard(operation),
         O::String(operation) => of_string(operation),
         O::List(operation) => of_list(operation),

@@ -1,6 +1,7 @@
 //! The operations on a key, and their encoding. Each names the [`crate::Outcome`] that it returns.
 
 use causality::Millis;
+use cells::Keyspace;
 use codec::coded_enum;
 
 use crate::bounded::BoundedOperation;
@@ -13,9 +14,9 @@ use crate::{
 /// An operation on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// A multi-key or multi-round command, encoded by the client protocol. The node that is primary
-    /// of all its keys executes it in one turn. `Value` is the encoded reply; the call's key is any
-    /// of the command's.
+    /// A command of several calls, a transaction or a script, encoded by the client protocol. The
+    /// node that has its keys executes it as a unit. `Value` is the encoded reply; the call's key
+    /// is any of the command's.
     Atomic {
         /// The command.
         command: Vec<u8>,
@@ -23,6 +24,10 @@ pub enum Operation {
         is_write: bool,
         /// Whether it may touch every shard; otherwise only the shard of the call's key.
         spans_all: bool,
+        /// Whether it is known to add data, so that a node without room refuses all of it.
+        needs_room: bool,
+        /// What is fetched from other owners first, if the level asks for that.
+        reads: Reads,
     },
     /// Returns the string as `Value`, or `Nothing`.
     Get,
@@ -251,7 +256,7 @@ coded_enum!(Operation {
     200 => OnShard { shard, operation },
     201 => Batch(batch),
     202 => Version,
-    203 => Atomic { is_write, spans_all, command },
+    203 => Atomic { is_write, spans_all, needs_room, reads, command },
     204 => Watch,
     210 => Name(kind),
 });
@@ -263,6 +268,18 @@ impl Operation {
         if let Self::Stream(operation) = self { Some(operation) } else { None }
     }
 }
+
+/// The data on which an [`Operation::Atomic`] depends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reads {
+    /// The shard of the call's key.
+    Shard,
+    /// These keys; none if it only makes blind writes.
+    Keys(Vec<(Keyspace, Vec<u8>)>),
+    /// Every shard.
+    All,
+}
+coded_enum!(Reads { 0 => Shard, 1 => Keys(keys), 2 => All });
 
 /// A collection that is read page by page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

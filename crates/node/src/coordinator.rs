@@ -12,6 +12,7 @@ mod fallback_nodes;
 pub(crate) mod fast_path;
 mod forwarding;
 pub(crate) mod forwards;
+mod gathering;
 mod latencies;
 mod owner_choice;
 mod pipelines;
@@ -28,16 +29,20 @@ pub(crate) mod transactions;
 pub(crate) mod waits;
 mod writes;
 
+use std::collections::BTreeMap;
+
 use api::{Call, CallError, CallOrder};
 use causality::Instant;
 
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
+use crate::event::TransactionId;
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 use call::IncomingCall;
 use calls::Calls;
 use forwards::Forwards;
+use gathering::Gathering;
 use pipelines::Pipelines;
 use replies::Queued;
 use rights::Rights;
@@ -58,6 +63,7 @@ pub(crate) struct Coordinator {
     pub(crate) pipelines: Pipelines,
     pub(crate) rights: Rights,
     transactions: Transactions,
+    gatherings: BTreeMap<TransactionId, Gathering>,
     sampler: Sampler,
     replies: Vec<Queued>,
     /// The bytes of their outcomes.
@@ -111,6 +117,13 @@ impl Coordinator {
         let waiting_count = self.parked.len() + self.rights.waiting_count();
         self.calls.waiting.len() + count + waiting_count + held_count >= limits.calls_max
             || self.calls.bytes + bytes + held_bytes >= limits.call_bytes_max
+    }
+
+    /// Whether a call must wait for a transaction that spans several turns. One that a primary
+    /// runs is not isolated from calls that have given up the primary's order.
+    fn is_held_up(&self, ack_policy: AckPolicy) -> bool {
+        self.is_in_transaction()
+            && (ack_policy == AckPolicy::WithPrimary || !self.transactions.is_run_as_primary())
     }
 
     /// Whether a transaction spans several turns, so that other calls must wait.

@@ -77,7 +77,7 @@ pub struct Outbox {
     pub waits: Vec<WaitProgress>,
     /// What has happened to keys, in order. Like replies, valid only once the turn is flushed.
     pub changes: Vec<KeyChange>,
-    /// Transactions that the driver must run in this turn.
+    /// Transactions that the driver must run, all of them and in this order.
     pub commands: Vec<AtomicCommand>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
@@ -143,6 +143,8 @@ pub(crate) enum Requester {
     Peer(u64),
     /// A committed transaction, for its writes to one shard.
     Transaction(TransactionId),
+    /// A transaction that has not run yet, for what it reads of one shard.
+    Gathering(TransactionId),
     /// What moves the rights of a bounded counter.
     Mover(u64),
 }

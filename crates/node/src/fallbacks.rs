@@ -63,6 +63,8 @@ pub(crate) struct Fallbacks {
     /// The earliest time at which `actor` may be sealed.
     seal_from: Instant,
     seal_delay_ms: u64,
+    /// How many transactions run on these replicas. What they mint is owed only when they end.
+    pub(crate) transactions_count: usize,
     /// A fallback replica is stored under its shard's number plus this.
     shard_count: u16,
     bytes: u64,
@@ -271,7 +273,8 @@ impl Fallbacks {
 
     /// The shards whose operations have all reached their owners.
     pub(crate) fn delivered(&self) -> Vec<u16> {
-        let delivered = self.open.iter().filter(|(_, fallback)| fallback.owed.is_empty());
+        let idle = self.open.iter().filter(|_| self.transactions_count == 0);
+        let delivered = idle.filter(|(_, fallback)| fallback.owed.is_empty());
         delivered.map(|(shard, _)| *shard).collect()
     }
 

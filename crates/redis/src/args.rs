@@ -5,6 +5,8 @@ use std::ops::RangeBounds;
 
 use api::{Amount, Comparison, Presence};
 pub(crate) use cells::types::float::parse_in_range as parse_float;
+
+use codec::{Coded, DecodeError, Reader, put_slice};
 use smallvec::SmallVec;
 
 use crate::refusal::Refusal;
@@ -220,4 +222,18 @@ pub(crate) fn parse_timeout_ms(text: &[u8]) -> Result<u64, Refusal> {
     let timeout = resp::parse_integer(text)
         .ok_or(Refusal::text("ERR timeout is not an integer or out of range"))?;
     u64::try_from(timeout).map_err(|_| Refusal::text("ERR timeout is negative"))
+}
+
+/// The name and the arguments of a command that is kept as bytes.
+pub(crate) type Words<'a> = SmallVec<[&'a [u8]; 8]>;
+
+/// Appends a command to those that are kept as bytes.
+pub(crate) fn put_words(out: &mut Vec<u8>, words: &[&[u8]]) {
+    words.len().put(out);
+    words.iter().for_each(|word| put_slice(out, word));
+}
+
+/// Reads what [`put_words`] has written, without copying it.
+pub(crate) fn read_words<'a>(reader: &mut Reader<'a>) -> Result<Words<'a>, DecodeError> {
+    (0..usize::read(reader)?).map(|_| reader.slice("a word", usize::MAX)).collect()
 }

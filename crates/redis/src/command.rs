@@ -4,7 +4,7 @@
 //! takes its keys from the positions that its row declares.
 
 use crate::args::{is_keyword, keyword};
-use crate::keyspec::{Keys, Specs};
+use crate::keyspec::{Keys, Span, Specs};
 
 /// Where the table keeps a command's handler.
 #[derive(Clone, Copy, Debug)]
@@ -127,6 +127,32 @@ impl Command {
     /// Returns the keys among `args`, which begin with the name.
     pub(crate) fn keys_in<'a>(&self, args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
         self.key_specs().flat_map(|keys| keys.of(args))
+    }
+
+    /// Whether `args` name more than one key.
+    #[inline]
+    pub(crate) fn has_many_keys(&self, args: &[&[u8]]) -> bool {
+        let is_single =
+            matches!(self.keys, [None, ..] | [Some(Keys { span: Span::One, .. }), None, _]);
+        !is_single && self.keys_in(args).nth(1).is_some()
+    }
+
+    /// Whether the command may use keys that are not among `args`.
+    pub(crate) fn uses_unnamed_keys(&self, args: &[&[u8]]) -> bool {
+        self.group == Group::Scripting
+            || self.touches_data() && self.keys_in(args).next().is_none()
+            || self.is_sort_with_lookups(args)
+    }
+
+    /// Whether the command is known to make only blind writes, for which no other owner is read.
+    pub(crate) fn is_blind(&self, args: &[&[u8]]) -> bool {
+        match self.name {
+            "set" => args.len() == 3,
+            "zadd" => args.len() == 4,
+            "mset" | "setex" | "psetex" | "incr" | "incrby" | "decr" | "decrby" | "hset"
+            | "hmset" | "hincrby" | "sadd" | "lpush" | "rpush" | "zincrby" => true,
+            _ => false,
+        }
     }
 
     /// Estimates the memory of the command from its start to its reply, in bytes. An argument is

@@ -6,18 +6,21 @@ use resp::Writer;
 
 use crate::args::is_keyword;
 use crate::atomic::script_forwarding::send_script;
+use crate::atomic::transaction::exec;
+use crate::atomic::units::{send_if_many_calls, send_if_many_keys};
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
 use crate::families::{handler, pubsub, table, tracking, transactions};
+use crate::monitors;
 use crate::permissions::Permissions;
 use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::Handler;
 use crate::session::{ReplyMode, Session};
 use crate::step::Step;
 use crate::table::resolve;
-use crate::{atomic, monitors};
 
 /// A command with no more arguments and bytes is not charged: the bound on open calls covers it.
 const SMALL_COUNT_MAX: usize = 16;
@@ -104,15 +107,13 @@ fn start(
             return Step::refused(&refusal, command, writer);
         }
     };
-    if !session.is_atomic {
-        monitors::feed_monitors(session, args, now);
-    }
+    monitors::feed_monitors(session, args, now);
     let table = table();
     run_or_queue(&mut Request { session, command, args, now, view, table, writer, permissions })
 }
 
 /// Runs or queues a command that has passed the permission check.
-pub(crate) fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
+fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
     let command = request.command;
     let is_queued = request.session.transaction.is_open() && !transactions::is_immediate(command);
     let step = pubsub::check(request).and_then(|()| {
@@ -120,7 +121,7 @@ pub(crate) fn run_or_queue(request: &mut Request<'_, '_>) -> Step {
             return transactions::queue(request);
         }
         tracking::track_reads(request);
-        run(request).map(|step| atomic::forward_if_needed(step, request))
+        run(request)
     });
     request.session.end_caching_override();
     step.unwrap_or_else(|mut refusal| {
@@ -143,7 +144,11 @@ pub(crate) fn run(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (command, args) = (request.command, request.args);
     let handler = handler(command, args.len()).ok_or(Refusal::Arity)?;
     let run = |request: &mut Request<'_, '_>| match handler {
-        Handler::Run(run) => run(request),
+        Handler::Run(run) => match send_if_many_keys(request) {
+            Some(step) => Ok(step),
+            None => run(request).map(|step| send_if_many_calls(step, request)),
+        },
+        Handler::Exec => exec(request),
         Handler::ScriptUnlessBusy(_, run)
             if request.session.hub.busy(request.now.instant).is_some() =>
         {
@@ -155,13 +160,23 @@ pub(crate) fn run(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     };
     let is_small = args.len() <= SMALL_COUNT_MAX
         && args.iter().map(|arg| arg.len()).sum::<usize>() <= SMALL_SIZE_MAX;
-    // Queued and forwarded commands were charged when they arrived from their client.
-    if is_small || request.session.is_batching || request.session.is_atomic {
+    if is_small {
         return run(request);
     }
     let mut charge = request.session.account().charge();
     charge.resize(command.memory_size(args))?;
     Ok(run(request)?.holding(charge))
+}
+
+/// Calls the handler of a command in an execution. It was charged when it arrived from its client.
+pub(crate) fn run_executed(mut request: Request<'_, '_>) -> Step {
+    tracking::track_reads(&mut request);
+    let step = match handler(request.command, request.args.len()) {
+        Some(Handler::Run(run)) => run(&mut request),
+        Some(_) => Err(unexpected_outcome()),
+        None => Err(Refusal::Arity),
+    };
+    step.unwrap_or_else(|refusal| Step::refused(&refusal, request.command, request.writer))
 }
 
 /// Checks that no script blocks the command, and that the user may run it. For a restricted user,
@@ -172,10 +187,20 @@ fn admit(
     args: &[&[u8]],
     now: Now,
 ) -> Result<Option<Rc<Permissions>>, Refusal> {
-    let is_blockable = !session.is_atomic && !command.flags.contains(&Flag::AllowBusy);
+    let is_blockable = !command.flags.contains(&Flag::AllowBusy);
     if is_blockable && let Some((script, _)) = session.hub.busy(now.instant) {
         return Err(Refusal::text(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }));
     }
+    authorize(session, command, args, now)
+}
+
+/// Checks that the user may run a command.
+pub(crate) fn authorize(
+    session: &Session,
+    command: &Command,
+    args: &[&[u8]],
+    now: Now,
+) -> Result<Option<Rc<Permissions>>, Refusal> {
     match session.active_user() {
         Some(user) => session
             .authorize(user, command, args, now)

@@ -6,4 +6,6 @@
 pub enum Mutation {
     /// With `NOLOOP`, a client's own write ends its tracking of the key.
     OwnWriteEndsTracking,
+    /// A `SELECT` holds although its transaction was aborted.
+    AbortedSelectKept,
 }

@@ -17,6 +17,8 @@ pub(crate) type Run = fn(&mut Request<'_, '_>) -> Result<Step, Refusal>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Handler {
     Run(Run),
+    /// The commands that the transaction has queued.
+    Exec,
     /// The interpreter of the node that executes it.
     Script(ScriptCommand),
     /// The same, but the function answers while a script blocks that node.
@@ -49,6 +51,10 @@ pub(crate) const fn row(
 impl Row {
     pub(crate) const fn run(self, run: Run) -> Self {
         Self { handler: Some(Handler::Run(run)), ..self }
+    }
+
+    pub(crate) const fn exec(self) -> Self {
+        Self { handler: Some(Handler::Exec), ..self }
     }
 
     pub(crate) const fn script(self, command: ScriptCommand) -> Self {

@@ -13,7 +13,6 @@ use causality::Instant;
 use cells::Keyspace;
 use resp::{Protocol, Writer};
 
-use crate::atomic::scripts::ScriptCommand;
 use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
 use crate::command::Command;
@@ -54,12 +53,8 @@ pub struct Session {
     pub(crate) consistency: Option<Consistency>,
     /// This is a temporary session that executes a forwarded command.
     pub(crate) is_atomic: bool,
-    /// `EXEC` is starting its commands, and will batch their calls itself.
-    pub(crate) is_batching: bool,
     /// The shard to which a forwarded command is confined, if any.
     pub(crate) only_shard: Option<u16>,
-    /// The scripting command that the execution must start next.
-    pub(crate) script_command: Option<ScriptCommand>,
     /// What scripts have called, if the client's node has monitors.
     pub(crate) script_lines: Option<ScriptLines>,
     /// The keys that a forwarded command has read, if its client tracks them.
@@ -98,9 +93,7 @@ impl Session {
             id,
             consistency: None,
             is_atomic: false,
-            is_batching: false,
             only_shard: None,
-            script_command: None,
             script_lines: None,
             read_keys: None,
             caching: None,

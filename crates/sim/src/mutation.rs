@@ -32,13 +32,14 @@ impl Mutation {
     ];
 
     /// The wrong rules between the socket and the node, which the profile `connections` catches.
-    pub const OF_CONNECTIONS: [Self; 8] = [
+    pub const OF_CONNECTIONS: [Self; 9] = [
         Self::Host(host::Mutation::PointReplyNotHeld),
         Self::Host(host::Mutation::ReplyOvertakes),
         Self::Host(host::Mutation::BlockedAfterHangUp),
         Self::Host(host::Mutation::WakeUpDuringRetryLost),
         Self::Host(host::Mutation::NotAnnouncedAgain),
         Self::Host(host::Mutation::Redis(redis::Mutation::OwnWriteEndsTracking)),
+        Self::Host(host::Mutation::Redis(redis::Mutation::AbortedSelectKept)),
         Self::Node(node::Mutation::EventOfIdlePush),
         Self::Node(node::Mutation::EventOfIdleSet),
     ];

@@ -99,24 +99,20 @@ impl Clients {
         out: &mut Outbox,
     ) {
         let at = shared::now_of(node, now);
-        let guard = self.shared.metadata.accounts.guard();
-        for command in commands {
-            match Execution::read(&command.command, (&self.hub, &guard), at) {
-                Some(mut run) => {
-                    if let Some(shard) = command.confined_to {
-                        run.confine(shard, self.shared.config.node.shard_count);
-                    }
-                    let running = Running { command, run, since: None, announced_at: None };
-                    self.transactions.borrow_mut().push_back(running);
-                }
-                None => {
-                    let reply =
-                        b"-ERR this command was forwarded by an incompatible release\r\n".to_vec();
-                    node.finish_transaction(now, command, reply, out);
-                }
-            }
-        }
+        self.queue_transactions(commands, at);
         self.resume_transactions(node, at, out);
+    }
+
+    fn queue_transactions(&self, commands: Vec<AtomicCommand>, at: Now) {
+        for command in commands {
+            let guard = self.shared.metadata.accounts.guard();
+            let mut run = Execution::read(&command.command, (&self.hub, &guard), at);
+            if let Some(shard) = command.confined_to {
+                run.confine(shard, self.shared.config.node.shard_count);
+            }
+            let running = Running { command, run, since: None, announced_at: None };
+            self.transactions.borrow_mut().push_back(running);
+        }
     }
 
     /// Runs the queued transactions until all are done, or one yields.
@@ -136,6 +132,7 @@ impl Clients {
                         self.announce_busy(&running.run, Millis(0));
                     }
                     node.finish_transaction(now, running.command, reply, out);
+                    self.queue_transactions(std::mem::take(&mut out.commands), at);
                     if self.has_running_transaction() && slice.is_over() {
                         return node.suspend_transaction(RunTime::Long, out);
                     }

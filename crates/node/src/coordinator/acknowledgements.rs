@@ -72,6 +72,11 @@ impl Coordinator {
                 let ReplyTo { requester, is_sloppy, .. } = waiting.reply_to;
                 self.reply(requester, outcome, is_sloppy);
             }
+            Phase::Reading { .. } if self.is_held_up(waiting.reply_to.ack_policy) => {
+                if let Ok(incoming) = waiting.into_incoming() {
+                    self.park(cx, incoming);
+                }
+            }
             Phase::Reading { call, .. } => {
                 self.run_call(cx, waiting.reply_to, waiting.shard, &call);
             }

@@ -10,6 +10,7 @@ use cells::types::Item;
 use cells::{KeyAddress, Op, OwnedOp};
 
 use super::Coordinator;
+use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
@@ -117,7 +118,7 @@ impl Coordinator {
     /// Whether reads of a shard are answered here.
     fn may_read_here(&self, cx: &Context, shard: u16, order: CallOrder) -> bool {
         let is_first = || self.primaries.leads(cx.now, shard) && !self.is_in_transaction();
-        order == CallOrder::Near || is_first()
+        order == CallOrder::Near && !self.is_held_up(AckPolicy::All) || is_first()
     }
 
     /// Admits a session to a shard if this node serves it and has all that the session has seen.

@@ -11,6 +11,7 @@ use wire::shard::OpsResponse;
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
 use super::calls::Reading;
+use super::gathering::needs_gathering;
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::sessions::Needs;
 use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
@@ -25,18 +26,38 @@ impl Coordinator {
     pub(super) fn coordinate(
         &mut self,
         cx: &mut Context,
-        IncomingCall { requester, shard, call, needs, deadline, .. }: IncomingCall,
+        incoming: IncomingCall,
         ack_policy: AckPolicy,
     ) -> bool {
-        let is_as_primary = ack_policy == AckPolicy::WithPrimary;
+        let (shard, is_as_primary) = (incoming.shard, ack_policy == AckPolicy::WithPrimary);
         assert!(!is_as_primary || self.primaries.leads(cx.now, shard), "it begins under a lease");
         // Takes may fill the node while they wait for rights.
-        if self.is_full(cx) && !matches!(requester, Requester::Mover(_)) {
-            self.fail(requester, CallError::Busy);
+        if self.is_full(cx) && !matches!(incoming.requester, Requester::Mover(_)) {
+            self.fail(incoming.requester, CallError::Busy);
             return false;
         }
-        let read = read_phase_level(cx, shard, &call, ack_policy);
-        let is_one = |level| matches!(level, Level::One | Level::LocalOne);
+        let read = read_phase_level(cx, shard, &incoming.call, ack_policy);
+        if !is_one(read) && needs_gathering(&incoming.call, ack_policy) {
+            self.gather(cx, incoming, read, ack_policy);
+            return false;
+        }
+        self.read_and_run(cx, incoming, read, ack_policy)
+    }
+
+    /// Runs a call once it has read at a level. Returns whether it has run.
+    #[inline]
+    pub(super) fn read_and_run(
+        &mut self,
+        cx: &mut Context,
+        incoming: IncomingCall,
+        read: Level,
+        ack_policy: AckPolicy,
+    ) -> bool {
+        if self.is_held_up(ack_policy) {
+            self.park(cx, incoming);
+            return false;
+        }
+        let IncomingCall { requester, shard, call, needs, deadline, .. } = incoming;
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
         let awaited = call.operation.on_stream().and_then(|one| one.awaited_clock());
@@ -150,6 +171,10 @@ impl Coordinator {
     }
 }
 
+const fn is_one(level: Level) -> bool {
+    matches!(level, Level::One | Level::LocalOne)
+}
+
 /// The level at which a call reads before it runs here.
 ///
 /// A read-modify-write reads at its write level too. So it sees everything written at that level,
@@ -217,8 +242,5 @@ fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
 
 /// Whether a primary meets a call's levels without reading other owners.
 pub(super) fn needs_no_read_phase(cx: &Context, shard: u16, call: &Call) -> bool {
-    matches!(
-        read_phase_level(cx, shard, call, AckPolicy::WithPrimary),
-        Level::One | Level::LocalOne
-    )
+    is_one(read_phase_level(cx, shard, call, AckPolicy::WithPrimary))
 }

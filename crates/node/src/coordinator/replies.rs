@@ -36,12 +36,13 @@ impl Coordinator {
 
     #[inline]
     pub(crate) fn deliver_replies(&mut self, cx: &mut Context) {
-        if self.replies.is_empty() {
-            return;
+        // The last read of a transaction starts it, and it may be refused.
+        while !self.replies.is_empty() {
+            let mut replies = std::mem::take(&mut self.replies);
+            replies.drain(..).for_each(|reply| self.deliver(cx, reply));
+            replies.append(&mut self.replies);
+            (self.replies, self.replies_size) = (replies, 0);
         }
-        let mut replies = std::mem::take(&mut self.replies);
-        replies.drain(..).for_each(|reply| self.deliver(cx, reply));
-        (self.replies, self.replies_size) = (replies, 0);
     }
 
     fn deliver(&mut self, cx: &mut Context, Queued { requester, outcome, is_sloppy }: Queued) {
@@ -58,6 +59,7 @@ impl Coordinator {
                 cx.out.replies.push(Reply { request, outcome, is_sloppy });
             }
             Requester::Peer(_) => self.forwards.answer_peer(cx, requester, outcome, is_sloppy),
+            Requester::Gathering(id) => self.on_gathered(cx, id, outcome),
             Requester::Mover(id) => self.rights.answered(id, outcome),
             Requester::Transaction(id) => {
                 if let Some(reply) = self.transactions.end_part(id, outcome, is_sloppy) {

@@ -1,9 +1,7 @@
 //! Calls that run on a fallback replica, because no owner of their shard can be reached.
 
-use api::{Call, CallError, Level, Operation, Outcome};
+use api::{Call, CallError, Level, Operation, SessionId};
 use causality::NodeId;
-use cells::OwnedOp;
-use wire::Ops;
 
 use super::call::{IncomingCall, PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
@@ -15,7 +13,7 @@ use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
 use crate::event::ReplyTo;
 use crate::execute::execute;
-use crate::execute::outcomes::replica_error;
+use crate::execute::outcomes::{Executed, replica_error};
 use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::mutation::Mutation;
 
@@ -32,30 +30,41 @@ impl Coordinator {
             self.fail(requester, CallError::SessionAhead);
             return;
         }
-        let executed = self.execute_on_fallback(cx, shard, call);
-        if let (Ok(_), Some(session), Some(fallback)) =
-            (&executed, call.session, cx.fallbacks.replica(shard))
-        {
-            self.sessions.saw(session, shard, &fallback.whole_clock());
-        }
-        match executed {
-            Err(error) => self.fail(requester, error),
-            Ok((outcome, ops)) if ops.is_empty() => self.reply(requester, outcome, true),
-            Ok((outcome, ops)) => {
-                self.sessions.wrote(call.session, shard);
-                self.replicate_from_fallback(cx, incoming, outcome, ops.into());
+        let (deadline, ack_policy) = (incoming.deadline, local_ack_policy(cx, call));
+        let reply_to = ReplyTo { requester, deadline, is_sloppy: true, ack_policy };
+        let at = (shard, ReplicaKind::Fallback);
+        let executed = match Self::admit_on_fallback(cx, shard, call) {
+            Ok(()) if matches!(call.operation, Operation::Atomic { .. }) => {
+                return self.begin_transaction(cx, reply_to, at, call);
             }
+            admitted => admitted.and_then(|()| execute(cx, &self.primaries, at, call)),
+        };
+        let (outcome, ops) = match executed {
+            Ok(executed) => executed,
+            Err(error) => return self.fail(requester, error),
+        };
+        self.saw_fallback(cx, call.session, shard);
+        if ops.is_empty() {
+            return self.reply(requester, outcome, true);
+        }
+        self.sessions.wrote(call.session, shard);
+        self.replicate_from_fallback(cx, reply_to, shard, call.write, (outcome, ops));
+    }
+
+    /// Notes that a session has seen a fallback replica.
+    pub(super) fn saw_fallback(&mut self, cx: &Context, session: Option<SessionId>, shard: u16) {
+        if let Some((session, fallback)) = session.zip(cx.fallbacks.replica(shard)) {
+            self.sessions.saw(session, shard, &fallback.whole_clock());
         }
     }
 
-    fn execute_on_fallback(
-        &self,
-        cx: &mut Context,
-        shard: u16,
-        call: &Call,
-    ) -> Result<(Outcome, Vec<OwnedOp>), CallError> {
+    /// Checks that a call may run on a fallback replica, which is opened for a write.
+    fn admit_on_fallback(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
         let is_write = call.operation.is_write();
-        let is_of_shard = matches!(call.operation, Operation::OnShard { .. });
+        let is_of_shard = matches!(
+            call.operation,
+            Operation::OnShard { .. } | Operation::Atomic { spans_all: true, .. }
+        );
         let is_allowed = cx.is_sloppy() || (is_write && call.write == Level::Any);
         let is_allowed = is_allowed && !is_of_shard;
         if !is_allowed || (!is_write && cx.fallbacks.replica(shard).is_none()) {
@@ -81,25 +90,26 @@ impl Coordinator {
             let fallback = cx.fallbacks.fallback(&mut cx.store, shard);
             fallback.map_err(|error| replica_error(&error))?;
         }
-        execute(cx, &self.primaries, (shard, ReplicaKind::Fallback), call)
+        Ok(())
     }
 
-    fn replicate_from_fallback(
+    pub(super) fn replicate_from_fallback(
         &mut self,
         cx: &mut Context,
-        &IncomingCall { requester, shard, ref call, deadline, .. }: &IncomingCall,
-        outcome: Outcome,
-        ops: Ops,
+        reply_to: ReplyTo,
+        shard: u16,
+        level: Level,
+        (outcome, ops): Executed,
     ) {
         let owners = cx.topology.owners(shard);
         let nodes: Vec<NodeId> = owners.iter().map(|owner| owner.node).collect();
-        for op in ops.iter() {
+        for op in &ops {
             let op_ref = OpRef::of(op, shard, ReplicaKind::Fallback);
             cx.fallbacks.owe(op_ref, nodes.clone(), None);
         }
-        let mut requirement = Requirement::new(call.write, &owners);
+        let mut requirement = Requirement::new(level, &owners);
         let mut fallback_nodes = Vec::new();
-        if call.write == Level::Any {
+        if level == Level::Any {
             nodes.first().into_iter().for_each(|owner| requirement.answered(*owner));
         } else {
             fallback_nodes = fallback_nodes_with_me(cx, shard);
@@ -107,11 +117,9 @@ impl Coordinator {
                 fallback_nodes.iter().filter(|fallback_node| fallback_node.node == cx.config.me);
             mine.for_each(|fallback_node| requirement.answered(fallback_node.owner));
         }
-        let ack_policy = local_ack_policy(cx, call);
-        let reply_to = ReplyTo { requester, deadline, is_sloppy: true, ack_policy };
         let (phase, size) = (Phase::Replicating(outcome), 0);
         let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
-        self.send_and_wait(cx, ReplicaKind::Fallback, ops, Box::new(waiting));
+        self.send_and_wait(cx, ReplicaKind::Fallback, ops.into(), Box::new(waiting));
     }
 }
 

@@ -1,27 +1,28 @@
-//! Transactions: commands with several keys or steps that run atomically. The driver runs one call
-//! by call on the node that is primary of all its keys, and the reply waits until enough owners
+//! Transactions: commands of several calls, `MULTI` and scripts. One is admitted as a single call,
+//! the driver runs it call by call on the local replicas, and the reply waits until enough owners
 //! have all its writes.
 //!
-//! Without a reachable majority there is no primary, and the node that receives the command runs it
-//! itself, as far as levels allow.
+//! Invariant: once a transaction has written, nothing that is short refuses its other writes; once
+//! a write of it has been refused, no later one runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Level, Outcome};
-use cells::OwnedOp;
+use api::{Call, CallError, Level, Operation, Outcome};
+use cells::{Keyspace, OwnedOp};
 use wire::{Message, ShardOps};
 
 use super::Coordinator;
 use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::sessions::Touch;
-use super::writes::{admit_call, writes_account};
-use crate::cluster::levels::implies_local_quorum;
+use super::writes::{admit_call, lack_of_space, writes_account};
+use crate::cluster::levels::{AckPolicy, implies_local_quorum};
 use crate::context::Context;
 use crate::event::{AtomicCommand, Outbox, ReplyTo, Requester, TransactionId};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
 use crate::mutation::Mutation;
+use crate::primaries::has_one_primary;
 
 /// The most bytes that a transaction may write, buffered until commit. Removals may take four times
 /// as much.
@@ -31,19 +32,33 @@ const WRITTEN_SIZE_MAX: usize = 256 << 20;
 /// turn.
 const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
-/// The running transaction, and those that wait for acknowledgements.
+/// The transactions that are to run, and those that wait for acknowledgements.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// What the running transaction has written, by message and shard.
-    written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
-    /// The approximate size of `written`, in bytes.
-    written_size: usize,
-    level: Option<Level>,
-    /// Whether it has written an account of a shard that this node has since ceased to lead.
-    is_deposed: bool,
+    /// In the order in which the driver runs them: the first is running.
+    admitted: VecDeque<Admitted>,
     pub(super) run_time: RunTime,
     committed: BTreeMap<TransactionId, Committed>,
     last_id: TransactionId,
+}
+
+/// A transaction from its admission to its commit.
+#[derive(Debug)]
+struct Admitted {
+    id: TransactionId,
+    /// The shard of its call, and the replicas that it runs on.
+    at: (u16, ReplicaKind),
+    is_run_as_primary: bool,
+    /// What it has written, by message and shard.
+    written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
+    /// The approximate size of `written`, in bytes.
+    written_size: usize,
+    /// The level of its writes, once it has made one besides storing a script.
+    level: Option<Level>,
+    /// Why it may write no more.
+    refusal: Option<CallError>,
+    /// Whether it has written an account of a shard that this node has since ceased to lead.
+    is_deposed: bool,
 }
 
 /// A transaction that waits for acknowledgements.
@@ -74,8 +89,13 @@ impl Transactions {
 
     /// Notes that this node is no longer primary of a shard.
     pub(super) fn note_deposed(&mut self, shard: u16) {
-        let mut written = self.written.iter();
-        self.is_deposed |= written.any(|((_, of), ops)| *of == shard && writes_account(ops));
+        let Some(running) = self.admitted.front_mut() else { return };
+        let mut written = running.written.iter();
+        running.is_deposed |= written.any(|((_, of), ops)| *of == shard && writes_account(ops));
+    }
+
+    pub(super) fn is_run_as_primary(&self) -> bool {
+        self.admitted.front().is_none_or(|running| running.is_run_as_primary)
     }
 
     /// Takes the outcome of a transaction's writes to one shard. Returns the transaction's reply
@@ -99,31 +119,87 @@ impl Transactions {
     }
 }
 
-impl Coordinator {
-    /// Runs one call of the current transaction on the local replica.
-    pub(crate) fn run_in_transaction(&mut self, cx: &mut Context, call: &Call) -> Outcome {
-        let Some(shard) = shard_of_call(cx, call) else {
-            return Outcome::Failed(CallError::EmptyKey);
-        };
-        if !cx.serves(shard) {
-            return Outcome::Failed(CallError::NoOwner);
+impl Admitted {
+    /// Refuses a write that is beyond the transaction's budget, or its first one if that needs room
+    /// and there is none. A script cannot say before what it will write, and one that only removes
+    /// must run, since that is how room is made; what follows a removal uses the store's reserve.
+    fn admit_write(&mut self, cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
+        // A script that cannot be stored still runs, and storing it is not its first write.
+        if call.keyspace == Keyspace::OWN {
+            return admit_call(cx, shard, call);
         }
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
-        if self.transactions.written_size > size_max && call.operation.is_write() {
-            return Outcome::Failed(CallError::TooLarge {
-                what: "what a transaction writes".into(),
-            });
+        if self.refusal.is_none() && self.written_size > size_max {
+            self.refusal = Some(CallError::TooLarge { what: "what a transaction writes".into() });
+        } else if self.refusal.is_none() && self.level.is_none() {
+            self.refusal = lack_of_space(cx, call);
         }
-        if let Err(error) = admit_call(cx, shard, call) {
+        self.refusal.clone().map_or(Ok(()), Err)
+    }
+
+    fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
+        let message = self.written_size / MESSAGE_SIZE_MAX;
+        self.written_size += ops.iter().map(size_of_op).sum::<usize>();
+        if call.keyspace != Keyspace::OWN {
+            self.level = Some(call.write);
+        }
+        let kept = self.written.entry((message, shard)).or_default();
+        if kept.is_empty() { *kept = ops } else { kept.extend(ops) }
+    }
+}
+
+impl Coordinator {
+    /// Hands a transaction whose call has been admitted to the driver.
+    pub(super) fn begin_transaction(
+        &mut self,
+        cx: &mut Context,
+        reply_to: ReplyTo,
+        at @ (shard, kind): (u16, ReplicaKind),
+        call: &Call,
+    ) {
+        let Operation::Atomic { command, is_write, spans_all, .. } = &call.operation else {
+            unreachable!("only this operation is a transaction");
+        };
+        let is_split = !has_one_primary(cx);
+        let confined_to = (*spans_all && is_split).then_some(shard);
+        // Its shards are not known in advance, and a partial run could not be rolled back.
+        let mut shards = 0..cx.topology.shard_count();
+        if *is_write && *spans_all && !is_split && !shards.all(|shard| cx.serves(shard)) {
+            return self.fail(reply_to.requester, CallError::NoOwner);
+        }
+        let (id, command, session) = (self.transactions.new_id(), command.clone(), call.session);
+        cx.fallbacks.transactions_count += usize::from(kind == ReplicaKind::Fallback);
+        self.transactions.admitted.push_back(Admitted {
+            id,
+            at,
+            is_run_as_primary: reply_to.ack_policy == AckPolicy::WithPrimary,
+            written: BTreeMap::new(),
+            written_size: 0,
+            level: None,
+            refusal: None,
+            is_deposed: false,
+        });
+        cx.out.commands.push(AtomicCommand { id, command, confined_to, session, reply_to });
+    }
+
+    /// Runs one call of the current transaction on the local replica.
+    pub(crate) fn run_in_transaction(&mut self, cx: &mut Context, call: &Call) -> Outcome {
+        let running = self.transactions.admitted.front_mut().expect("a transaction is running");
+        let at = match (shard_of_call(cx, call), running.at) {
+            (None, _) => return Outcome::Failed(CallError::EmptyKey),
+            (Some(shard), at @ (own, ReplicaKind::Fallback)) if shard == own => at,
+            (Some(shard), (_, kind @ ReplicaKind::Owned)) if cx.serves(shard) => (shard, kind),
+            _ => return Outcome::Failed(CallError::NoOwner),
+        };
+        if call.operation.is_write()
+            && let Err(error) = running.admit_write(cx, at.0, call)
+        {
             return Outcome::Failed(error);
         }
-        match execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call) {
+        match execute(cx, &self.primaries, at, call) {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
-                    let message = self.transactions.written_size / MESSAGE_SIZE_MAX;
-                    self.transactions.written_size += ops.iter().map(size_of_op).sum::<usize>();
-                    self.transactions.level = Some(call.write);
-                    self.transactions.written.entry((message, shard)).or_default().extend(ops);
+                    running.keep(at.0, call, ops);
                 }
                 outcome
             }
@@ -150,14 +226,20 @@ impl Coordinator {
             self.primaries.schedule_now();
         }
         self.pipelines.end(reply_to.requester, cx.deadline());
-        let written = std::mem::take(&mut self.transactions.written);
-        let fits = std::mem::take(&mut self.transactions.written_size) <= MESSAGE_SIZE_MAX;
-        let is_joined = written.len() > 1 && fits;
-        let level = self.transactions.level.take().unwrap_or(Level::One);
+        let running = self.transactions.admitted.pop_front().filter(|running| running.id == id);
+        let Admitted { at: (own, kind), written, written_size, level, is_deposed, .. } =
+            running.expect("the driver runs every transaction, in the order of admission");
+        let is_joined = written.len() > 1 && written_size <= MESSAGE_SIZE_MAX;
+        // Scripts and libraries are stored at this level.
+        let level = level.unwrap_or(Level::LocalQuorum);
+        if kind == ReplicaKind::Fallback {
+            cx.fallbacks.transactions_count -= 1;
+            self.saw_fallback(cx, session, own);
+        }
         // Another primary may have spent the same rights meanwhile.
         let is_lost =
             |shard| !self.primaries.leads(cx.now, shard) && !cx.topology.is_sole_owner(shard);
-        let is_deposed = std::mem::take(&mut self.transactions.is_deposed)
+        let is_deposed = is_deposed
             || written.iter().any(|((_, shard), ops)| writes_account(ops) && is_lost(*shard));
         let requester = reply_to.requester;
         cx.changes.hold(Some(requester));
@@ -166,18 +248,22 @@ impl Coordinator {
             false => Outcome::Value(reply),
         };
         if written.is_empty() {
-            self.reply(requester, outcome, false);
+            self.reply(requester, outcome, reply_to.is_sloppy);
         } else {
             let reply = Queued { requester, outcome, is_sloppy: false };
             self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
             for ((_, shard), ops) in written {
-                self.sessions.touch(session, shard, Touch::WrittenUnchecked);
                 self.forwards.note_written(cx, requester, shard);
                 // The transaction may have run past the caller's deadline.
                 let deadline = reply_to.deadline.max(cx.deadline());
                 let reply_to =
                     ReplyTo { requester: Requester::Transaction(id), deadline, ..reply_to };
-                // The level is that of the last write, which may be in another keyspace.
+                if kind == ReplicaKind::Fallback {
+                    self.sessions.wrote(session, shard);
+                    self.replicate_from_fallback(cx, reply_to, shard, level, (Outcome::Done, ops));
+                    continue;
+                }
+                self.sessions.touch(session, shard, Touch::WrittenUnchecked);
                 let is_low =
                     writes_account(&ops) && !implies_local_quorum(level, cx.write_sets(shard));
                 let level = if is_low { Level::LocalQuorum } else { level };

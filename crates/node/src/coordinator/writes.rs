@@ -17,14 +17,13 @@ use super::sessions::Touch;
 use crate::cluster::levels::{AckPolicy, FallbackNode, Requirement, meet_level};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
-use crate::event::{AtomicCommand, ReplyTo};
+use crate::event::ReplyTo;
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
 use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
 use crate::mutation::calls::{answered_level, promised_level};
-use crate::primaries::has_one_primary;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner; returns false if it waits to run again.
@@ -35,23 +34,13 @@ impl Coordinator {
         shard: u16,
         call: &Call,
     ) -> bool {
-        if let Operation::Atomic { command, is_write, spans_all } = &call.operation {
-            let is_split = !has_one_primary(cx);
-            let confined_to = (*spans_all && is_split).then_some(shard);
-            // Its shards are not known in advance, and a partial run could not be rolled back.
-            let mut shards = 0..cx.topology.shard_count();
-            if *is_write && *spans_all && !is_split && !shards.all(|shard| cx.serves(shard)) {
-                self.fail(reply_to.requester, CallError::NoOwner);
-                return true;
-            }
-            let (id, command, session) =
-                (self.transactions.new_id(), command.clone(), call.session);
-            cx.out.commands.push(AtomicCommand { id, command, confined_to, session, reply_to });
-            return true;
-        }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);
             self.fail(reply_to.requester, error);
+            return true;
+        }
+        if matches!(call.operation, Operation::Atomic { .. }) {
+            self.begin_transaction(cx, reply_to, (shard, ReplicaKind::Owned), call);
             return true;
         }
         let withheld = self.rights.withheld(cx, shard, call);
@@ -167,7 +156,8 @@ pub(super) fn writes_account(ops: &[OwnedOp]) -> bool {
     ops.iter().any(|op| op.cell.column.first() == Some(&(Family::Account as u8)))
 }
 
-/// Refuses a write whose level cannot be met, or for which there is no room.
+/// Refuses a write whose level cannot be met, or for which there is no room. A transaction is
+/// admitted as one call.
 pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
     if !call.operation.is_write() {
         return Ok(());

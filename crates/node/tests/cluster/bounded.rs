@@ -199,7 +199,13 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
     net.mutate(mutation);
     let (now, mut out) = (net.instant(), Outbox::default());
     let primary = net.nodes.get_mut(&id(1)).unwrap();
-    let call = ordered(Operation::Atomic { command: Vec::new(), is_write: true, spans_all: true });
+    let call = ordered(Operation::Atomic {
+        command: Vec::new(),
+        is_write: true,
+        spans_all: true,
+        needs_room: false,
+        reads: api::Reads::Shard,
+    });
     primary.handle(now, Event::Called { request: RequestId(1 << 40), call }, &mut out);
     let script = out.commands.pop().expect("node 1 is primary");
     assert_eq!(primary.run_in_transaction(now, &take(10)), TAKEN);

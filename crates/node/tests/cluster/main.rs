@@ -33,6 +33,7 @@ mod scenarios;
 mod sessions;
 mod shards;
 mod staleness;
+mod transactions;
 mod types;
 mod verification;
 mod views;

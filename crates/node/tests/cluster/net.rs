@@ -28,6 +28,8 @@ pub struct Net {
     silent: BTreeSet<(NodeId, NodeId)>,
     replies: BTreeMap<RequestId, (Outcome, bool)>,
     pub waits: Vec<node::WaitProgress>,
+    /// The transactions that nodes have handed to their drivers.
+    pub commands: Vec<(NodeId, node::AtomicCommand)>,
     configs: BTreeMap<NodeId, Config>,
     /// Messages that carry operations, by recipient.
     batches_sent_to: BTreeMap<NodeId, u64>,
@@ -172,6 +174,7 @@ impl Net {
             silent: BTreeSet::new(),
             replies: BTreeMap::new(),
             waits: Vec::new(),
+            commands: Vec::new(),
             configs,
             batches_sent_to: BTreeMap::new(),
             cross_datacenter_batches: 0,
@@ -566,6 +569,7 @@ impl Net {
             self.replies.insert(request, (outcome, is_sloppy));
         }
         self.waits.extend(out.waits);
+        self.commands.extend(out.commands.into_iter().map(|command| (to, command)));
         self.failed.extend(out.failed_shard.map(|shard| (to, shard)));
         if let Some(incarnation) = out.incarnation {
             self.configs.get_mut(&to).unwrap().incarnation = incarnation;

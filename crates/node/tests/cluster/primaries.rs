@@ -352,8 +352,16 @@ fn handover_waits_for_an_admitted_transaction() {
     let (now, mut out) = (net.instant().plus(1), Outbox::default());
     let node = net.nodes.get_mut(&id(1)).unwrap();
     node.resign();
-    let call =
-        ordered("k", Operation::Atomic { command: Vec::new(), is_write: true, spans_all: true });
+    let call = ordered(
+        "k",
+        Operation::Atomic {
+            command: Vec::new(),
+            is_write: true,
+            spans_all: true,
+            needs_room: false,
+            reads: api::Reads::Shard,
+        },
+    );
     node.handle(now, Event::Called { request: RequestId(1), call }, &mut out);
     assert_eq!(out.commands.len(), 1);
     assert_eq!(node.status().primaries.handed_over, 0);

@@ -83,7 +83,7 @@ impl Catalog {
     pub(super) fn find_forwarded(
         &mut self,
         name: &[u8],
-        (library_name, bytes): &(Vec<u8>, Vec<u8>),
+        (library_name, bytes): (&[u8], &[u8]),
     ) -> Result<(Rc<Library>, usize), Refusal> {
         let library = decode(library_name, bytes).ok_or(NO_FUNCTION)?;
         let library = keep_if_same(&self.forwarded, library);

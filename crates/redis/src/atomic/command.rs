@@ -38,16 +38,19 @@ impl RunningCommand {
         loop {
             if let Some(call) = self.calls.next() {
                 let outcome = match self.size > ANSWER_SIZE_MAX && !call.operation.is_write() {
-                    true => Outcome::Failed(CallError::TooLarge { what: "the answer".into() }),
+                    true => Outcome::Failed(too_large()),
                     false => world.call(call),
                 };
                 self.size += outcome.size();
                 self.outcomes.push(outcome);
             }
+            let mut may_pause = true;
             if self.calls.len() == 0 {
                 self = Self::of(finish(self.pending, &self.outcomes, writer), writer)?;
+                // What a move has read must hold until it has written both keys.
+                may_pause = !matches!(self.calls.as_slice(), [call] if call.operation.is_write());
             }
-            if world.should_yield() {
+            if may_pause && world.should_yield() {
                 return Some(Box::new(self));
             }
         }
@@ -59,4 +62,9 @@ impl RunningCommand {
         let outcomes = SmallVec::with_capacity(calls.len());
         Some(Self { pending, calls: calls.into_iter(), outcomes, size: 0 })
     }
+}
+
+/// The error of a read for which the reply has no room left.
+pub(super) fn too_large() -> CallError {
+    CallError::TooLarge { what: "the answer".into() }
 }

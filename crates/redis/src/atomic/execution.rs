@@ -1,122 +1,136 @@
-//! Executes a command that was forwarded as a unit.
+//! Executes a command, a transaction or a script, on the node that has its keys.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use api::{ANSWER_SIZE_MAX, Call, CallError, Check, Consistency, Outcome};
-use codec::Coded;
+use api::{ANSWER_SIZE_MAX, Call, CallError, Check, Consistency, Level, Outcome, Part};
+use codec::{Coded, Reader};
 use lua::Sha;
 use resp::{Protocol, Writer};
 
-use super::command::RunningCommand;
-use super::format::{ForwardedCommand, MonitoredReply};
-use super::key_shards;
+use super::command::{RunningCommand, too_large};
+use super::format::{Answer, Context, Form, Header, Item};
 use super::running_script::RunningScript;
 use super::script_store::ScriptStore;
-use super::scripts::ForwardedLibrary;
+use super::scripts::Brought;
 use super::world::World;
-use crate::client_info::{ClientId, ClientInfo};
+use crate::args::Words;
+use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
-use crate::command::Flag;
-use crate::dispatch::begin;
-use crate::families::table;
+use crate::command::{Command, Flag};
+use crate::dispatch::{authorize, run_executed};
+use crate::families::{handler, table};
 use crate::hub::tracking::Origin;
 use crate::hub::{BusyScript, ClientHub};
 use crate::keyspec::Keys;
-use crate::refusal::write_failure;
+use crate::refusal::{Refusal, write_failure};
 use crate::reply::bound_reply;
+use crate::request::Request;
+use crate::row::Handler;
 use crate::session::{ScriptLines, Session};
 use crate::slot::shard_of;
 use crate::users::Guard;
 use crate::whole_value::checked_batch;
 
 const NOT_FINISHED: &str = "ERR not finished: the time limit was reached; what was written stays";
+const MALFORMED: &str = "ERR this command was forwarded by an incompatible release";
 const PRIMARIES_SPLIT: &str =
     "TRYAGAIN the keys got different primaries while the command was under way; nothing was run";
 
-/// A forwarded command, transaction or script in progress.
+/// A command, transaction or script in progress.
 #[derive(Debug)]
 pub struct Execution {
     session: Session,
     origin: Option<Origin>,
-    library: Option<ForwardedLibrary>,
-    evaluated: Option<Vec<u8>>,
+    form: Form,
+    wants_answer: bool,
+    brought: Brought,
     checks: Vec<Check>,
-    queued: VecDeque<Vec<Vec<u8>>>,
+    items: Vec<u8>,
+    /// The offsets in `items` of the current item, and of the next.
+    current: usize,
+    next: usize,
     script: Option<RunningScript>,
     paused: Option<Box<RunningCommand>>,
-    /// The offset in `reply` where the current command's reply begins.
+    /// The offset in the reply where that of the current item begins.
     reply_start: usize,
     is_timed_out: bool,
-    /// The arguments of the latest script command.
-    command: Vec<Vec<u8>>,
-    reply: Vec<u8>,
+    answer: Answer,
 }
 
 impl Execution {
-    /// Decodes a forwarded command; `None` if it is malformed or from an incompatible release.
+    /// Decodes a request. One that is malformed, or from an incompatible release, only answers so.
     #[must_use]
-    pub fn read(
-        bytes: &[u8],
-        (hub, guard): (&Rc<ClientHub>, &Rc<Guard>),
-        now: Now,
-    ) -> Option<Self> {
-        let forwarded = ForwardedCommand::from_bytes(bytes).ok()?;
-        let info = ClientInfo::new(ClientId(0), forwarded.address, String::new(), now.instant);
+    pub fn read(bytes: &[u8], (hub, guard): (&Rc<ClientHub>, &Rc<Guard>), now: Now) -> Self {
+        let mut reader = Reader::new(bytes);
+        let header = Header::read(&mut reader);
+        let is_malformed = header.is_err();
+        let header = header.unwrap_or_else(|_| Header::plain(Database(0), [Level::One; 2], None));
+        let wants_answer = header.wants_answer();
+        let info = ClientInfo::new(ClientId(0), header.address, String::new(), now.instant);
         let mut session = Session::with_hub(Rc::clone(hub), Rc::clone(guard), info);
-        session.script_lines = forwarded.is_monitored.then(ScriptLines::default);
+        session.script_lines = header.is_monitored.then(ScriptLines::default);
         session.reseed(hub.next_seed());
         session.is_atomic = true;
-        session.read_keys = forwarded.tracks_reads.then(BTreeSet::new);
-        session.only_shard = forwarded.only_shard;
-        session.set_user(Some(forwarded.user));
-        session.set_database(forwarded.database);
-        session.set_protocol(if forwarded.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
-        let (read, write) = forwarded.levels;
+        session.read_keys = header.tracks_reads.then(BTreeSet::new);
+        session.only_shard = header.only_shard;
+        session.set_user(Some(header.user));
+        enter(&mut session, header.context);
+        let (read, write) = header.levels;
         session.consistency = Some(Consistency { read, write, ..Consistency::default() });
 
-        let mut reply = Vec::new();
-        if forwarded.is_transaction {
-            Writer::new(&mut reply, session.protocol()).array(forwarded.commands.len());
+        let mut answer = Answer::default();
+        if let Form::Array(count) = header.form {
+            Writer::new(&mut answer.reply, session.protocol()).array(count);
         }
-        let queued = forwarded.commands.into();
-        Some(Self {
+        let mut execution = Self {
             session,
-            origin: forwarded.origin,
-            library: forwarded.library,
-            evaluated: forwarded.evaluated,
-            checks: forwarded.checks,
-            queued,
+            origin: header.origin,
+            form: header.form,
+            wants_answer,
+            brought: header.brought,
+            checks: header.checks,
+            items: reader.rest().to_vec(),
+            current: 0,
+            next: 0,
             script: None,
             paused: None,
             reply_start: 0,
             is_timed_out: false,
-            command: Vec::new(),
-            reply,
-        })
+            answer,
+        };
+        if is_malformed {
+            execution.refuse().error(MALFORMED);
+        }
+        execution
     }
 
-    /// Confines a command that was sent for all shards to one, before it starts. One that needs
-    /// others is refused as a whole.
+    /// Confines what was sent for all shards to one, before it starts. If it needs others, all of
+    /// it is refused.
     pub fn confine(&mut self, shard: u16, shard_count: u16) {
         self.session.only_shard = Some(shard);
         let is_in_shard = |key: &[u8]| shard_of(key, shard_count) == shard;
-        let fits = |words: &Vec<Vec<u8>>| {
-            let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            table().find(&args).is_ok_and(|command| {
-                let is_lone_script = command.name.starts_with("eval") && self.queued.len() == 1;
-                (is_lone_script || key_shards(command, &args, shard_count).is_some())
+        let fits = |item| match item {
+            Item::Command(args) => table().find(&args).is_ok_and(|command| {
+                let is_lone_script = command.name.starts_with("eval") && self.form == Form::Single;
+                (is_lone_script || !command.uses_unnamed_keys(&args))
                     && command.keys_in(&args).all(is_in_shard)
-            })
+            }),
+            Item::Context(_) => true,
+            Item::Call(call) => is_in_shard(&call.key),
         };
-        if self.queued.iter().all(fits) && self.checks.iter().all(|one| is_in_shard(&one.key)) {
-            return;
+        let mut reader = Reader::new(&self.items);
+        let do_items_fit = std::iter::from_fn(|| Item::read(&mut reader).ok()).all(fits);
+        if !do_items_fit || !self.checks.iter().all(|one| is_in_shard(&one.key)) {
+            self.refuse().error(PRIMARIES_SPLIT);
         }
-        self.queued.clear();
-        self.checks.clear();
-        self.reply.clear();
-        Writer::new(&mut self.reply, self.session.protocol()).error(PRIMARIES_SPLIT);
+    }
+
+    /// Drops all that is left to do, and returns the writer of the reply that says why.
+    fn refuse(&mut self) -> Writer<'_> {
+        (self.next, self.checks, self.answer) = (self.items.len(), Vec::new(), Answer::default());
+        Writer::new(&mut self.answer.reply, self.session.protocol())
     }
 
     /// Resumes execution. Returns the reply when done, or `None` when it yields.
@@ -126,101 +140,162 @@ impl Execution {
         view: &ClusterView,
         world: &mut dyn World,
     ) -> Option<Vec<u8>> {
-        let reply = self.run(now, view, world)?;
-        let Some(ScriptLines { lines, .. }) = self.session.script_lines.take() else {
-            return Some(reply);
-        };
-        let monitored: MonitoredReply = (lines, reply);
-        Some(monitored.to_bytes())
-    }
-
-    fn run(&mut self, now: Now, view: &ClusterView, world: &mut dyn World) -> Option<Vec<u8>> {
-        if let Some(text) = self.evaluated.take() {
+        if let Brought::Evaluated(text) = &self.brought {
             // After a failure clients get `NOSCRIPT`, and send the script again.
             let user = self.session.user().unwrap_or_default();
-            let _ = ScriptStore::new(world).keep(user, &Sha::of(&text), &text);
+            let _ = ScriptStore::new(world).keep(user, &Sha::of(text), text);
         }
-        if let Some(refused) = self.check(world) {
-            return Some(refused);
-        }
-        loop {
-            if let Some(script) = &mut self.script {
-                let reply = script.resume(&mut self.session, now, view, world)?;
-                self.reply.extend_from_slice(&reply);
-                self.script = None;
-                self.track_declared_keys();
-            } else if let Some(command) = self.paused.take() {
-                let mut writer = Writer::new(&mut self.reply, self.session.protocol());
-                self.paused = command.resume(world, &mut writer);
-            } else if let Some(words) = self.queued.pop_front() {
-                self.start_command(words, now, view, world);
-            } else {
-                return Some(std::mem::take(&mut self.reply));
-            }
-            bound_reply(&mut self.reply, self.reply_start, self.reply_start);
+        self.check(world);
+        while self.advance(now, view, world)? {
             // A script must start before execution yields, or there would be nothing to kill.
-            let is_between_commands = self.script.is_none() && !self.queued.is_empty();
-            if self.paused.is_some() || is_between_commands && world.should_yield() {
+            if self.script.is_none() && self.next < self.items.len() && world.should_yield() {
                 return None;
             }
         }
+        let mut answer = std::mem::take(&mut self.answer);
+        answer.lines = self.session.script_lines.take().unwrap_or_default().lines;
+        Some(if self.wants_answer { answer.to_bytes() } else { answer.reply })
+    }
+
+    /// Goes on with the current item, or starts the next. Returns whether there was one, or `None`
+    /// if it has paused.
+    fn advance(&mut self, now: Now, view: &ClusterView, world: &mut dyn World) -> Option<bool> {
+        if let Some(script) = &mut self.script {
+            let reply = script.resume(&mut self.session, now, view, world)?;
+            match self.answer.reply.is_empty() {
+                true => self.answer.reply = reply,
+                false => self.answer.reply.extend_from_slice(&reply),
+            }
+            self.script = None;
+            self.track_declared_keys();
+        } else if let Some(command) = self.paused.take() {
+            let mut writer = Writer::new(&mut self.answer.reply, self.session.protocol());
+            self.paused = command.resume(world, &mut writer);
+        } else if self.next < self.items.len() {
+            let items = std::mem::take(&mut self.items);
+            let mut reader = Reader::new(&items[self.next..]);
+            let item = Item::read(&mut reader);
+            (self.current, self.next) = (self.next, items.len() - reader.rest().len());
+            self.reply_start = self.answer.reply.len();
+            let has_reply = item.map(|item| self.start(item, now, view, world));
+            self.items = items;
+            if has_reply.is_err() {
+                self.refuse().error(MALFORMED);
+            }
+            if has_reply != Ok(true) {
+                return Some(true);
+            }
+        } else {
+            return Some(false);
+        }
+        if self.paused.is_some() {
+            return None;
+        }
+        if self.script.is_none() {
+            self.end_item();
+        }
+        Some(true)
+    }
+
+    fn end_item(&mut self) {
+        bound_reply(&mut self.answer.reply, self.reply_start, self.reply_start);
+        if self.form == Form::Parts {
+            self.answer.ends.push(self.answer.reply.len());
+        }
+    }
+
+    /// Starts an item; returns whether it has a reply.
+    fn start(
+        &mut self,
+        item: Item<'_>,
+        now: Now,
+        view: &ClusterView,
+        world: &mut dyn World,
+    ) -> bool {
+        match item {
+            Item::Context(context) => {
+                enter(&mut self.session, context);
+                return false;
+            }
+            Item::Command(args) => {
+                if let Err(refusal) = self.start_command(&args, now, view, world) {
+                    let name = table().find(&args).map(Command::full_name);
+                    let mut writer = Writer::new(&mut self.answer.reply, self.session.protocol());
+                    refusal.write(&name.unwrap_or_default(), &mut writer);
+                }
+            }
+            Item::Call(call) => {
+                let outcome = match self.is_over_budget() && !call.operation.is_write() {
+                    _ if self.is_timed_out => Outcome::Failed(CallError::HeldUp),
+                    true => Outcome::Failed(too_large()),
+                    false => world.call(self.call_of(call)),
+                };
+                outcome.put(&mut self.answer.reply);
+            }
+        }
+        true
     }
 
     fn start_command(
         &mut self,
-        words: Vec<Vec<u8>>,
+        args: &[&[u8]],
         now: Now,
         view: &ClusterView,
         world: &mut dyn World,
-    ) {
-        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        self.reply_start = self.reply.len();
-        let mut writer = Writer::new(&mut self.reply, self.session.protocol());
+    ) -> Result<(), Refusal> {
         if self.is_timed_out {
-            return writer.error(NOT_FINISHED);
+            return Err(Refusal::text(NOT_FINISHED));
         }
-        // Writes still run, so that oversized replies do not leave a transaction half done.
-        let is_read = || table().find(&args).is_ok_and(|one| one.flags.contains(&Flag::Readonly));
-        if self.reply_start > ANSWER_SIZE_MAX && is_read() {
-            return write_failure(&CallError::TooLarge { what: "the answer".into() }, &mut writer);
+        let (table, is_over_budget) = (table(), self.is_over_budget());
+        let (command, session) = (table.find(args)?, &mut self.session);
+        if is_over_budget && command.flags.contains(&Flag::Readonly) {
+            return Err(too_large().into());
         }
-        let step = begin(&mut self.session, &args, now, view, &mut writer);
-        self.paused = RunningCommand::start(step, world, &mut writer);
-        if let Some(script_command) = self.session.script_command.take() {
-            let named = (&args[..], self.library.as_ref());
-            let started = script_command.start(&mut self.session, named, world, &mut writer);
-            self.script =
-                started.inspect_err(|refusal| refusal.write("", &mut writer)).ok().flatten();
-            self.command = words;
+        session.note(command, now.instant);
+        let permissions = authorize(session, command, args, now)?;
+        let writer = &mut Writer::new(&mut self.answer.reply, session.protocol());
+        match handler(command, args.len()) {
+            Some(Handler::Script(script) | Handler::ScriptUnlessBusy(script, _)) => {
+                self.script = script.start(session, (args, &self.brought), world, writer)?;
+            }
+            _ => {
+                let request =
+                    Request { session, command, args, now, view, table, writer, permissions };
+                let step = run_executed(request);
+                self.paused = RunningCommand::start(step, world, writer);
+            }
         }
+        Ok(())
     }
 
-    /// Checks the watched keys; returns the reply if one has changed or the check failed.
-    fn check(&mut self, world: &mut dyn World) -> Option<Vec<u8>> {
+    /// Whether reads are refused. Writes still run, so that oversized replies do not leave a
+    /// transaction half done.
+    const fn is_over_budget(&self) -> bool {
+        self.reply_start > ANSWER_SIZE_MAX
+    }
+
+    fn call_of(&self, Part { keyspace, key, operation }: Part) -> Call {
+        let Consistency { read, write, staleness, order, .. } = self.session.consistency();
+        Call { keyspace, key, read, write, session: None, staleness, order, operation }
+    }
+
+    /// Checks the watched keys; nothing runs if one has changed or cannot be checked.
+    fn check(&mut self, world: &mut dyn World) {
         for check in std::mem::take(&mut self.checks) {
-            let key = check.key.clone();
-            let Consistency { read, write, staleness, order, .. } = self.session.consistency();
+            let (keyspace, key) = (check.keyspace, check.key.clone());
             let operation = checked_batch(vec![check], Vec::new());
-            let keyspace = self.session.keyspace();
-            let call =
-                Call { keyspace, key, read, write, session: None, staleness, order, operation };
-            let outcome = world.call(call);
-            let mut reply = Vec::new();
-            let mut writer = Writer::new(&mut reply, self.session.protocol());
-            match outcome {
-                Outcome::Nothing => writer.null_array(),
-                Outcome::Failed(error) => write_failure(&error, &mut writer),
-                _ => continue,
+            match world.call(self.call_of(Part { keyspace, key, operation })) {
+                Outcome::Nothing => return self.refuse().null_array(),
+                Outcome::Failed(error) => return write_failure(&error, &mut self.refuse()),
+                _ => {}
             }
-            return Some(reply);
         }
-        None
     }
 
     /// Tracks a script's declared keys, because clients cache its reply under them.
     fn track_declared_keys(&mut self) {
         if let Some(read) = self.session.read_keys.as_mut().filter(|read| !read.is_empty()) {
-            let args: Vec<&[u8]> = self.command.iter().map(Vec::as_slice).collect();
+            let args = words_at(&self.items, self.current);
             read.extend(Keys::counted(2, &[]).of(&args).map(<[u8]>::to_vec));
         }
     }
@@ -252,7 +327,7 @@ impl Execution {
             Some(script) => (script.name.clone().into_bytes(), script.is_function()),
             None => (Vec::new(), false),
         };
-        BusyScript { name, command: self.command.join(&b' '), is_function }
+        BusyScript { name, command: words_at(&self.items, self.current).join(&b' '), is_function }
     }
 
     /// Makes the script fail with `why` when it is next resumed.
@@ -267,8 +342,22 @@ impl Execution {
         self.is_timed_out = true;
         self.kill("Script ended at its time limit; what it wrote stays.");
         if self.paused.take().is_some() {
-            self.reply.truncate(self.reply_start);
-            Writer::new(&mut self.reply, self.session.protocol()).error(NOT_FINISHED);
+            self.answer.reply.truncate(self.reply_start);
+            Writer::new(&mut self.answer.reply, self.session.protocol()).error(NOT_FINISHED);
+            self.end_item();
         }
+    }
+}
+
+fn enter(session: &mut Session, (database, is_resp3): Context) {
+    session.set_database(database);
+    session.set_protocol(if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 });
+}
+
+/// The words of the item at an offset, if it is a command.
+fn words_at(items: &[u8], offset: usize) -> Words<'_> {
+    match Item::read(&mut Reader::new(&items[offset..])) {
+        Ok(Item::Command(words)) => words,
+        _ => Words::new(),
     }
 }

@@ -1,122 +1,174 @@
-//! A command as it is forwarded to another node.
+//! What travels to the node that executes it, and what comes back.
+//!
+//! ```text
+//! request := header, item...
+//! item    := 0, words | 1, database, is_resp3 | 2, call
+//! answer  := the reply | Answer
+//! ```
 
-use api::{Check, Consistency, Level};
-use codec::coded_struct;
-use resp::Protocol;
+use api::{Check, Level, Part};
+use codec::{Coded, DecodeError, Reader, coded_enum, coded_struct};
 
-use super::scripts::ForwardedLibrary;
-use crate::args::owned;
+use super::scripts::Brought;
+use crate::args::{Words, put_words, read_words};
 use crate::client_info::Database;
 use crate::hub::tracking::Origin;
-use crate::request::Request;
-use crate::session::tracking::Caching;
-use crate::session::transaction::Commands;
+use crate::users::DEFAULT_USER;
 
-/// The `MONITOR` lines of the commands that scripts have called, and the reply.
-pub(super) type MonitoredReply = (Vec<Vec<u8>>, Vec<u8>);
-
-/// A forwarded command or transaction, with its session's settings.
+/// The settings of the client's session, and what holds for all items.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ForwardedCommand {
+pub(super) struct Header {
+    pub(super) form: Form,
     pub(super) user: String,
     /// The client's address, for `ACL LOG`.
     pub(super) address: String,
-    /// The client's node has monitors, so the reply is a [`MonitoredReply`].
+    /// The client's node has monitors, which want the commands that scripts call.
     pub(super) is_monitored: bool,
-    pub(super) database: Database,
-    pub(super) is_resp3: bool,
+    pub(super) context: Context,
     /// The read level and the write level.
     pub(super) levels: (Level, Level),
     pub(super) only_shard: Option<u16>,
-    pub(super) is_transaction: bool,
     /// The client, if it has tracking enabled.
     pub(super) origin: Option<Origin>,
     pub(super) tracks_reads: bool,
-    /// The library of the function that is called, if the receiver cannot look it up.
-    pub(super) library: Option<ForwardedLibrary>,
-    /// A script that `EVAL` runs on another shard, for the receiver to store.
-    pub(super) evaluated: Option<Vec<u8>>,
+    pub(super) brought: Brought,
     pub(super) checks: Vec<Check>,
-    pub(super) commands: Commands,
 }
-coded_struct!(ForwardedCommand {
-    is_resp3,
-    is_transaction,
-    tracks_reads,
-    levels,
-    database,
-    only_shard,
-    origin,
+coded_struct!(Header {
+    form,
     user,
     address,
     is_monitored,
-    library,
-    evaluated,
+    context,
+    levels,
+    only_shard,
+    origin,
+    tracks_reads,
+    brought,
     checks,
-    commands,
 });
 
-impl ForwardedCommand {
-    /// Captures the current command and its session's settings.
-    pub(super) fn of(request: &Request<'_, '_>) -> Self {
-        Self { commands: vec![owned(request.args)], ..Self::without_commands(request) }
+/// The database of a command, and whether it is answered in RESP3.
+pub(super) type Context = (Database, bool);
+
+/// How the replies of the items are put together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// There is one.
+    Single,
+    /// An array of so many.
+    Array(usize),
+    /// The client's node puts them between others, and is told where each ends.
+    Parts,
+}
+coded_enum!(Form { 0 => Single, 1 => Array(count), 2 => Parts });
+
+/// One step of an execution.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Item<'a> {
+    Command(Words<'a>),
+    /// It holds for the commands that follow, and has no reply.
+    Context(Context),
+    /// This shard's share of a command on several. The reply is the encoded outcome.
+    Call(Part),
+}
+
+/// The answer if the header asks for more than the reply.
+#[derive(Debug, Default)]
+pub(super) struct Answer {
+    /// What `MONITOR` shows of the commands that scripts have called.
+    pub(super) lines: Vec<Vec<u8>>,
+    /// Where each item's reply ends. There is none if nothing has run; the reply then says why.
+    pub(super) ends: Vec<usize>,
+    pub(super) reply: Vec<u8>,
+}
+coded_struct!(Answer { lines, ends, reply });
+
+impl Header {
+    /// The header of a command of the default user that comes from no connection.
+    pub(super) fn plain(database: Database, levels: [Level; 2], only_shard: Option<u16>) -> Self {
+        Self {
+            form: Form::Single,
+            user: DEFAULT_USER.into(),
+            address: String::new(),
+            is_monitored: false,
+            context: (database, false),
+            levels: levels.into(),
+            only_shard,
+            origin: None,
+            tracks_reads: false,
+            brought: Brought::Nothing,
+            checks: Vec::new(),
+        }
     }
 
-    /// Captures only the settings.
-    pub(super) fn without_commands(request: &Request<'_, '_>) -> Self {
-        let Consistency { read, write, .. } = request.session.consistency();
-        Self {
-            user: request.session.user().unwrap_or_default().to_owned(),
-            address: request.session.info.peer.clone(),
-            is_monitored: false,
-            database: request.session.database(),
-            is_resp3: request.session.protocol() == Protocol::Resp3,
-            levels: (read, write),
-            only_shard: None,
-            is_transaction: false,
-            origin: request.session.is_caching().then_some((request.view.me, request.session.id)),
-            tracks_reads: request.session.caching.is_some_and(Caching::tracks_reads),
-            library: None,
-            evaluated: None,
-            checks: Vec::new(),
-            commands: Vec::new(),
+    pub(super) fn wants_answer(&self) -> bool {
+        self.is_monitored || self.form == Form::Parts
+    }
+}
+
+impl<'a> Item<'a> {
+    pub(super) fn put_command(out: &mut Vec<u8>, words: &[&[u8]]) {
+        out.push(0);
+        put_words(out, words);
+    }
+
+    pub(super) fn put_context(out: &mut Vec<u8>, context: Context) {
+        out.push(1);
+        context.put(out);
+    }
+
+    pub(super) fn put_call(out: &mut Vec<u8>, call: &Part) {
+        out.push(2);
+        call.put(out);
+    }
+
+    pub(super) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+        match reader.byte()? {
+            0 => match read_words(reader)? {
+                words if words.is_empty() => Err(DecodeError::Inconsistent("a command")),
+                words => Ok(Self::Command(words)),
+            },
+            1 => Coded::read(reader).map(Self::Context),
+            2 => Coded::read(reader).map(Self::Call),
+            _ => Err(DecodeError::Inconsistent("an item")),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use codec::Coded;
-
     use super::*;
 
     #[test]
-    fn commands_round_trip() {
-        let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        let mut forwarded = ForwardedCommand {
+    fn headers_and_items_round_trip() {
+        let header = Header {
+            form: Form::Array(2),
             user: "ann".into(),
-            database: Database(3),
-            is_resp3: true,
-            levels: (Level::One, Level::All),
-            only_shard: Some(7),
-            is_transaction: true,
-            origin: Some((causality::NodeId(2), crate::ClientId(9))),
-            tracks_reads: true,
             address: "10.0.0.9:5000".into(),
             is_monitored: true,
-            library: Some((b"l".to_vec(), b"stored".to_vec())),
-            evaluated: Some(b"return 1".to_vec()),
+            context: (Database(3), true),
+            levels: (Level::One, Level::All),
+            only_shard: Some(7),
+            origin: Some((causality::NodeId(2), crate::ClientId(9))),
+            tracks_reads: true,
+            brought: Brought::Library(b"l".to_vec(), b"stored".to_vec()),
             checks: vec![Check { keyspace: cells::Keyspace(4), key: b"k".to_vec(), version: -5 }],
-            commands: vec![words("get k"), words("set k v")],
         };
-        for _ in 0..2 {
-            let bytes = forwarded.to_bytes();
-            for size in 0..bytes.len() {
-                assert!(ForwardedCommand::from_bytes(&bytes[..size]).is_err());
-            }
-            assert_eq!(ForwardedCommand::from_bytes(&bytes), Ok(forwarded));
-            forwarded = ForwardedCommand::from_bytes(&bytes).unwrap();
-            forwarded.only_shard = None;
-        }
+        let bytes = header.to_bytes();
+        assert!((0..bytes.len()).all(|size| Header::from_bytes(&bytes[..size]).is_err()));
+        assert_eq!(Header::from_bytes(&bytes), Ok(header));
+
+        let (words, operation): ([&[u8]; 2], _) = ([b"get", b"k"], api::Operation::Get);
+        let call = Part { keyspace: cells::Keyspace(1), key: b"k".to_vec(), operation };
+        let mut bytes = Vec::new();
+        Item::put_command(&mut bytes, &words);
+        Item::put_context(&mut bytes, (Database(2), false));
+        Item::put_call(&mut bytes, &call);
+        let reader = &mut Reader::new(&bytes);
+        assert_eq!(Item::read(reader), Ok(Item::Command(words[..].into())));
+        assert_eq!(Item::read(reader), Ok(Item::Context((Database(2), false))));
+        assert_eq!(Item::read(reader), Ok(Item::Call(call)));
+        assert!(Item::read(reader).is_err());
     }
 }

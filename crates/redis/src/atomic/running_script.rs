@@ -17,7 +17,7 @@ use crate::client_info::Database;
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
-use crate::dispatch::run_or_queue;
+use crate::dispatch::run_executed;
 use crate::families::table;
 use crate::keyspec::stream_options;
 use crate::monitors;
@@ -190,7 +190,7 @@ impl RunningScript {
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());
         session.note(command, now.instant);
-        let step = run_or_queue(&mut Request {
+        let step = run_executed(Request {
             session,
             command,
             args,

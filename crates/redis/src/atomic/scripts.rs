@@ -59,8 +59,23 @@ pub(crate) enum ScriptCommand {
     Manage(&'static [u8], Manage),
 }
 
-/// The name and the stored form of a library that came with a call.
-pub(super) type ForwardedLibrary = (Vec<u8>, Vec<u8>);
+/// What comes with a script's command, if the node that runs it cannot read the stored scripts.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Brought {
+    Nothing,
+    /// The text of the script that is called.
+    Script(Vec<u8>),
+    /// The name and the stored form of the library whose function is called.
+    Library(Vec<u8>, Vec<u8>),
+    /// A script that `EVAL` runs on another shard, for the receiver to store.
+    Evaluated(Vec<u8>),
+}
+codec::coded_enum!(Brought {
+    0 => Nothing,
+    1 => Script(text),
+    2 => Library(name, stored),
+    3 => Evaluated(text),
+});
 
 impl ScriptCommand {
     pub(crate) const fn writing(by: ScriptRef) -> Self {

@@ -10,7 +10,7 @@ use super::loading::{Loader, Loading, Sequel};
 use super::running_script::RunningScript;
 use super::script_store::{FUNCTIONS, ScriptStore};
 use super::scripts::{
-    ForwardedLibrary, Management, NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef, arguments,
+    Brought, Management, NO_SCRIPT, RunOptions, ScriptCommand, ScriptRef, arguments,
 };
 use super::world::World;
 use crate::args::owned;
@@ -22,7 +22,7 @@ impl ScriptCommand {
     pub(super) fn start(
         self,
         session: &mut Session,
-        (words, library): (&[&[u8]], Option<&ForwardedLibrary>),
+        (words, brought): (&[&[u8]], &Brought),
         world: &mut dyn World,
         writer: &mut Writer<'_>,
     ) -> Result<Option<RunningScript>, Refusal> {
@@ -41,9 +41,9 @@ impl ScriptCommand {
                 let stored = session.only_shard.is_none().then_some(&mut store);
                 let found = match options.by {
                     ScriptRef::Function => {
-                        find_function(&mut scripts.catalog, words[1], library, stored)
+                        find_function(&mut scripts.catalog, words[1], brought, stored)
                     }
-                    by => find_script(by, words[1], stored),
+                    by => find_script(by, words[1], brought, stored),
                 }?;
                 let (mut running, run) = prepare(session, options, &found, words)?;
                 let (Callee::Script(script), true) = (found.callee, found.is_new) else {
@@ -76,12 +76,15 @@ struct Found {
 fn find_function(
     catalog: &mut Catalog,
     name: &[u8],
-    forwarded: Option<&ForwardedLibrary>,
+    brought: &Brought,
     store: Option<&mut ScriptStore<'_>>,
 ) -> Result<Found, Refusal> {
-    let (library, index) = match store {
-        Some(store) => catalog.find(name, store)?,
-        None => catalog.find_forwarded(name, forwarded.ok_or(NO_FUNCTION)?)?,
+    let (library, index) = match (store, brought) {
+        (Some(store), _) => catalog.find(name, store)?,
+        (None, Brought::Library(library, bytes)) => {
+            catalog.find_forwarded(name, (library, bytes))?
+        }
+        (None, _) => return Err(NO_FUNCTION),
     };
     let (name, flags) = (library.functions[index].name.clone(), library.functions[index].flags);
     Ok(Found { callee: Callee::Function(library, name), flags: Some(flags), is_new: false })
@@ -90,12 +93,16 @@ fn find_function(
 fn find_script(
     by: ScriptRef,
     name: &[u8],
+    brought: &Brought,
     store: Option<&mut ScriptStore<'_>>,
 ) -> Result<Found, Refusal> {
     let sha = if by == ScriptRef::Sha { Sha::parse(name).ok_or(NO_SCRIPT)? } else { Sha::of(name) };
     let stored = store.map(|store| store.script(sha.as_str().as_bytes())).transpose()?;
     let is_new = stored == Some(None);
-    let body = stored.flatten().or_else(|| (by == ScriptRef::Text).then(|| name.to_vec()));
+    let body = stored.flatten().or_else(|| match brought {
+        Brought::Script(text) => Some(text.clone()),
+        _ => (by == ScriptRef::Text).then(|| name.to_vec()),
+    });
     let script = Script::new(sha, body.ok_or(NO_SCRIPT)?).map_err(Refusal::generic)?;
     Ok(Found { flags: script.flags(), callee: Callee::Script(Rc::new(script)), is_new })
 }

@@ -12,7 +12,7 @@ use causality::{Instant, Millis};
 use resp::Writer;
 
 use crate::args::{counted_keys, integer_in, is_keyword, keyword, parse_float};
-use crate::atomic::needs_only_primary;
+use crate::atomic::units::needs_only_primary;
 use crate::command::Flag;
 use crate::continuation::{Next, Then, Wait};
 use crate::families::lists::moves::{self, parse_end};

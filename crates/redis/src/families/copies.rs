@@ -1,8 +1,8 @@
 //! `COPY`, `RENAME`, `RENAMENX`, `MOVE`.
 //!
-//! The source is read in one round and the target written in the next. Within a shard, that batch
-//! also deletes the source. Across shards, the source is deleted afterwards if it is unchanged;
-//! otherwise the rename is retried.
+//! The source is read in one round and the target written in the next. A third deletes the source.
+//! Only between shards with primaries of their own can that have changed; the rename is then
+//! retried.
 
 use api::{CallError, ChangeKind, KEYSPACE_COUNT, Operation, Outcome, Part};
 use resp::Writer;
@@ -15,7 +15,6 @@ use crate::refusal::Refusal;
 use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{GROW, Row, WRITE, WRITE_FAST, row};
-use crate::slot::shard_of;
 use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue, checked_batch};
 
@@ -66,7 +65,7 @@ struct Transfer {
     to: KeyRef,
     kind: Kind,
     target: Target,
-    shard_count: u16,
+    is_atomic: bool,
     tries: u32,
 }
 
@@ -106,11 +105,11 @@ fn start(
     to: KeyRef,
     target: Target,
 ) -> Result<Step, Refusal> {
-    let (from, shard_count) = (KeyRef::of(request, request.first_arg()), request.view.shard_count);
+    let (from, is_atomic) = (KeyRef::of(request, request.first_arg()), request.session.is_atomic);
     if from == to && matches!(kind, Kind::Copy | Kind::Move) {
         return Err(Refusal::text("ERR source and destination objects are the same"));
     }
-    request.start(Transfer { from, to, kind, target, shard_count, tries: 0 }.read_source()?)
+    request.start(Transfer { from, to, kind, target, is_atomic, tries: 0 }.read_source()?)
 }
 
 impl Transfer {
@@ -131,52 +130,31 @@ impl Transfer {
         Ok(Next::one(key, read, then))
     }
 
-    /// Writes the target, and removes the source with it where one batch can do both.
     fn write(self, source: StoredValue) -> Next {
-        let is_kept = self.target == Target::Kept;
-        let mut checks = Vec::from_iter(is_kept.then(|| self.to.check(0)));
-        let mut parts = self.to.write(source.content, source.expiry);
-        let deletes_source = self.kind != Kind::Copy;
-        let shard = |key| shard_of(key, self.shard_count);
-        let is_together = deletes_source && shard(&self.from.key) == shard(&self.to.key);
-        if is_together {
-            checks.push(self.from.check(source.version));
-            parts.extend(self.removal());
-        }
+        let checks = Vec::from_iter((self.target == Target::Kept).then(|| self.to.check(0)));
+        let (key, mut parts) = (self.to.key.clone(), self.to.write(source.content, source.expiry));
         parts.push(self.to.part(Operation::Name(match self.kind {
             Kind::Copy => ChangeKind::CopyTo,
             Kind::Move => ChangeKind::MoveTo,
             Kind::Rename | Kind::RenameIfAbsent => ChangeKind::RenameTo,
         })));
-        let key = self.to.key.clone();
         let then = Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Nothing] if is_kept && is_together => Ok(self.read_target()),
-            [Outcome::Nothing] if is_kept => Ok(self.answer(0, writer)),
-            [Outcome::Nothing] => self.read_source(),
-            [Outcome::Batch(done)] => {
-                check_failures(done)?;
-                let is_left = deletes_source && !is_together;
-                Ok(if is_left { self.remove(source.version) } else { self.answer(1, writer) })
-            }
+            [Outcome::Nothing] => Ok(self.answer(0, writer)),
+            [Outcome::Batch(done)] => check_failures(done).map(|()| match self.kind {
+                Kind::Copy => self.answer(1, writer),
+                _ => self.remove(source.version),
+            }),
             _ => Err(unexpected_outcome()),
         });
         Next::one(key, checked_batch(checks, parts), then)
     }
 
-    /// Determines which check failed: the source's or the target's.
-    fn read_target(self) -> Next {
-        let (key, exists) = (self.to.key.clone(), self.to.batch([Operation::Exists]));
-        let then = Then::next(move |outcomes, writer| match outcomes {
-            [Outcome::Batch(found)] if *found == [Outcome::Integer(0)] => self.read_source(),
-            _ => Ok(self.answer(0, writer)),
-        });
-        Next::one(key, exists, then)
-    }
-
-    /// Deletes the source in a separate batch, if it is unchanged.
+    /// Deletes the source, if it is unchanged.
     fn remove(self, version: i64) -> Next {
         let key = self.from.key.clone();
-        let batch = checked_batch(vec![self.from.check(version)], self.removal().into());
+        // The version of a large key changes with any write to its shard, as that of the target.
+        let checks = Vec::from_iter((!self.is_atomic).then(|| self.from.check(version)));
+        let batch = checked_batch(checks, self.removal().into());
         let then = Then::next(move |outcomes, writer| match outcomes {
             // This command wrote the target, so the retry may overwrite it.
             [Outcome::Nothing] => Self { target: Target::Replaced, ..self }.read_source(),

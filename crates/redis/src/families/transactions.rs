@@ -1,22 +1,17 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH`, `UNWATCH`.
 //!
-//! If possible, the whole transaction is forwarded to the primary; see [`crate::atomic`]. Otherwise
-//! single-round commands run in one atomic batch per shard, and a multi-round command ends the
-//! batch. Watched keys are checked in the batch itself when everything is in one shard, and right
-//! before it otherwise.
+//! What `EXEC` does is in [`crate::atomic::transaction`].
 
 use std::collections::BTreeSet;
 
 use api::{Check, Operation, Outcome};
 
 use crate::args::owned;
-use crate::atomic;
-use crate::atomic::batches::{BatchedTransaction, Planned, Selected};
 use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::{bound_reply, unexpected_outcome};
+use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::{Row, row};
 use crate::step::Step;
@@ -25,7 +20,7 @@ use crate::step::Step;
 const WATCHED_MAX: usize = 1 << 12;
 
 /// Commands that change the connection or the server, by container. They take effect when `EXEC`
-/// plans them, before the watched keys are checked, so a transaction that may abort refuses them.
+/// arrives, before the watched keys are checked, so a transaction that may abort refuses them.
 const IRREVERSIBLE: [(Option<&str>, &[&str]); 8] = [
     (None, &["auth", "hello", "monitor", "readonly", "readwrite"]),
     (
@@ -58,7 +53,7 @@ pub(crate) const COMMANDS: &[Row] = &[
     transaction_row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
     transaction_row("exec", 1, "1.2.0", "Execute all commands issued after MULTI")
         .flags(&[Flag::NoScript, Flag::Loading, Flag::Stale])
-        .run(exec),
+        .exec(),
     transaction_row("discard", 1, "2.0.0", "Discard all commands issued after MULTI").run(discard),
     transaction_row(
         "watch",
@@ -148,48 +143,4 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         Ok(Next::Answered)
     });
     request.run_round(operations, then)
-}
-
-fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let watched = request.session.transaction.watched();
-    let (commands, charge) = request.session.transaction.take_commands()?;
-    if let Some(step) = atomic::transaction(request, &commands, &watched.borrow()) {
-        return Ok(step.holding(charge));
-    }
-    let caching = request.session.caching;
-    let selected = Selected::of(&request.session.info);
-    let mut replies_size = 0;
-    let planned = commands.iter().map(|command| {
-        // `CLIENT CACHING` before a transaction applies to all its commands.
-        request.session.repeat_caching_override(caching);
-        let mut planned = plan(request, command);
-        if let Planned::Replied(reply) = &mut planned {
-            bound_reply(reply, 0, replies_size);
-            reply.shrink_to_fit();
-            replies_size += reply.len();
-        }
-        planned
-    });
-    let planned = planned.collect();
-    // Each command's calls were checked when it was planned, so `EXEC` needs no check of its own.
-    request.permissions = None;
-    let shard_count = request.view.shard_count;
-    let run =
-        BatchedTransaction::new(planned, watched.take(), shard_count, request.caller(), selected);
-    let next = run.start(request.writer)?;
-    Ok(request.start(next)?.holding(charge))
-}
-
-/// Starts a queued command, buffering any immediate reply.
-fn plan(request: &mut Request<'_, '_>, command: &[Vec<u8>]) -> Planned {
-    let args: Vec<&[u8]> = command.iter().map(Vec::as_slice).collect();
-    let mut reply = Vec::new();
-    let mut writer = resp::Writer::new(&mut reply, request.session.protocol());
-    request.session.is_batching = true;
-    let step = crate::begin(request.session, &args, request.now, request.view, &mut writer);
-    request.session.is_batching = false;
-    match step.into_calls(&mut writer) {
-        Some((calls, pending)) => Planned::Calls(calls, pending),
-        None => Planned::Replied(reply),
-    }
 }

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use api::Check;
+use codec::Reader;
 
-use crate::args::owned;
+use crate::args::{Words, put_words, read_words};
 use crate::client_info::ClientInfo;
 use crate::command::{Command, Flag};
 use crate::memory::Charge;
@@ -21,9 +22,6 @@ const SIZE_MAX: usize = 64 * 1024 * 1024;
 /// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
 const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
-/// The argument lists of several commands.
-pub(crate) type Commands = Vec<Vec<Vec<u8>>>;
-
 /// A connection's queued commands and watched keys.
 #[derive(Debug)]
 pub(crate) struct Transaction {
@@ -33,14 +31,30 @@ pub(crate) struct Transaction {
     watched_charge: Option<Charge>,
 }
 
+/// The commands of a transaction.
 #[derive(Debug, Default)]
-struct Queue {
-    commands: Commands,
+pub(crate) struct Queue {
+    commands: Vec<&'static Command>,
+    words: Vec<u8>,
     size: usize,
-    charge: Charge,
-    may_write: bool,
+    pub(crate) charge: Charge,
+    pub(crate) may_write: bool,
+    /// One of them may add data.
+    pub(crate) needs_room: bool,
     /// A command was rejected, so `EXEC` will abort.
     has_failed: bool,
+}
+
+impl Queue {
+    pub(crate) const fn count(&self) -> usize {
+        self.commands.len()
+    }
+
+    pub(crate) fn commands(&self) -> impl Iterator<Item = (&'static Command, Words<'_>)> {
+        let mut reader = Reader::new(&self.words);
+        let mut next = move || read_words(&mut reader).expect("they were written here");
+        self.commands.iter().map(move |command| (*command, next()))
+    }
 }
 
 impl Transaction {
@@ -56,7 +70,11 @@ impl Transaction {
     }
 
     /// Queues a command, unless the transaction would grow too large.
-    pub(crate) fn push(&mut self, command: &Command, args: &[&[u8]]) -> Result<(), Refusal> {
+    pub(crate) fn push(
+        &mut self,
+        command: &'static Command,
+        args: &[&[u8]],
+    ) -> Result<(), Refusal> {
         let Some(queue) = &mut self.queue else { return Err(unexpected_outcome()) };
         queue.size += args.iter().map(|arg| arg.len()).sum::<usize>();
         if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
@@ -64,20 +82,22 @@ impl Transaction {
         }
         queue.charge.grow(command.memory_size(args))?;
         queue.may_write |= may_write(command);
-        queue.commands.push(owned(args));
+        queue.needs_room |= command.flags.contains(&Flag::DenyOom);
+        queue.commands.push(command);
+        put_words(&mut queue.words, args);
         self.info.multi.set(integer(queue.commands.len()));
         Ok(())
     }
 
-    /// Ends the transaction for `EXEC`, and returns the commands to run with their charge.
-    pub(crate) fn take_commands(&mut self) -> Result<(Commands, Charge), Refusal> {
+    /// Ends the transaction for `EXEC`, and returns the commands to run.
+    pub(crate) fn take_queue(&mut self) -> Result<Queue, Refusal> {
         let queue = self.queue.take().ok_or(Refusal::text("ERR EXEC without MULTI"))?;
         self.end();
         if queue.has_failed {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return Err(Refusal::text(text));
         }
-        Ok((queue.commands, queue.charge))
+        Ok(queue)
     }
 
     pub(crate) fn unwatch(&mut self) {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::rc::Rc;
 
 use api::{Call, Outcome};
 use causality::{ContextKey, Instant, Millis, NodeId};
@@ -34,6 +35,35 @@ fn id(number: usize) -> NodeId {
 
 fn datacenter(node: NodeId) -> &'static str {
     if node.0 <= 2 { "left" } else { "right" }
+}
+
+fn view(me: NodeId) -> ClusterView {
+    ClusterView {
+        has_one_primary: false,
+        has_one_datacenter: true,
+        command_reads_max: usize::MAX,
+        me,
+        process: 1,
+        started: Instant(0),
+        nodes: Vec::new(),
+        shard_count: SHARD_COUNT,
+        ranges: Vec::new(),
+    }
+}
+
+/// A node as an execution sees it.
+struct Here<'a>(&'a mut Node<MemoryStore>, Instant);
+
+impl redis::World for Here<'_> {
+    fn call(&mut self, call: Call) -> Outcome {
+        self.0.run_in_transaction(self.1, &call)
+    }
+
+    fn should_yield(&mut self) -> bool {
+        false
+    }
+
+    fn log(&mut self, _: u8, _: &[u8]) {}
 }
 
 impl World {
@@ -105,6 +135,12 @@ impl World {
         let mut out = Outbox::default();
         let node = self.nodes.get_mut(&at).expect("no node exits");
         node.handle(self.now, event, &mut out);
+        for command in std::mem::take(&mut out.commands) {
+            let (now, shared) = (Now::at(Millis(self.now.0)), (&Rc::default(), &Rc::default()));
+            let mut execution = redis::Execution::read(&command.command, shared, now);
+            let reply = execution.resume(now, &view(at), &mut Here(node, self.now));
+            node.finish_transaction(self.now, command, reply.expect("it never yields"), &mut out);
+        }
         self.replies.extend(out.replies.into_iter().map(|reply| (reply.request, reply.outcome)));
         for (to, message) in out.sends {
             if !self.is_cut || datacenter(at) == datacenter(to) {
@@ -146,17 +182,7 @@ impl World {
     /// Runs a command at a node; returns the reply in the table's format.
     pub(crate) fn ask(&mut self, node: usize, line: &str) -> String {
         let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let view = ClusterView {
-            has_one_primary: false,
-            has_one_datacenter: true,
-            command_reads_max: usize::MAX,
-            me: id(node),
-            process: 1,
-            started: Instant(0),
-            nodes: Vec::new(),
-            shard_count: SHARD_COUNT,
-            ranges: Vec::new(),
-        };
+        let view = view(id(node));
         // Time always passes between a real client's commands.
         self.run(1);
         let session = self.sessions.get_mut(&node).expect("there is one at each");

@@ -124,8 +124,7 @@ impl Lone {
         for command in std::mem::take(&mut out.commands) {
             let (now, view) = (redis::Now::at(Millis(self.now.0)), crate::client::view());
             let shared = (&self.hub, &self.guard);
-            let mut carried =
-                Execution::read(&command.command, shared, now).expect("it was written here");
+            let mut carried = Execution::read(&command.command, shared, now);
             if let Some(shard) = self.confined_to {
                 carried.confine(shard, view.shard_count);
             }

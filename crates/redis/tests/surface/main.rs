@@ -20,4 +20,5 @@ mod scripts;
 mod shapes;
 mod texts;
 mod transcript;
+mod units;
 mod users;

@@ -1,8 +1,8 @@
 //! Multi-key commands where each shard has its own primary.
 
-use api::Operation;
+use api::{Call, Operation};
 
-use crate::client::{Begun, Client, NOW};
+use crate::client::{Begun, Client, NOW, finish};
 use crate::lone::Lone;
 
 /// Whether the last of the commands goes to its shard's primary as a unit.
@@ -10,12 +10,14 @@ fn is_forwarded(lines: &str) -> bool {
     let mut client = Client::new();
     let begun: Vec<_> = lines.split("; ").map(|line| client.begin(line)).collect();
     let Some(Begun::Called(calls, _)) = begun.last() else { panic!("{lines}: {begun:?}") };
-    matches!(calls[0].operation, Operation::Atomic { spans_all: false, .. })
+    matches!(calls[..], [Call { operation: Operation::Atomic { spans_all: false, .. }, .. }])
 }
 
 #[test]
-fn multi_round_commands_on_one_shard_are_forwarded() {
+fn commands_on_one_shard_are_forwarded() {
     for lines in [
+        "MGET {t}a {t}b",
+        "MSET {t}a 1 {t}b 2",
         "RENAME {t}a {t}b",
         "SMOVE {t}a {t}b m",
         "LMOVE {t}a {t}b LEFT LEFT",
@@ -23,30 +25,39 @@ fn multi_round_commands_on_one_shard_are_forwarded() {
         "MSETNX {t}a 1 {t}b 2",
         "SUNIONSTORE {t}a {t}b",
         "SORT {t}a STORE {t}b",
-        "MULTI; INCR {t}n; SMOVE {t}a {t}b m; EXEC",
+        "MULTI; INCR {t}n; INCR {t}a; SMOVE {t}a {t}b m; EXEC",
     ] {
         assert!(is_forwarded(lines), "{lines}");
         assert!(!is_forwarded(&lines.replace("{t}", "")), "{lines}");
-        assert!(!is_forwarded(&format!("STARLING ORDER near; {lines}")), "{lines}");
+        assert!(is_forwarded(&format!("STARLING ORDER near; {lines}")), "{lines}");
     }
 }
 
 #[test]
 fn commands_that_may_use_other_shards_are_not_forwarded() {
     assert!(!is_forwarded("SORT {t}a BY w* STORE {t}b"));
-    for line in ["DBSIZE", "GET b", "SORT {a}1 GET *", "EVAL return 1 {a}1"] {
-        assert!(!is_forwarded(&format!("MULTI; DEL {{a}}1 {{a}}2; {line}; EXEC")), "{line}");
-    }
 }
 
 #[test]
-fn large_commands_are_forwarded_to_run_in_slices() {
-    for (count, expected) in [(4, false), (4_000, true)] {
-        let keys: Vec<_> = (0..count).map(|index| format!("{{t}}{index}")).collect();
-        for name in ["MSET", "MGET", "DEL"] {
-            assert_eq!(is_forwarded(&format!("{name} {}", keys.join(" "))), expected, "{name}");
-        }
-    }
+fn a_transaction_over_several_shards_is_one_unit_for_each() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let lines =
+        ["MULTI", "INCR {a}n", "MSET {a}n 5 {b}n 7", "ECHO x", "INCR {b}n", "MGET {a}n {b}n"];
+    lines.iter().for_each(|line| drop(client.local(line)));
+    let Begun::Called(calls, pending) = client.begin("EXEC") else { panic!("it makes calls") };
+    assert_eq!(calls.len(), 2);
+    let outcomes: Vec<_> = calls.into_iter().map(|call| node.execute(call)).collect();
+    let reply = finish(pending, &outcomes).replace("\\r\\n", " ");
+    assert_eq!(reply, "*5 :1 +OK $1 x :8 *2 $1 5 $1 8 ");
+}
+
+#[test]
+fn a_command_of_several_rounds_and_shards_runs_in_its_place() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let lines =
+        ["WATCH a b", "MULTI", "SET a 1", "RENAME a b", "INCR b", "DBSIZE", "DEL b", "EXEC"];
+    let reply = lines.map(|line| client.execute(line, &mut node))[7].replace("\\r\\n", " ");
+    assert_eq!(reply, "*5 +OK +OK :2 :1 :1 ");
 }
 
 #[test]

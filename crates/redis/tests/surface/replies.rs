@@ -96,7 +96,7 @@ fn several_outcomes_become_one_reply() {
         "*3\\r\\n$1\\r\\n1\\r\\n_\\r\\n_\\r\\n",
     );
     check_same("DEL a b c", &[1, 0, 1].map(Outcome::Integer), ":2\\r\\n");
-    check_same("EXISTS a a", &[Outcome::Batch(vec![Outcome::Integer(1); 2])], ":2\\r\\n");
+    check_same("EXISTS a b a", &[1, 0, 1].map(Outcome::Integer), ":2\\r\\n");
     check_same("MSET a 1 b 2", &[Outcome::Done, Outcome::Done], "+OK\\r\\n");
 }
 

@@ -7,6 +7,7 @@ use redis::{ClientId, Guard, Now, Push, Query, Session, User, Users, UsersChange
 use resp::Writer;
 
 use crate::client::{Begun, Client, NOW, escape};
+use crate::lone::Lone;
 
 const HASH: &str = "2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b";
 
@@ -263,7 +264,9 @@ fn transactions_are_checked_at_queueing_and_at_exec() {
     assert_eq!(client.local("SET k v"), "+QUEUED\\r\\n");
     let less = User::parse(&format!("on #{HASH} +@all -set ~*")).unwrap();
     guard.set(Users::new([("u".to_owned(), less)], User::unrestricted()));
-    let reply = client.local("EXEC");
+    let mut node = Lone::start(NOW);
+    node.guard = Rc::clone(&guard);
+    let reply = client.execute("EXEC", &mut node);
     assert!(
         reply.starts_with("*1\\r\\n-NOPERM User u has no permissions to run the 'set'"),
         "{reply}"

@@ -24,11 +24,11 @@ pub(crate) fn scripted(call: &Call, only_shard: bool, shard_count: u16) -> Optio
         operation => (vec![call.key.clone()], arguments(operation)?),
     };
     let head = [b"EVAL".to_vec(), SCRIPT.into(), keys.len().to_string().into()];
-    let command = head.into_iter().chain(keys).chain(arguments).collect();
+    let command: Vec<_> = head.into_iter().chain(keys).chain(arguments).collect();
     let database = call.keyspace.0.checked_sub(1)?;
     let levels = [call.read, call.write];
     let shard = only_shard.then_some(shard_count);
-    let operation = redis::script_operation(command, database, levels, (&call.key, shard));
+    let operation = redis::script_operation(&command, database, levels, (&call.key, shard));
     Some(Call { operation, ..call.clone() })
 }
 

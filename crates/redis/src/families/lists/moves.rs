@@ -5,7 +5,7 @@ use cells::Keyspace;
 use resp::Writer;
 
 use crate::args::keyword;
-use crate::atomic;
+use crate::atomic::units;
 use crate::continuation::{Next, Then};
 use crate::families::blocking::{Blocking, pop_lists};
 use crate::keyspec::Keys;
@@ -74,9 +74,9 @@ pub(crate) fn start(
 ) -> Result<Step, Refusal> {
     let ([source, target], _) = request.split_args();
     if let Some(blocking) = &blocking
-        && let Some(call) = atomic::unit(request, source)
+        && let Some(call) = units::attempt(request)
     {
-        let pending = atomic::pending(request, after_attempt(call.clone(), blocking.clone()));
+        let pending = units::pending(request, after_attempt(call.clone(), blocking.clone()));
         return Ok(Step::Calls { calls: vec![call], pending });
     }
     let keyspace = request.session.keyspace();
@@ -164,21 +164,12 @@ impl Move {
     fn pop_copied(self, value: Vec<u8>) -> Next {
         let pop = ListOperation::Pop { end: self.from, limit: 1 };
         let operations = vec![(self.source.clone(), Operation::List(pop))];
-        let then = Then::next(move |outcomes, writer| match outcomes {
-            // A write from another datacenter arrived while the execution was paused.
-            [Outcome::Values(popped)]
-                if let [other] = &popped[..]
-                    && *other != value =>
-            {
-                Ok(self.put_back(other.clone(), CallError::Busy, PUT_BACK_TRIES))
+        let then = Then::write(move |_, writer| {
+            if let Some(blocking) = &self.blocking {
+                blocking.wake_next((self.keyspace, self.source));
             }
-            _ => {
-                if let Some(blocking) = &self.blocking {
-                    blocking.wake_next((self.keyspace, self.source));
-                }
-                writer.bulk(&value);
-                Ok(Next::Answered)
-            }
+            writer.bulk(&value);
+            Ok(())
         });
         Next::Run(operations, then)
     }

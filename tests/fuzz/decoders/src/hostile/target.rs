@@ -187,8 +187,8 @@ impl Target {
         let (request, now, mut out) = (RequestId(1), Instant(NOW.0), Outbox::default());
         self.node.handle(now, Event::Called { request, call }, &mut out);
         for command in std::mem::take(&mut out.commands) {
-            let run = Execution::read(&command.command, (&self.hub, &self.guard), Now::at(NOW));
-            let (mut run, view) = (run.expect("it was encoded here"), self.view.clone());
+            let mut run = Execution::read(&command.command, (&self.hub, &self.guard), Now::at(NOW));
+            let view = self.view.clone();
             let reply = (0..).find_map(|turn| {
                 if turn >= TURNS_COUNT_MAX {
                     run.time_out();

@@ -1,0 +1,139 @@
+//! Transactions at levels beyond the primary, at owners that are no primary, and at fallback nodes.
+
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome, Reads};
+use causality::NodeId;
+use cells::Keyspace;
+use node::{AtomicCommand, Outbox, QuorumMode, RequestId, RunTime};
+
+use crate::net::{Net, call, id};
+
+const INCREMENT: Operation = Operation::Increment { by: 1 };
+
+fn unit(key: &str, order: CallOrder, level: Level, reads: Reads) -> Call {
+    let spans_all = order == CallOrder::Primary;
+    let operation = Operation::Atomic {
+        command: Vec::new(),
+        is_write: true,
+        spans_all,
+        needs_room: true,
+        reads,
+    };
+    Call { order, read: level, write: level, ..call(key, operation) }
+}
+
+/// Waits until a node hands a transaction to its driver.
+fn admitted(net: &mut Net) -> (NodeId, AtomicCommand) {
+    for _ in 0..400 {
+        if let Some(found) = net.commands.pop() {
+            return found;
+        }
+        net.run(1);
+    }
+    panic!("nothing was admitted: {:?}", net.take_replies());
+}
+
+fn run(net: &mut Net, node: NodeId, call: &Call) -> Outcome {
+    let now = net.instant();
+    net.nodes.get_mut(&node).unwrap().run_in_transaction(now, call)
+}
+
+fn suspend(net: &mut Net, node: NodeId) {
+    let mut out = Outbox::default();
+    net.nodes.get_mut(&node).unwrap().suspend_transaction(RunTime::Long, &mut out);
+    net.take_outbox(node, out);
+}
+
+/// Commits a transaction, and returns the answers of the next while.
+fn commit(
+    net: &mut Net,
+    (node, command): (NodeId, AtomicCommand),
+) -> Vec<(RequestId, Outcome, bool)> {
+    let (now, mut out) = (net.instant(), Outbox::default());
+    net.nodes.get_mut(&node).unwrap().finish_transaction(now, command, Vec::new(), &mut out);
+    net.take_outbox(node, out);
+    net.run(200);
+    net.take_replies()
+}
+
+#[test]
+fn a_transaction_sees_what_its_level_has_on_every_shard() {
+    let keys = ["a", "b", "c"];
+    for reads in [Reads::Keys(keys.map(|key| (Keyspace(1), key.into())).into()), Reads::All] {
+        let mut net = Net::start_with(&[3, 3], 1, |config| config.exchange_interval_ms = 100_000);
+        net.run(3_000);
+        net.drop_replication(1.0);
+        for key in keys {
+            net.ask(id(4), Call { write: Level::One, ..call(key, INCREMENT) });
+        }
+        net.drop_replication(0.0);
+        assert_eq!(net.ask(id(1), call("b", Operation::Get)), Outcome::Nothing);
+        let request = net.ask_later(id(2), unit("a", CallOrder::Primary, Level::All, reads));
+        let (node, command) = admitted(&mut net);
+        for key in keys {
+            let increment = Call { write: Level::All, ..call(key, INCREMENT) };
+            assert_eq!(run(&mut net, node, &increment), Outcome::Integer(2), "{key}");
+        }
+        let done = (request, Outcome::Value(Vec::new()), false);
+        assert_eq!(commit(&mut net, (node, command)), [done]);
+    }
+}
+
+#[test]
+fn a_transaction_whose_level_is_out_of_reach_does_not_begin() {
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    net.kill(id(3));
+    net.run(100);
+    let blind = unit("a", CallOrder::Primary, Level::All, Reads::Keys(Vec::new()));
+    let outcome = net.ask(id(1), blind);
+    assert!(matches!(outcome, Outcome::Failed(CallError::NotEnoughReplicas { .. })), "{outcome:?}");
+    assert!(net.commands.is_empty());
+}
+
+#[test]
+fn no_call_of_the_same_order_runs_within_a_long_transaction() {
+    for order in [CallOrder::Primary, CallOrder::Near] {
+        let mut net = Net::start(&[3], 1);
+        net.run(3_000);
+        // The first has begun to read other owners before the transaction, the second comes later.
+        let read = Call { order, read: Level::All, ..call("a", Operation::Get) };
+        net.ask_later(id(1), read.clone());
+        net.ask_later(id(1), unit("a", order, Level::LocalOne, Reads::Shard));
+        let (node, command) = admitted(&mut net);
+        run(&mut net, node, &call("a", INCREMENT));
+        suspend(&mut net, node);
+        net.ask_later(id(1), Call { read: Level::LocalOne, ..read });
+        net.run(100);
+        assert_eq!(net.take_replies(), [], "{order:?}");
+        run(&mut net, node, &call("a", INCREMENT));
+        let outcomes = commit(&mut net, (node, command)).into_iter().map(|reply| reply.1);
+        assert_eq!(outcomes.filter(|one| *one == Outcome::Value(b"2".into())).count(), 2);
+    }
+}
+
+#[test]
+fn a_fallback_node_runs_a_transaction_and_delivers_it() {
+    let mut net =
+        Net::start_with(&[6], 1, |config| config.coordination.quorum = QuorumMode::Sloppy);
+    net.run(3_000);
+    let owners = net.owners("a");
+    let other = (1..=6).map(id).find(|node| !owners.contains(node)).unwrap();
+    owners.iter().for_each(|owner| net.isolate(*owner));
+    net.run(20_000);
+    let blind = Reads::Keys(Vec::new());
+    let request = net.ask_later(other, unit("a", CallOrder::Near, Level::One, blind));
+    let (node, command) = admitted(&mut net);
+    let increment = Call { write: Level::One, ..call("a", INCREMENT) };
+    assert_eq!(run(&mut net, node, &increment), Outcome::Integer(1));
+    // Its replica owes nothing yet, and must not be sealed and closed for that.
+    net.heal();
+    for _ in 0..200 {
+        suspend(&mut net, node);
+        net.run(100);
+    }
+    assert_eq!(run(&mut net, node, &increment), Outcome::Integer(2));
+    let done = (request, Outcome::Value(Vec::new()), true);
+    assert_eq!(commit(&mut net, (node, command)), [done]);
+    net.run(30_000);
+    assert_eq!(net.ask(owners[0], call("a", Operation::Get)), Outcome::Value(b"2".into()));
+}

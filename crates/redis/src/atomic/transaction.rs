@@ -1,0 +1,338 @@
+//! `EXEC`: sends the queued commands to where their keys are, and puts the replies together.
+//!
+//! Commands about the connection or the server run here, when `EXEC` arrives. All others are one
+//! unit, or one for each shard where no node is primary of all. There, a command that takes several
+//! rounds on several shards runs alone, between the units of the commands before and after it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use api::{Call, CallError, Check, Operation, Outcome};
+use codec::Coded;
+use resp::Writer;
+
+use super::format::{Answer, Form};
+use super::units::{Place, Unit, open_answer, reads_elsewhere, shard_of_command, spans_all};
+use crate::client_info::ClientInfo;
+use crate::command::{Command, Group};
+use crate::continuation::{Next, Pending, Then, finish};
+use crate::dispatch::begin;
+use crate::hub::ClientHub;
+use crate::mutation::Mutation;
+use crate::refusal::{Refusal, write_failure};
+use crate::reply::{bound_reply, check_failures};
+use crate::request::Request;
+use crate::session::transaction::Queue;
+use crate::slot::shard_of;
+use crate::step::Step;
+
+/// Commands that touch no data and may run on any node, in their place among the others.
+const ANYWHERE: [&str; 5] = ["echo", "ping", "publish", "spublish", "time"];
+
+/// The units of a transaction that are sent together.
+type Units = BTreeMap<Place, Unit>;
+
+/// A step of a transaction. Each but the first two writes the reply of one command.
+enum Piece {
+    /// Sends units on which the rest depends: if one fails or aborts, so does the transaction.
+    Decide(Units),
+    Send(Units),
+    /// The command has run here.
+    Replied(Vec<u8>),
+    /// The command is the next item of a unit.
+    Sent(Place),
+    /// Its calls are the next items of these units.
+    Spread(Vec<Place>, Pending),
+    /// It makes its calls itself.
+    Alone(Vec<Call>, Pending),
+}
+
+/// Turns the queued commands into pieces.
+struct Planner<'r, 't, 'w> {
+    request: &'r mut Request<'t, 'w>,
+    pieces: VecDeque<Piece>,
+    /// The units that are being filled, and the index of the first piece that needs them.
+    units: Units,
+    first: usize,
+    may_write: bool,
+    needs_room: bool,
+    replies_size: usize,
+}
+
+/// Runs `EXEC`.
+pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let watched = request.session.transaction.watched();
+    let mut queue = request.session.transaction.take_queue()?;
+    let (client, caching) = (Rc::clone(&request.session.info), request.session.caching);
+    let (database, checks, count) = (client.database.get(), watched.take(), queue.count());
+    let Queue { may_write, needs_room, .. } = queue;
+    let (pieces, units) = (VecDeque::with_capacity(count + 1), Units::new());
+    let mut planner =
+        Planner { request, pieces, units, first: 0, may_write, needs_room, replies_size: 0 };
+    let mut charge = std::mem::take(&mut queue.charge);
+    let has_data = !checks.is_empty() || queue.commands().any(|(command, _)| is_of_data(command));
+    for (command, args) in queue.commands() {
+        // `CLIENT CACHING` before a transaction applies to all its commands.
+        planner.request.session.repeat_caching_override(caching);
+        let travels = is_of_data(command) || has_data && ANYWHERE.contains(&command.name);
+        match planner.place(command, &args).filter(|_| travels) {
+            Some(place) => planner.send(place, command, &args),
+            None => {
+                // It is charged again as it starts.
+                charge.shrink(command.memory_size(&args));
+                planner.start_here(command, &args);
+            }
+        }
+    }
+    let mut pieces = planner.end(checks);
+    if let Some(Piece::Decide(units)) = pieces.front()
+        && units.len() == 1
+        && pieces.iter().skip(1).all(|piece| matches!(piece, Piece::Sent(_)))
+        && let Some(Piece::Decide(mut units)) = pieces.pop_front()
+        && let Some((_, mut unit)) = units.pop_first()
+    {
+        unit.header.form = Form::Array(count);
+        return Ok(unit.send(request).holding(charge));
+    }
+    // The calls of each command were checked as it started, or will be where it runs.
+    request.permissions = None;
+    let (hub, answers) = (Rc::clone(&request.session.hub), BTreeMap::new());
+    let progress = Progress { pieces, count, answers, replies: Vec::new(), hub, client, database };
+    let next = progress.next(request.writer);
+    Ok(request.start(next)?.holding(charge))
+}
+
+fn is_of_data(command: &Command) -> bool {
+    command.touches_data() || command.group == Group::Scripting
+}
+
+impl<'t, 'w> Planner<'_, 't, 'w> {
+    fn spans_all(&self) -> bool {
+        spans_all(self.request) && (self.may_write || !reads_elsewhere(self.request))
+    }
+
+    fn place(&self, command: &Command, args: &[&[u8]]) -> Option<Place> {
+        match self.spans_all() {
+            true => Some(None),
+            false => shard_of_command(self.request, command, args).map(Some),
+        }
+    }
+
+    fn place_of_key(&self, key: &[u8]) -> Place {
+        (!self.spans_all()).then(|| shard_of(key, self.request.view.shard_count))
+    }
+
+    /// The unit of a place, with the request to fill it from.
+    fn unit(&mut self, place: Place) -> (&mut Unit, &Request<'t, 'w>) {
+        // The order has changed within the transaction, and both kinds may have the same keys.
+        if self.units.first_key_value().is_some_and(|(one, _)| one.is_some() != place.is_some()) {
+            self.close_units();
+        }
+        let unit = self.units.entry(place).or_insert_with(|| {
+            let mut unit = Unit::new(self.request, place);
+            (unit.header.form, unit.needs_room) = (Form::Parts, self.needs_room);
+            unit
+        });
+        (unit, self.request)
+    }
+
+    fn send(&mut self, place: Place, command: &Command, args: &[&[u8]]) {
+        let (unit, request) = self.unit(place);
+        unit.push(request, command, args);
+        self.pieces.push_back(Piece::Sent(place));
+    }
+
+    /// Starts a command that is about the connection or the server, or on several shards.
+    fn start_here(&mut self, command: &Command, args: &[&[u8]]) {
+        let Request { session, now, view, .. } = &mut *self.request;
+        let mut reply = Vec::new();
+        let writer = &mut Writer::new(&mut reply, session.protocol());
+        let piece = match begin(session, args, *now, view, writer).into_calls(writer) {
+            None => {
+                bound_reply(&mut reply, 0, self.replies_size);
+                reply.shrink_to_fit();
+                self.replies_size += reply.len();
+                Piece::Replied(reply)
+            }
+            // It looks at data after all, as `CLUSTER COUNTKEYSINSLOT` does.
+            Some((calls, _)) if !calls.is_empty() && self.spans_all() => {
+                return self.send(None, command, args);
+            }
+            Some((calls, pending)) if pending.is_last_round() && calls.iter().all(is_of_key) => {
+                let places = calls.into_iter().map(|call| {
+                    let place = self.place_of_key(&call.key);
+                    let (unit, request) = self.unit(place);
+                    unit.push_call(request, call);
+                    place
+                });
+                Piece::Spread(places.collect(), pending)
+            }
+            Some((calls, pending)) => {
+                if !calls.is_empty() {
+                    self.close_units();
+                    self.first += 1;
+                }
+                Piece::Alone(calls, pending)
+            }
+        };
+        self.pieces.push_back(piece);
+    }
+
+    /// Has the units sent before the pieces that need them; later commands get new ones.
+    fn close_units(&mut self) {
+        if !self.units.is_empty() {
+            self.pieces.insert(self.first, Piece::Send(std::mem::take(&mut self.units)));
+        }
+        self.first = self.pieces.len();
+    }
+
+    /// Adds the watched keys: to the only unit if it has their shard, or else to a round before.
+    fn end(mut self, checks: Vec<Check>) -> VecDeque<Piece> {
+        let is_inside = |check: &Check| self.units.contains_key(&self.place_of_key(&check.key));
+        if self.first > 0 || self.units.len() > 1 || !checks.iter().all(is_inside) {
+            self.close_units();
+        }
+        for check in checks {
+            let (unit, request) = self.unit(self.place_of_key(&check.key));
+            unit.push_check(request, check);
+        }
+        if !self.units.is_empty() {
+            self.pieces.push_front(Piece::Decide(self.units));
+        }
+        self.pieces
+    }
+}
+
+const fn is_of_key(call: &Call) -> bool {
+    !matches!(
+        call.operation,
+        Operation::Batch(_) | Operation::OnShard { .. } | Operation::Atomic { .. }
+    )
+}
+
+/// A transaction that is more than one unit.
+struct Progress {
+    pieces: VecDeque<Piece>,
+    count: usize,
+    /// The replies of the units that were sent last, from the next one on.
+    answers: BTreeMap<Place, Result<VecDeque<Vec<u8>>, CallError>>,
+    replies: Vec<u8>,
+    hub: Rc<ClientHub>,
+    client: Rc<ClientInfo>,
+    /// The connection's database before `EXEC`.
+    database: u32,
+}
+
+impl Progress {
+    /// Takes pieces until one needs a round, or writes the reply.
+    fn next(mut self, writer: &mut Writer<'_>) -> Next {
+        while let Some(piece) = self.pieces.pop_front() {
+            let start = self.replies.len();
+            let own = &mut Writer::new(&mut self.replies, writer.protocol());
+            match piece {
+                Piece::Decide(units) => return self.send(units, Self::decide),
+                Piece::Send(units) => return self.send(units, |one, _, writer| one.next(writer)),
+                Piece::Alone(calls, pending) => return self.round(calls, pending),
+                Piece::Replied(reply) => own.raw(&reply),
+                Piece::Sent(place) => match take(&mut self.answers, place) {
+                    Ok(reply) => own.raw(&reply),
+                    Err(error) => write_failure(&error, own),
+                },
+                Piece::Spread(places, pending) => {
+                    let outcomes = places.into_iter().map(|place| {
+                        let reply = take(&mut self.answers, place)?;
+                        Outcome::from_bytes(&reply).map_err(|_| incomplete())
+                    });
+                    let outcomes = outcomes.map(|one| one.unwrap_or_else(Outcome::Failed));
+                    let step = finish(pending, &outcomes.collect::<Vec<_>>(), own);
+                    assert!(matches!(step, Step::Reply), "it was the last round");
+                }
+            }
+            bound_reply(&mut self.replies, start, start);
+        }
+        writer.array(self.count);
+        writer.raw(&self.replies);
+        Next::Answered
+    }
+
+    /// Sends units, and goes on with their replies.
+    fn send(
+        mut self,
+        units: Units,
+        go_on: fn(Self, Option<Stop>, &mut Writer<'_>) -> Next,
+    ) -> Next {
+        let places: Vec<Place> = units.keys().copied().collect();
+        let then = Then::next_any(move |outcomes, writer| {
+            let mut stop = check_failures(outcomes).err().map(Stop::Failed);
+            for (place, outcome) in places.into_iter().zip(outcomes) {
+                let replies = match outcome {
+                    Outcome::Value(bytes) => {
+                        let answer = open_answer(&self.hub, bytes);
+                        if answer.ends.is_empty() && !answer.reply.is_empty() {
+                            stop = Some(Stop::Replied(answer.reply.clone()));
+                        }
+                        Ok(replies_of(&answer))
+                    }
+                    Outcome::Failed(error) => Err(error.clone()),
+                    _ => Err(incomplete()),
+                };
+                self.answers.insert(place, replies);
+            }
+            Ok(go_on(self, stop, writer))
+        });
+        Next::Call(units.into_values().map(Unit::into_call).collect(), then)
+    }
+
+    fn decide(self, stop: Option<Stop>, writer: &mut Writer<'_>) -> Next {
+        match stop {
+            None => return self.next(writer),
+            Some(Stop::Failed(refusal)) => refusal.write("exec", writer),
+            Some(Stop::Replied(reply)) => writer.raw(&reply),
+        }
+        // A queued `SELECT` took effect when `EXEC` arrived.
+        if !self.hub.is_mutated(Mutation::AbortedSelectKept) {
+            self.client.database.set(self.database);
+        }
+        Next::Answered
+    }
+
+    /// Runs a round of a command that makes its calls itself.
+    fn round(mut self, calls: Vec<Call>, pending: Pending) -> Next {
+        let next = move |outcomes: &[Outcome], writer: &mut Writer<'_>| {
+            let start = self.replies.len();
+            let own = &mut Writer::new(&mut self.replies, writer.protocol());
+            if let Some((calls, pending)) = finish(pending, outcomes, own).into_calls(own) {
+                return Ok(self.round(calls, pending));
+            }
+            bound_reply(&mut self.replies, start, start);
+            Ok(self.next(writer))
+        };
+        let then =
+            if calls.is_empty() { Then::Later(Box::new(next)) } else { Then::next_any(next) };
+        Next::Call(calls, then)
+    }
+}
+
+/// Why a unit has no replies.
+enum Stop {
+    Failed(Refusal),
+    /// A watched key has changed, or the unit was refused where it arrived.
+    Replied(Vec<u8>),
+}
+
+fn replies_of(Answer { ends, reply, .. }: &Answer) -> VecDeque<Vec<u8>> {
+    let starts = std::iter::once(&0).chain(ends);
+    starts.zip(ends).map_while(|(start, end)| reply.get(*start..*end).map(Vec::from)).collect()
+}
+
+fn take(
+    answers: &mut BTreeMap<Place, Result<VecDeque<Vec<u8>>, CallError>>,
+    place: Place,
+) -> Result<Vec<u8>, CallError> {
+    let replies = answers.get_mut(&place).ok_or_else(incomplete)?;
+    replies.as_mut().map_err(|error| error.clone())?.pop_front().ok_or_else(incomplete)
+}
+
+fn incomplete() -> CallError {
+    CallError::Elsewhere("the answer is incomplete".into())
+}

@@ -1,0 +1,294 @@
+//! Sends commands as a unit to where their keys are, and relays the reply.
+
+use std::rc::Rc;
+
+use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome, Part, Reads};
+use cells::Keyspace;
+use codec::Coded;
+use resp::Protocol;
+
+use super::format::{Answer, Context, Form, Header, Item};
+use super::script_store::SCRIPTS;
+use super::scripts::Brought;
+use crate::command::{Command, Flag, Group};
+use crate::continuation::{Caller, Pending, Then};
+use crate::hub::ClientHub;
+use crate::monitors;
+use crate::reply::unexpected_outcome;
+use crate::request::Request;
+use crate::session::tracking::Caching;
+use crate::slot::{common_shard, shard_of};
+use crate::step::Step;
+
+/// The levels from the weakest to the strongest, as clusters commonly are.
+const STRENGTHS: [Level; 9] = {
+    use Level::{All, Any, EachQuorum, LocalOne, LocalQuorum, One, Quorum, Three, Two};
+    [Any, One, LocalOne, Two, LocalQuorum, Three, Quorum, EachQuorum, All]
+};
+
+/// Room for a header, so that a request is allocated once.
+const HEADER_SIZE_USUAL: usize = 64;
+
+/// Where a unit runs: on one shard, or with `None` at the primary of all shards.
+pub(super) type Place = Option<u16>;
+
+/// What one execution will run.
+#[derive(Debug)]
+pub(super) struct Unit {
+    pub(super) header: Header,
+    items: Vec<u8>,
+    /// The context of the last item.
+    context: Context,
+    /// Its calls are checked against the user's permissions where they run.
+    caller: Caller,
+    /// The key that it is routed by.
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) is_write: bool,
+    pub(super) needs_room: bool,
+    /// The keys to fetch first, if the level may need that.
+    keys: Vec<(Keyspace, Vec<u8>)>,
+    /// Some keys are not listed, since their primary needs no other owner for them.
+    has_unlisted: bool,
+    /// Some keys cannot be listed, since no command names them.
+    pub(super) has_unnamed: bool,
+}
+
+impl Unit {
+    pub(super) fn new(request: &Request<'_, '_>, place: Place) -> Self {
+        let (session, caller) = (&*request.session, request.caller());
+        let context = (session.database(), session.protocol() == Protocol::Resp3);
+        let header = Header {
+            form: Form::Single,
+            user: session.user().unwrap_or_default().to_owned(),
+            address: session.info.peer.clone(),
+            is_monitored: !session.hub.monitors.borrow().is_empty(),
+            context,
+            levels: (caller.consistency.read, caller.consistency.write),
+            only_shard: place,
+            origin: session.is_caching().then_some((request.view.me, session.id)),
+            tracks_reads: session.caching.is_some_and(Caching::tracks_reads),
+            brought: Brought::Nothing,
+            checks: Vec::new(),
+        };
+        Self {
+            header,
+            items: Vec::new(),
+            context,
+            caller: Caller { permissions: None, ..caller },
+            key: None,
+            is_write: false,
+            needs_room: false,
+            keys: Vec::new(),
+            has_unlisted: false,
+            has_unnamed: false,
+        }
+    }
+
+    /// The unit of the request's command alone.
+    pub(super) fn of(request: &Request<'_, '_>, place: Place) -> Self {
+        let mut unit = Self::new(request, place);
+        unit.push(request, request.command, request.args);
+        unit
+    }
+
+    /// Adds a command, with the settings that the session has now.
+    pub(super) fn push(&mut self, request: &Request<'_, '_>, command: &Command, args: &[&[u8]]) {
+        let session = &*request.session;
+        let context = (session.database(), session.protocol() == Protocol::Resp3);
+        if std::mem::replace(&mut self.context, context) != context {
+            Item::put_context(&mut self.items, context);
+        }
+        Item::put_command(&mut self.items, args);
+        self.is_write |= command.flags.contains(&Flag::Write)
+            || command.group == Group::Scripting && !command.flags.contains(&Flag::Readonly);
+        if self.key.is_none() {
+            self.key = command.keys_in(args).find(|key| !key.is_empty()).map(Vec::from);
+        }
+        if self.strengthen(request) && !command.is_blind(args) {
+            self.has_unnamed |= command.uses_unnamed_keys(args);
+            self.keys.extend(command.keys_in(args).map(|key| (session.keyspace(), key.to_vec())));
+        }
+    }
+
+    /// Adds a call that has passed the permission check.
+    pub(super) fn push_call(&mut self, request: &Request<'_, '_>, call: Call) {
+        let Call { keyspace, key, operation, .. } = call;
+        self.is_write |= operation.is_write();
+        self.key.get_or_insert_with(|| key.clone());
+        if self.strengthen(request) && !operation.is_blind() {
+            self.keys.push((keyspace, key.clone()));
+        }
+        Item::put_call(&mut self.items, &Part { keyspace, key, operation });
+    }
+
+    /// Makes it depend on a watched key.
+    pub(super) fn push_check(&mut self, request: &Request<'_, '_>, check: Check) {
+        self.key.get_or_insert_with(|| check.key.clone());
+        if self.strengthen(request) {
+            self.keys.push((check.keyspace, check.key.clone()));
+        }
+        self.header.checks.push(check);
+    }
+
+    /// Raises its levels to the session's, which a transaction may change as it goes. Returns
+    /// whether the node may have to ask other owners for what is read at these.
+    fn strengthen(&mut self, request: &Request<'_, '_>) -> bool {
+        let (own, wanted) = (&mut self.caller.consistency, request.session.consistency());
+        if *own != wanted {
+            let strength = |level: &Level| STRENGTHS.iter().position(|one| one == level);
+            own.read = std::cmp::max_by_key(own.read, wanted.read, strength);
+            own.write = std::cmp::max_by_key(own.write, wanted.write, strength);
+            own.staleness = own.staleness.into_iter().chain(wanted.staleness).min_by_key(|it| it.0);
+            if wanted.order == CallOrder::Primary {
+                own.order = CallOrder::Primary;
+            }
+        }
+        let may_ask = self.header.only_shard.is_some() || !needs_only_primary(request);
+        self.has_unlisted |= !may_ask;
+        may_ask
+    }
+
+    pub(super) fn into_call(self) -> Call {
+        let Self { mut header, items, caller, key, is_write, needs_room, keys, .. } = self;
+        header.levels = (caller.consistency.read, caller.consistency.write);
+        let spans_all = header.only_shard.is_none();
+        let reads = match self.has_unnamed {
+            true if spans_all => Reads::All,
+            false if !keys.is_empty() || is_write && !self.has_unlisted => Reads::Keys(keys),
+            _ => Reads::Shard,
+        };
+        let mut command = Vec::with_capacity(HEADER_SIZE_USUAL + items.len());
+        header.put(&mut command);
+        command.extend_from_slice(&items);
+        let operation = Operation::Atomic { command, is_write, spans_all, needs_room, reads };
+        caller.make(key.unwrap_or_else(|| SCRIPTS.to_vec()), operation)
+    }
+
+    /// Sends it; its reply is the command's.
+    pub(super) fn send(self, request: &Request<'_, '_>) -> Step {
+        let then = self.relay(request);
+        Step::Calls { calls: vec![self.into_call()], pending: pending(request, then) }
+    }
+
+    /// Writes the reply that the executing node has encoded.
+    pub(super) fn relay(&self, request: &Request<'_, '_>) -> Then {
+        let hub = self.header.wants_answer().then(|| Rc::clone(&request.session.hub));
+        Then::write(move |outcomes, writer| {
+            let Some(Outcome::Value(reply)) = outcomes.first() else {
+                return Err(unexpected_outcome());
+            };
+            match hub {
+                Some(hub) => writer.raw(&open_answer(&hub, reply).reply),
+                None => writer.raw(reply),
+            }
+            Ok(())
+        })
+    }
+
+    /// Makes the node read the shard of its key, and no other.
+    pub(super) fn read_own_shard(&mut self) {
+        (self.keys, self.has_unlisted, self.has_unnamed) = (Vec::new(), true, false);
+    }
+}
+
+/// Sends a command of several keys whole, before its handler has run; `None` if it has one key, or
+/// if its keys have no place in common.
+#[inline]
+pub(crate) fn send_if_many_keys(request: &Request<'_, '_>) -> Option<Step> {
+    let Request { command, args, .. } = *request;
+    if !command.has_many_keys(args)
+        || sends_itself(command)
+        || command.keys_in(args).any(<[u8]>::is_empty)
+    {
+        return None;
+    }
+    Some(Unit::of(request, place_of_request(request)?).send(request))
+}
+
+/// Sends a command whole instead of its first step, unless that is all of it, and one call.
+#[inline]
+pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step {
+    let Step::Calls { calls, pending } = &step else { return step };
+    // `NOLOOP` needs the writer's client id, which only a unit carries.
+    let needs_client_id = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
+        && request.command.flags.contains(&Flag::Write);
+    let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id;
+    let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
+    if is_one || calls.is_empty() || sends_itself(request.command) || calls.iter().any(is_of_shard)
+    {
+        return step;
+    }
+    // The cursor of a scan stays at this node, since the owner that is asked next may be another.
+    let is_sent = |place: &Place| place.is_none() || request.command.flags.contains(&Flag::Write);
+    place_of_request(request)
+        .filter(is_sent)
+        .map_or(step, |place| Unit::of(request, place).send(request))
+}
+
+/// The call that makes one attempt of a blocking command, if its keys have a place in common.
+pub(crate) fn attempt(request: &Request<'_, '_>) -> Option<Call> {
+    let place = place_of_request(request).filter(|_| !request.session.is_atomic)?;
+    let mut unit = Unit::of(request, place);
+    unit.header.is_monitored = false;
+    Some(unit.into_call())
+}
+
+fn sends_itself(command: &Command) -> bool {
+    command.flags.contains(&Flag::Blocking) || command.group == Group::Transactions
+}
+
+fn place_of_request(request: &Request<'_, '_>) -> Option<Place> {
+    let Request { command, args, .. } = *request;
+    let is_for_all =
+        spans_all(request) && (command.flags.contains(&Flag::Write) || !reads_elsewhere(request));
+    if is_for_all { Some(None) } else { shard_of_command(request, command, args).map(Some) }
+}
+
+/// The shard of a command's keys, if they are all named and in one.
+pub(super) fn shard_of_command(
+    request: &Request<'_, '_>,
+    command: &Command,
+    args: &[&[u8]],
+) -> Option<u16> {
+    let keys = command.keys_in(args).filter(|key| !key.is_empty());
+    let shard = common_shard(keys.map(|key| shard_of(key, request.view.shard_count)));
+    shard.filter(|_| !command.uses_unnamed_keys(args))
+}
+
+/// Whether the session's writes go to one primary for all shards.
+pub(super) fn spans_all(request: &Request<'_, '_>) -> bool {
+    request.view.has_one_primary && request.session.consistency().order == CallOrder::Primary
+}
+
+/// Whether the session's reads go to any owner, which keeps its guarantees shard by shard.
+pub(super) fn reads_elsewhere(request: &Request<'_, '_>) -> bool {
+    request.session.reads_near || request.session.consistency().staleness.is_some()
+}
+
+/// Whether both the reads and the writes of a session go by what the primary has.
+pub(crate) fn needs_only_primary(request: &Request<'_, '_>) -> bool {
+    let Consistency { read, write, order, .. } = request.session.consistency();
+    let is_met_by_primary = |level| match level {
+        Level::One | Level::LocalOne | Level::LocalQuorum => true,
+        Level::Quorum | Level::EachQuorum => request.view.has_one_datacenter,
+        _ => false,
+    };
+    order == CallOrder::Primary
+        && !reads_elsewhere(request)
+        && is_met_by_primary(read)
+        && is_met_by_primary(write)
+}
+
+/// A pending command whose calls are internal and skip the permission check.
+pub(crate) fn pending(request: &Request<'_, '_>, then: Then) -> Pending {
+    Pending { then, caller: Caller { permissions: None, ..request.caller() } }
+}
+
+/// Decodes an answer, and shows its lines to this node's monitors.
+pub(super) fn open_answer(hub: &ClientHub, bytes: &[u8]) -> Answer {
+    // A node that cannot read a request answers with a plain error.
+    let plain = |_| Answer { reply: bytes.to_vec(), ..Answer::default() };
+    let answer = Answer::from_bytes(bytes).unwrap_or_else(plain);
+    answer.lines.iter().for_each(|line| monitors::show(hub, line));
+    answer
+}
