@@ -18,6 +18,7 @@ mod tree;
 
 // The rules about sources.
 mod components;
+mod cycles;
 mod dead_files;
 mod index;
 mod lengths;

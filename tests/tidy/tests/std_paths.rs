@@ -6,9 +6,14 @@ use crate::lexer;
 
 /// The offset and path, without `std::`, of each use of `std` in `code`; comments must be blanked.
 pub(crate) fn std_paths(code: &str) -> Vec<(usize, String)> {
+    paths_from(code, "std")
+}
+
+/// The same for the paths that begin with any word.
+pub(crate) fn paths_from(code: &str, first: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    for at in lexer::words(code, "std") {
-        if let Some(rest) = code[at + 3..].trim_start().strip_prefix("::") {
+    for at in lexer::words(code, first) {
+        if let Some(rest) = code[at + first.len()..].trim_start().strip_prefix("::") {
             let paths = spread(rest);
             found.extend(paths.into_iter().map(|path| (at, path)));
         }
