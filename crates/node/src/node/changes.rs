@@ -93,7 +93,7 @@ impl Node<dyn Store> {
                 self.say_expired_in(shard);
             }
         }
-        self.cx.changes.expired_until = self.cx.changes.expired_until.max(self.cx.time());
+        self.cx.changes.expired_until = self.cx.time();
     }
 
     fn say_expired_in(&mut self, shard: u16) {
