@@ -118,7 +118,7 @@ impl Clients {
         match to == self.view().me {
             true => self.on_changes(to, number, read, &changes),
             false => {
-                self.send_to_peers(Some(to), &ClientMessage::Changed { number, read, changes })
+                self.send_to_peers(Some(to), &ClientMessage::Changed { number, read, changes });
             }
         }
     }
@@ -135,8 +135,9 @@ impl Clients {
             return;
         }
         let last = self.subscriptions.borrow_mut().received.insert(from, number);
-        if last.is_some_and(|last| last.wrapping_add(1) != number) {
-            self.hub.invalidate_all();
+        if last.map_or(0, |last| last.wrapping_add(1)) != number {
+            // What was lost may have told of a read, so a client without keys may have a cache.
+            self.hub.invalidate_everyone();
         }
         self.hub.invalidate(view.me, changes);
     }

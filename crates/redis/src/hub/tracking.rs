@@ -221,10 +221,20 @@ impl ClientHub {
         }
     }
 
-    /// Invalidates the whole cache of every tracking client.
+    /// Invalidates the whole cache of every client that is known to have one.
     pub fn invalidate_all(&self) {
+        let broadcast = self.tracking.borrow().broadcast.clone();
+        self.invalidate_all_and(broadcast);
+    }
+
+    /// Invalidates the whole cache of every tracking client, because some reads may be unknown.
+    pub fn invalidate_everyone(&self) {
+        let everyone = self.tracking.borrow().trackers.keys().copied().collect();
+        self.invalidate_all_and(everyone);
+    }
+
+    fn invalidate_all_and(&self, mut clients: BTreeSet<ClientId>) {
         let mut tracking = self.tracking.borrow_mut();
-        let mut clients = tracking.broadcast.clone();
         tracking.keys.clear();
         let tracked = std::mem::take(&mut tracking.of_client).into_iter();
         clients.extend(tracked.filter(|(_, own)| !own.keys.is_empty()).map(|(client, _)| client));

@@ -119,3 +119,36 @@ impl Entry {
         if truth == value { Ok(()) } else { Err(("client caches", text())) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::rc::Rc;
+
+    use super::*;
+    use crate::faults::Fault;
+    use crate::setup::Setup;
+    use crate::trace::Trace;
+
+    /// The primary answered a node that it still took for down, but did not tell it what the script
+    /// had read. Nobody tracked the key, so no later write invalidated it.
+    #[test]
+    fn a_read_at_a_node_that_seems_down_is_tracked() {
+        let (setup, span_ms) = (Setup::default(), 20_000);
+        for seed in 0..6 {
+            let mut world = World::start(seed, &setup, Trace::new(None));
+            world.run_for(5_000);
+            world.inject(Rc::new(Fault::Pause { node: 1, span_ms }));
+            world.run_for(span_ms);
+            let mut reader = world.connect_to(1, Host::accept_redis).unwrap();
+            let script = format!("EVAL {WRITE_AND_READ} 1 k old");
+            world.send(&reader, &["HELLO 3", "CLIENT TRACKING ON NOLOOP", &script]);
+            world.run_for(500);
+            let writer = world.connect_to(0, Host::accept_redis).unwrap();
+            world.send(&writer, &["SET k new"]);
+            world.run_for(2_000);
+            let replies = Vec::from_iter(std::iter::from_fn(|| reader.reply()).map(|it| show(&it)));
+            let mut later = replies.iter().skip_while(|one| *one != "old");
+            assert!(later.any(|one| one.starts_with("[invalidate")), "seed {seed}: {replies:?}");
+        }
+    }
+}
