@@ -154,7 +154,7 @@ impl Clients {
                 self.hub.set_busy((took.0 > 0).then_some(script), took, self.shared.platform.now());
             }
             ClientMessage::Changed { number, read, changes } => {
-                self.on_changes(from, number, read, &changes)
+                self.on_changes(from, number, read, &changes);
             }
             ClientMessage::Subscribed { .. } => {}
         }

@@ -30,7 +30,7 @@ pub(super) fn run(
     let (mut numbers, mut values, mut size) = (Vec::new(), Vec::new(), 0);
     match action {
         FieldAction::Set { values, lifetime, condition } => {
-            return set(cells, fields, values, *lifetime, *condition, draft, said);
+            return set(cells, (fields, values), *lifetime, *condition, draft, said);
         }
         FieldAction::AllExpiries => return Ok(Outcome::Integers(all_expiries(cells)?)),
         _ => {}
@@ -83,8 +83,7 @@ fn number_of(expiry: Option<Millis>) -> i64 {
 
 fn set(
     cells: &mut Reader<'_>,
-    fields: &[Vec<u8>],
-    values: &[Vec<u8>],
+    (fields, values): (&[Vec<u8>], &[Vec<u8>]),
     lifetime: Lifetime,
     condition: SetCondition,
     draft: &mut Draft,

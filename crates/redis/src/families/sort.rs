@@ -121,7 +121,7 @@ impl SortOptions {
                     (options.skip, options.limit) = (parse_integer(skip)?, parse_integer(limit)?);
                 }
                 b"store" if may_store => {
-                    options.store = Some(KeyRef::of(request, next_arg(&mut args)?))
+                    options.store = Some(KeyRef::of(request, next_arg(&mut args)?));
                 }
                 b"by" => options.by = Some(Pattern::parse(next_arg(&mut args)?)),
                 b"get" => options.gets.push(Pattern::parse(next_arg(&mut args)?)),

@@ -68,7 +68,9 @@ impl Client {
             Step::Reply => Begun::Replied(out),
             Step::Close => Begun::Closed(out),
             Step::Query(Query::SetParameters(pairs)) => {
-                pairs.iter().for_each(|(name, value)| self.session.hub().set(name, value).unwrap());
+                for (name, value) in pairs {
+                    self.session.hub().set(&name, &value).expect("the command has checked it");
+                }
                 Begun::Replied(b"+OK\r\n".to_vec())
             }
             Step::Query(question) => Begun::Asked(question),
