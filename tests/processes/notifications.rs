@@ -1,4 +1,4 @@
-//! What the stream of changes feeds: keyspace events and wake-ups, from every surface and datacenter.
+//! Keyspace events and wake-ups, from every surface and datacenter.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,8 +1,9 @@
 //! Blocking pops, from the first of several keys that has an element or gets one before the
 //! timeout.
 //!
-//! A blocked client is woken when a command on any node adds to one of its keys. It is not an error if a key changes type meanwhile. Nothing is popped
-//! for a client that disconnected before it was woken.
+//! A blocked client is woken when a write on any node adds to one of its keys. It is not an error
+//! if a key changes type meanwhile. Nothing is popped for a client that disconnected before it was
+//! woken.
 
 use std::rc::Rc;
 use std::time::Duration;

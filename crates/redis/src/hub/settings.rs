@@ -155,8 +155,8 @@ impl Settings {
     }
 }
 
-/// Returns whether a parameter, by its own name, holds for the whole cluster: those that decide what
-/// becomes of keys, at whichever node that happens.
+/// Returns whether a parameter, by its own name, holds for the whole cluster: those that decide
+/// what becomes of keys, at whichever node that happens.
 #[must_use]
 pub fn is_cluster_parameter(name: &str) -> bool {
     name.contains("-max-listpack-")
