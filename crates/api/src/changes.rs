@@ -151,7 +151,7 @@ impl ChangeKind {
     }
 }
 
-/// Who listens to a node's changes. What nobody listens to is not recorded.
+/// Who listens to a node's changes. Without listeners none is recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Listeners {
     /// Keyspace events are published, so it matters whether a change creates or ends its key.
@@ -161,7 +161,7 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// Returns whether anybody listens.
+    /// Returns whether there are any.
     #[must_use]
     pub const fn is_any(self) -> bool {
         self.has_subscribers || self.has_readers

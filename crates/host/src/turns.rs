@@ -435,7 +435,7 @@ impl<'a> Turns<'a> {
     /// Sends the output of turns, with one write for each peer and each client.
     fn send_outputs(&mut self, turns: Vec<(Outbox, Served)>) {
         let (mut turns, served): (Vec<Outbox>, Vec<Served>) = turns.into_iter().unzip();
-        // Whoever has the reply to a write has been told of its changes.
+        // A client that has the reply to a write has been told of its changes.
         turns.iter().for_each(|out| self.clients.spread_changes(&out.changes));
         self.shared.peers.send(turns.iter_mut().flat_map(|out| out.sends.drain(..)));
         for out in &turns {

@@ -38,7 +38,7 @@ use bounded::{Accounting, accounting};
 use contexts::Contexts;
 use outcomes::{Evaluated, Executed, mint, replica_error, stored_count};
 use receipts::execute_once;
-use said::{Before, Said, is_visible, say};
+use said::{Before, ChangeKinds, is_visible, say};
 use shards::execute_on_shard;
 use streams::{StreamReplication, stream_replication};
 
@@ -120,8 +120,7 @@ fn execute_on_key(
     call: &Call,
 ) -> Result<Executed, CallError> {
     let call = &*mutated_call(cx, call);
-    let is_pretended = is_pretended(cx, &call.operation);
-    let read_time = call_time(cx);
+    let (is_pretended, read_time) = (is_pretended(cx, &call.operation), call_time(cx));
     let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
     let inputs = Inputs::of(cx, primaries, (shard, kind), call)?;
     let (secret, cluster) = (&cx.config.secret, cx.config.cluster);
@@ -140,7 +139,7 @@ fn execute_on_key(
     let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
     reader.set_budget(limits.command_reads_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
-    let (mut is_uneven, mut said) = (false, Said::new());
+    let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = match inputs {
         Inputs::None => run(&mut reader, &call.operation, &mut draft, &mut said, contexts),
         Inputs::Stream(one, replication) => {
@@ -192,7 +191,7 @@ fn commit(
     (shard, kind): (u16, ReplicaKind),
     key: KeyAddress<'_>,
     draft: Draft,
-    mut said: Said,
+    mut said: ChangeKinds,
 ) -> Result<Vec<OwnedOp>, CallError> {
     let is_heard = cx.changes.listeners.is_any() && kind == ReplicaKind::Owned;
     // A write without an event, such as an acknowledgement in a stream, still ages what is cached.
@@ -213,7 +212,7 @@ fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
     contexts: Contexts<'_>,
 ) -> Evaluated {
     match operation {

@@ -32,17 +32,8 @@ pub(super) fn execute_batch(
     call: &Call,
     batch: &Batch,
 ) -> Result<Executed, CallError> {
-    for check in &batch.checks {
-        let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
-        let is_unchanged = match version(cx, shard, kind, key)? {
-            0 if check.version < 0 => {
-                cx.replicas.get(shard).is_none_or(|one| !one.was_written_since(key, check.version))
-            }
-            version => version == check.version,
-        };
-        if !is_unchanged {
-            return Ok((Outcome::Nothing, Vec::new()));
-        }
+    if !is_unchanged(cx, (shard, kind), batch)? {
+        return Ok((Outcome::Nothing, Vec::new()));
     }
     let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
     let (mut size, mut written) = (0, 0);
@@ -100,6 +91,27 @@ pub(super) fn execute_batch(
         });
     }
     Ok((Outcome::Batch(outcomes), ops))
+}
+
+/// Whether every key that a batch checks has the version that it expects.
+fn is_unchanged(
+    cx: &mut Context,
+    (shard, kind): (u16, ReplicaKind),
+    batch: &Batch,
+) -> Result<bool, CallError> {
+    for check in &batch.checks {
+        let key = KeyAddress { keyspace: check.keyspace, key: &check.key };
+        let is_unchanged = match version(cx, shard, kind, key)? {
+            0 if check.version < 0 => {
+                cx.replicas.get(shard).is_none_or(|one| !one.was_written_since(key, check.version))
+            }
+            version => version == check.version,
+        };
+        if !is_unchanged {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Whether the node could not do a valid operation. After other errors a batch goes on, as a

@@ -8,7 +8,7 @@ use cells::types::{Draft, TypeError, string};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 /// Runs the read-only operations.
 pub(super) fn read(cells: &mut Reader<'_>, operation: &StringOperation) -> Evaluated {
@@ -37,7 +37,7 @@ pub(super) fn set(
     offset: u64,
     bit: Bit,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let mut before = 0;
     let change = |bytes: &mut Vec<u8>| {
@@ -58,7 +58,7 @@ pub(super) fn fields(
     cells: &mut Reader<'_>,
     steps: &[FieldStep],
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let mut found = Vec::with_capacity(steps.len());
     let change = |bytes: &mut Vec<u8>| {

@@ -11,7 +11,7 @@ use cells::{Family, ReadCells as _};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
-use super::said::Said;
+use super::said::ChangeKinds;
 use crate::cluster::datacenters::Datacenters;
 use crate::cluster::levels::{Requirement, implies_local_quorum};
 use crate::context::Context;
@@ -74,7 +74,7 @@ pub(super) fn run(
     operation: &BoundedOperation,
     Accounting { datacenters, flaw, is_uneven }: &mut Accounting,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     // A move concerns one generation, whichever type the key shows.
     if operation.beside().is_none() {

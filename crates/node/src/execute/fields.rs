@@ -15,13 +15,13 @@ use replica::Reader;
 use super::keys::may_become;
 use super::maps;
 use super::outcomes::{Evaluated, expect_kind, integer};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     FieldsOperation { fields, action }: &FieldsOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     expect_kind(cells, Kind::Map)?;
     let now = cells.now();
@@ -87,7 +87,7 @@ fn set(
     lifetime: Lifetime,
     condition: SetCondition,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let (mut seen, mut writes) = (BTreeSet::new(), Vec::new());
     for (field, value) in fields.iter().zip(values).rev().filter(|(field, _)| seen.insert(*field)) {

@@ -9,13 +9,13 @@ use replica::Reader;
 
 use super::bounded::refuse_bounded;
 use super::outcomes::{Evaluated, integer};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     if let Operation::ExpireAt { .. } | Operation::ExpireIf { .. } | Operation::Persist = operation
     {
@@ -48,7 +48,7 @@ pub(super) fn run(
 pub(super) fn delete(
     cells: &mut Reader<'_>,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Result<bool, TypeError> {
     let is_done = key::delete(cells, draft)?;
     said.extend(is_done.then_some(ChangeKind::Deleted));
@@ -60,7 +60,7 @@ pub(super) fn expire(
     cells: &mut Reader<'_>,
     at: Millis,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Result<bool, TypeError> {
     if at <= cells.now() {
         return delete(cells, draft, said);
@@ -74,7 +74,7 @@ pub(super) fn expire(
 pub(super) fn persist(
     cells: &mut Reader<'_>,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Result<bool, TypeError> {
     let is_done = key::persist(cells, draft)?;
     said.extend(is_done.then_some(ChangeKind::Persist));

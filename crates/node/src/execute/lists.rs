@@ -7,13 +7,13 @@ use cells::types::{Draft, list};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, replace_key};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &ListOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     if let ListOperation::Replace { values } = operation {
         said.extend(replace_key(cells, values.len(), ChangeKind::PushBack, draft)?);
@@ -46,7 +46,7 @@ fn write(
     cells: &mut Reader<'_>,
     operation: &ListOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let size = list::count(cells)?;
     match operation {

@@ -9,7 +9,7 @@ use replica::Reader;
 use smallvec::SmallVec;
 
 use super::outcomes::{Evaluated, count, each_once, expect_kind, integer, sample};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 /// Fields and values.
 pub(super) type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
@@ -24,7 +24,7 @@ pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let is_replaced = matches!(operation, Operation::MapReplace { .. });
     if is_replaced {

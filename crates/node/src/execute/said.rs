@@ -10,12 +10,12 @@ use crate::context::Context;
 use crate::primaries::Primaries;
 
 /// What an operation says it has changed, in order. It counts only if the operation succeeds.
-pub(crate) type Said = SmallVec<[ChangeKind; 8]>;
+pub(crate) type ChangeKinds = SmallVec<[ChangeKind; 8]>;
 
 /// The state of a key before a write, as far as events depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Before {
-    /// No events are published, so nobody has looked.
+    /// No events are published, so the key was not read.
     Unknown,
     Present,
     Absent,

@@ -7,13 +7,13 @@ use cells::types::{Draft, Elements, TypeError, set};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count, each_once, expect_kind, replace_key, sample};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     if let Operation::SetReplace { members } = operation {
         return replace(cells, members, draft, said);
@@ -63,7 +63,7 @@ fn replace(
     cells: &mut Reader<'_>,
     members: &[Vec<u8>],
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     said.extend(replace_key(cells, members.len(), ChangeKind::SetAdd, draft)?);
     let members = each_once(members);

@@ -8,13 +8,13 @@ use cells::types::{Draft, TypeError, key, sketch};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, integer};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     match key::kinds(cells)?.map(|kinds| kinds.shown) {
         None | Some(Kind::Sketch) => {}

@@ -14,7 +14,7 @@ use cells::types::{Draft, TypeError, key};
 use replica::Reader;
 
 use super::outcomes::{Evaluated, count, expect_kind, integer};
-use super::said::Said;
+use super::said::ChangeKinds;
 use crate::cluster::levels::Owner;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -75,7 +75,7 @@ pub(super) fn run(
     operation: &StreamOperation,
     replication: StreamReplication,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     if let StreamOperation::Replace(copy) = operation {
         key::delete(cells, draft)?;
@@ -92,7 +92,7 @@ fn run_on(
     operation: &StreamOperation,
     StreamReplication { writers, committed, fenced_beside }: StreamReplication,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Result<Outcome, TypeError> {
     Ok(match operation {
         StreamOperation::Add { creates: false, .. } | StreamOperation::Range { .. }
@@ -153,7 +153,7 @@ fn run_on_group(
     stream: &mut Stream<'_, Reader<'_>>,
     operation: &StreamOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Result<Outcome, TypeError> {
     let done = |()| Outcome::Done;
     Ok(match operation {
@@ -208,7 +208,7 @@ fn run_on_group(
 }
 
 /// The outcome of a removal, which is a change if it has removed anything.
-fn removed(removed_count: u64, kind: ChangeKind, said: &mut Said) -> Outcome {
+fn removed(removed_count: u64, kind: ChangeKind, said: &mut ChangeKinds) -> Outcome {
     said.extend((removed_count > 0).then_some(kind));
     count(removed_count)
 }

@@ -13,14 +13,14 @@ use replica::Reader;
 
 use super::contexts::Contexts;
 use super::outcomes::{Evaluated, count, expect_kind};
-use super::said::Said;
+use super::said::ChangeKinds;
 use super::{bits, keys};
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &Operation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     if let Operation::Set { value, lifetime, condition } = operation {
         return write(cells, value, *lifetime, *condition, draft, said);
@@ -55,7 +55,7 @@ pub(super) fn resolve(
     lifetime: Lifetime,
     shown: &string::Seen,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     expect_kind(cells, Kind::String)?;
     let expiry = expiry_after(cells, lifetime)?;
@@ -99,7 +99,7 @@ fn write(
     lifetime: Lifetime,
     condition: SetCondition,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let is_blind_write =
         condition == SetCondition::Always && key::is_absent_or_kind(cells, Kind::String);
@@ -120,7 +120,7 @@ fn write(
     Ok(Outcome::Done)
 }
 
-fn say_set(lifetime: Lifetime, said: &mut Said) {
+fn say_set(lifetime: Lifetime, said: &mut ChangeKinds) {
     said.push(ChangeKind::Set);
     said.extend(matches!(lifetime, Lifetime::Until(_)).then_some(ChangeKind::Expire));
 }
@@ -130,7 +130,7 @@ pub(super) fn run_more(
     cells: &mut Reader<'_>,
     operation: &StringOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     expect_kind(cells, Kind::String)?;
     match operation {
@@ -190,7 +190,7 @@ fn touch(
     cells: &mut Reader<'_>,
     lifetime: Lifetime,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let Some(value) = string::get(cells)? else { return Ok(Outcome::Nothing) };
     match lifetime {

@@ -8,13 +8,13 @@ use replica::Reader;
 
 use super::contexts::Contexts;
 use super::outcomes::{Evaluated, count, expect_kind, replace_key};
-use super::said::Said;
+use super::said::ChangeKinds;
 
 pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &TextOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
     contexts: Contexts<'_>,
 ) -> Evaluated {
     if !matches!(operation, TextOperation::Replace { .. }) {

@@ -12,7 +12,7 @@ use cells::types::key::Kind;
 use cells::types::{Draft, TypeError, key, set, zset};
 
 use super::outcomes::{Evaluated, count, each_once, expect_kind, replace_key, sample};
-use super::said::Said;
+use super::said::ChangeKinds;
 use cells::ReadControl;
 use cells::types::pick::Ordered;
 use cells::types::zset::Toward;
@@ -26,7 +26,7 @@ pub(super) fn run(
     cells: &mut Reader<'_>,
     operation: &ZsetOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     match operation {
         ZsetOperation::Replace { members } => return replace(cells, members, draft, said),
@@ -40,7 +40,7 @@ fn write(
     cells: &mut Reader<'_>,
     operation: &ZsetOperation,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     match operation {
         ZsetOperation::Add { members, rule, counted } => {
@@ -103,7 +103,7 @@ fn add(
     rule: ScoreRule,
     counted: Counted,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     // A member may be named repeatedly, but is written at most once.
     let mut scores: BTreeMap<&[u8], Score> = BTreeMap::new();
@@ -136,7 +136,7 @@ fn increment(
     by: Score,
     rule: ScoreRule,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let old = zset::score(cells, member)?.and_then(Score::new);
     if rule.presence == Presence::Absent && old.is_some() {
@@ -172,7 +172,7 @@ fn remove<'m>(
     members: impl IntoIterator<Item = &'m [u8]>,
     kind: ChangeKind,
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     let mut taken = 0;
     for member in members {
@@ -187,7 +187,7 @@ fn replace(
     cells: &mut Reader<'_>,
     members: &[(Score, Vec<u8>)],
     draft: &mut Draft,
-    said: &mut Said,
+    said: &mut ChangeKinds,
 ) -> Evaluated {
     said.extend(replace_key(cells, members.len(), ChangeKind::ZsetAdd, draft)?);
     let members: BTreeMap<&[u8], Score> =

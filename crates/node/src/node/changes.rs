@@ -71,7 +71,7 @@ impl Node<dyn Store> {
         }
     }
 
-    /// When expiries are looked for next; `None` if nobody listens.
+    /// When expiries are looked for next; `None` without listeners.
     pub(super) fn expiries_deadline(&self) -> Option<Instant> {
         self.cx.changes.listeners.is_any().then_some(self.expiries_due)
     }

@@ -1,5 +1,5 @@
 //! The keys that operations from elsewhere have changed since the last poll. What is minted here is
-//! not recorded: whoever mints knows better what it means.
+//! not recorded: the code that mints knows better what it means.
 //!
 //! Nothing is recorded unless requested.
 
