@@ -41,9 +41,12 @@ impl Expected {
 const NO_ORDER: &str = "linearizability: no order has";
 
 #[test]
-fn a_low_disk_leaves_half_a_transaction() {
-    let (goal, says) = (Goal::WholeTransactions, &[NO_ORDER, "queue"]);
-    Expected { goal, datacenters: &[3], faults: &["low"], says, seed: 2 }.check();
+fn a_low_disk_leaves_all_of_a_transaction_or_none() {
+    let goal = Goal::WholeTransactions;
+    let low = Expected { goal, datacenters: &[3], faults: &["low"], says: &[], seed: 2 };
+    for seed in 0..6 {
+        assert_eq!(run_plan(&low.plan(seed, Some(goal))).err(), None, "seed {seed}");
+    }
 }
 
 #[test]
