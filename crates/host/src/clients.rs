@@ -79,7 +79,7 @@ impl Clients {
             hub.set(name, value).expect("the configuration was checked");
         }
         #[cfg(feature = "mutation")]
-        if let Some(crate::Mutation::Redis(mutation)) = shared.platform.mutation() {
+        if let Some(crate::mutation::Mutation::Redis(mutation)) = shared.platform.mutation() {
             hub.mutation.set(Some(mutation));
         }
         let hub = Rc::new(hub);

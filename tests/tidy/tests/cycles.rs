@@ -10,7 +10,7 @@ use crate::finding::{Finding, verdict};
 use crate::std_paths::paths_from;
 use crate::tree::{TREE, shipped_code};
 
-const CRATES: &[&str] = &["redis"];
+const CRATES: &[&str] = &["redis", "host", "server"];
 
 const FILES_MAX: usize = 3;
 
