@@ -54,9 +54,9 @@ fn by_factor(size: Size, section: &mut Section) {
         }
     }
     section.paragraph(&format!(
-        "Baseline: three nodes, three copies, one-way delay 1 to 2 ms, 100 commands a second, an \
-         exchange every second, writes at LOCAL_QUORUM, no loss or faults, {} s. Times in \
-         milliseconds; {seeds} seeds from {SEED}.",
+        "Baseline: three nodes with the default settings and levels, one-way delay 1 to 2 ms, 100 \
+         commands a second, no loss or faults, {} s. Times in milliseconds; {seeds} seeds from \
+         {SEED}.",
         baseline(size).duration_ms / 1_000
     ));
     section.table(&rows);
@@ -74,7 +74,7 @@ fn by_factor(size: Size, section: &mut Section) {
 }
 
 fn by_size_and_distance(size: Size, section: &mut Section) {
-    let counts: &[u32] = if size == Size::Full { &[3, 30, 300] } else { &[3, 12] };
+    let counts: &[u32] = if size == Size::Full { &[3, 30, 90] } else { &[3, 12] };
     let places: [(&str, u32, Delay); 3] = [
         ("one datacenter", 1, Delay::between(30, 40)),
         ("three regions, 30 to 40 ms apart", 3, Delay::between(30, 40)),
@@ -83,11 +83,9 @@ fn by_size_and_distance(size: Size, section: &mut Section) {
     let mut rows = Vec::new();
     for (place, datacenters, far) in places {
         for count in counts {
-            // Hundreds of nodes are slow to simulate, and a few seconds are enough.
+            // Many nodes are slow to simulate, and a few seconds are enough.
             let mut setup = baseline(Size::Small);
             setup.datacenters = vec![count / datacenters; datacenters as usize];
-            // Use enough shards that every node owns some.
-            setup.shards = if *count > 30 { 512 } else { setup.shards };
             setup.far = far;
             let case = Case { factor: place, setup, outages: Vec::new(), crashes: Vec::new() };
             let mut row = vec![("where", place.to_owned()), ("nodes", whole(u64::from(*count)))];
@@ -102,7 +100,6 @@ fn by_size_and_distance(size: Size, section: &mut Section) {
 /// The baseline setup.
 fn baseline(size: Size) -> Setup {
     Setup {
-        shards: 16,
         clients: 10,
         sessions: 10,
         duration_ms: if size == Size::Full { 10_000 } else { 3_000 },
@@ -112,8 +109,6 @@ fn baseline(size: Size) -> Setup {
         near: Delay::between(1, 2),
         far: Delay::between(30, 40),
         notice_ms: 1_000,
-        request_timeout_ms: 1_000,
-        levels: vec![(api::Level::LocalOne, api::Level::LocalQuorum)],
         ..Setup::default()
     }
 }
@@ -129,9 +124,9 @@ fn cases(size: Size) -> Vec<Case> {
         case(factor, setup)
     };
     let lost = |permille| Noise { lost_permille: permille, ..Noise::default() };
-    // Higher latency and load, so that more writes conflict.
+    // Within a datacenter its primary orders the writes, so conflicts need two.
     let busy = |one: &mut Setup, places| {
-        one.near = Delay::between(10, 20);
+        one.datacenters = vec![3, 3];
         one.ask_every_ms = 1;
         one.mix = Mix::values(places);
     };
@@ -140,9 +135,17 @@ fn cases(size: Size) -> Vec<Case> {
         with("delay 10 to 20 ms", &|one| one.near = Delay::between(10, 20)),
         with("9 nodes", &|one| one.datacenters = vec![9]),
         with("1,000 commands a second", &|one| one.ask_every_ms = 1),
-        with("the same on 300 keys, delay 10 to 20 ms", &|one| busy(one, 100)),
+        with("the same on 300 keys in 2 datacenters", &|one| busy(one, 100)),
         with("the same on 30 keys", &|one| busy(one, 10)),
         with("the same on 3 keys", &|one| busy(one, 1)),
+        with("the same in one datacenter", &|one| {
+            busy(one, 1);
+            one.datacenters = vec![3];
+        }),
+        with("the same with ORDER near", &|one| {
+            busy(one, 1);
+            (one.datacenters, one.order) = (vec![3], api::CallOrder::Near);
+        }),
         with("1 % lost", &|one| one.noise = lost(10)),
         with("5 % lost", &|one| one.noise = lost(50)),
         with("5 % lost, exchange every 250 ms", &|one| {
