@@ -19,6 +19,9 @@ const COMMANDS_MAX: usize = 1 << 16;
 /// The most bytes of arguments in one transaction.
 const SIZE_MAX: usize = 64 * 1024 * 1024;
 
+/// The most bytes that the length of an argument takes in the queue.
+const LENGTH_SIZE_MAX: usize = 4;
+
 /// Commands without the write flag that `CLIENT PAUSE WRITE` also pauses.
 const MAY_REPLICATE: [&str; 6] = ["publish", "spublish", "pfcount", "eval", "evalsha", "fcall"];
 
@@ -34,8 +37,8 @@ pub(crate) struct Transaction {
 /// The commands of a transaction.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    commands: Vec<&'static Command>,
-    words: Vec<u8>,
+    /// Each has a buffer of its own: one for all would grow to twice what is charged.
+    commands: Vec<(&'static Command, Vec<u8>)>,
     size: usize,
     pub(crate) charge: Charge,
     pub(crate) may_write: bool,
@@ -51,9 +54,9 @@ impl Queue {
     }
 
     pub(crate) fn commands(&self) -> impl Iterator<Item = (&'static Command, Words<'_>)> {
-        let mut reader = Reader::new(&self.words);
-        let mut next = move || read_words(&mut reader).expect("they were written here");
-        self.commands.iter().map(move |command| (*command, next()))
+        self.commands.iter().map(|(command, words)| {
+            (*command, read_words(&mut Reader::new(words)).expect("they were written here"))
+        })
     }
 }
 
@@ -76,15 +79,17 @@ impl Transaction {
         args: &[&[u8]],
     ) -> Result<(), Refusal> {
         let Some(queue) = &mut self.queue else { return Err(unexpected_outcome()) };
-        queue.size += args.iter().map(|arg| arg.len()).sum::<usize>();
+        let size = args.iter().map(|arg| arg.len()).sum::<usize>();
+        queue.size += size;
         if queue.commands.len() >= COMMANDS_MAX || queue.size > SIZE_MAX {
             return Err(Refusal::text("ERR the transaction is too large"));
         }
         queue.charge.grow(command.memory_size(args))?;
         queue.may_write |= may_write(command);
         queue.needs_room |= command.flags.contains(&Flag::DenyOom);
-        queue.commands.push(command);
-        put_words(&mut queue.words, args);
+        let mut words = Vec::with_capacity(size + LENGTH_SIZE_MAX * (args.len() + 1));
+        put_words(&mut words, args);
+        queue.commands.push((command, words));
         self.info.multi.set(integer(queue.commands.len()));
         Ok(())
     }
