@@ -135,7 +135,9 @@ fn without_primary(cx: &Context, shard: u16, call: &Call) -> Route {
 pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
     let operation = &call.operation;
     let is_ordered = call.order == CallOrder::Primary;
-    if !is_ordered || !operation.is_write() || operation.is_blind() && !operation.reads_content() {
+    // Other blind writes reply with a length, or with how many of their members were new.
+    let is_plain_set = operation.is_blind() && matches!(operation, Operation::Set { .. });
+    if !is_ordered || !operation.is_write() || is_plain_set {
         return false;
     }
     if cx.is_mutated(Mutation::AnsweredWithoutPrimary) || cx.is_mutated(Mutation::PrimaryBypassed) {

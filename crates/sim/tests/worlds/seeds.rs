@@ -138,6 +138,14 @@ fn connections() {
     check("connections", 24, 80);
 }
 
+/// A node woke from a pause, and answered an `RPUSH` with the length of its stale list.
+#[test]
+fn a_push_waits_for_a_primary() {
+    for seed in [95, 122] {
+        pass("failover", seed);
+    }
+}
+
 #[test]
 fn editors() {
     check("editors", 20, 40);
