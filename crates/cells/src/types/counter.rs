@@ -240,6 +240,13 @@ impl Tally {
         Some(Fixed::of_sum(differences))
     }
 
+    /// The versions of the entries and floors that still count. Removing the others, as [`sweep()`]
+    /// does, changes nothing for a client.
+    pub fn effective_dots(&self) -> impl Iterator<Item = &Dot> {
+        let entries = self.entries.iter().filter(|(_, entry)| !entry.is_reset());
+        entries.flat_map(|(_, entry)| entry.counted_dots.iter().chain(entry.floor_dots.iter()))
+    }
+
     pub(crate) fn observed(&self) -> Observed {
         let entries = self.entries.iter().filter(|(_, entry)| !entry.is_reset());
         Observed(entries.map(|(birth, entry)| (*birth, entry.counted)).collect())

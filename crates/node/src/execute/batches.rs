@@ -5,6 +5,8 @@
 //! example, so a rename never removes a source that it could not copy.
 
 use api::{ANSWER_SIZE_MAX, Batch, Call, CallError, Operation, Outcome, TextError};
+use causality::Dot;
+use cells::types::counter::{self, Part, Tally};
 use cells::types::key;
 use cells::{Family, KeyAddress, OwnedOp, ReadCells as _, ReadControl};
 use xxhash_rust::xxh3::xxh3_64;
@@ -160,25 +162,30 @@ pub(super) fn version(
     if !key::exists(&mut reader)? {
         return Ok(0);
     }
-    let (mut sum, mut count) = (0_u64, 0);
-    let mut bytes = Vec::new();
+    let (mut sum, mut count, mut counters) = (0_u64, 0, [false; Part::ALL.len()]);
+    let mut add = |dot: &Dot| {
+        let name = u128::from(dot.actor.bits()) << u64::BITS | u128::from(dot.counter);
+        sum = sum.wrapping_add(xxh3_64(&name.to_le_bytes()));
+    };
     reader.scan_prefix(&[], |column, cell| {
-        // Stream reads write these marks, which must not change the version.
-        if column.first() == Some(&(Family::StreamMark as u8)) {
-            return Ok(ReadControl::Continue);
-        }
-        for version in &cell.live {
-            bytes.clear();
-            bytes.extend_from_slice(&version.dot.actor.bits().to_le_bytes());
-            bytes.extend_from_slice(&version.dot.counter.to_le_bytes());
-            bytes.extend_from_slice(column);
-            sum = sum.wrapping_add(xxh3_64(&bytes));
+        let family = column.first().copied().and_then(Family::from_byte);
+        let is_of = |part: &Part| family == Some(part.count()) || family == Some(part.floor());
+        match Part::ALL.iter().position(is_of) {
+            // Stream reads write these marks, which must not change the version.
+            _ if family == Some(Family::StreamMark) => return Ok(ReadControl::Continue),
+            Some(part) => counters[part] = true,
+            None => cell.live.iter().for_each(|version| add(&version.dot)),
         }
         count += 1;
         Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
     })?;
     if count >= CELLS_MAX {
-        sum = replica::clock_hash(&replica.whole_clock());
+        return Ok((replica::clock_hash(&replica.whole_clock()) >> 1).max(1).cast_signed());
+    }
+    // Nor must the removal of what a reset has left of a counter, which happens in the background.
+    for (part, _) in Part::ALL.into_iter().zip(counters).filter(|(_, is_there)| *is_there) {
+        let tallies = counter::tallies(&mut reader, part)?;
+        tallies.values().flat_map(Tally::effective_dots).for_each(&mut add);
     }
     Ok((sum >> 1).max(1).cast_signed())
 }

@@ -123,6 +123,23 @@ fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResu
     check(left == 0, || format!("{left} rows are left in the end"))
 }
 
+#[test]
+fn the_removal_of_leftovers_is_no_write_for_watch() {
+    let mut net = Net::start_with(&[3], 1, |config| config.verification.period_ms = 0);
+    net.run(2 * SECOND_MS);
+    let watch = |net: &mut Net| net.ask(id(1), call("k", Operation::Watch));
+    net.ask(id(1), call("k", Operation::Increment { by: 1 }));
+    net.ask(id(1), call("k", set("5")));
+    let (before, rows_before) = (watch(&mut net), rows(&mut net));
+    net.run(120 * SECOND_MS);
+    assert!(rows(&mut net) < rows_before, "the reset increment is gone");
+    assert_eq!(watch(&mut net), before);
+    for by in [1, -1] {
+        net.ask(id(1), call("k", Operation::Increment { by }));
+        assert_ne!(watch(&mut net), before);
+    }
+}
+
 /// A common workload: many sets and counters with short TTLs.
 #[test]
 fn rows_of_short_lived_keys_are_removed_promptly() {
