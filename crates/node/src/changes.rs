@@ -52,7 +52,9 @@ impl Changes {
     /// Gives one name to what has been said of a key from index `first` on, if anything has. A key
     /// that was only deleted keeps that event, unless deleting it is what the name means.
     pub(crate) fn rename(&mut self, first: usize, key: KeyAddress<'_>, name: ChangeKind) {
-        use ChangeKind::{Created, Deleted, Evicted, Expired, MoveFrom, RenameFrom, RenameTo};
+        use ChangeKind::{
+            Created, Deleted, Evicted, Expired, MoveFrom, MoveTo, RenameFrom, RenameTo,
+        };
         let is_part = |one: &&mut KeyChange| {
             (one.keyspace, &one.key[..]) == (key.keyspace, key.key)
                 && !matches!(one.kind, Created | Expired)
@@ -63,9 +65,9 @@ impl Changes {
             parts.for_each(|part| part.kind = part.kind.unnamed());
             self.say(key, name);
         }
-        // Across shards the target is written before the source goes; Redis names the source first.
-        let follows_target = self.said[..first].last().is_some_and(|it| it.kind == RenameTo);
-        if name == RenameFrom && follows_target {
+        // The target is written before the source goes, but Redis names the source first.
+        let before = self.said[..first].last().map(|change| change.kind);
+        if matches!((before, name), (Some(RenameTo), RenameFrom) | (Some(MoveTo), MoveFrom)) {
             self.said[first - 1..].rotate_left(1);
         }
     }

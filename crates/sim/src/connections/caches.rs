@@ -130,7 +130,7 @@ mod tests {
     use crate::trace::Trace;
 
     /// The primary answered a node that it still took for down, but did not tell it what the script
-    /// had read. Nobody tracked the key, so no later write invalidated it.
+    /// had read. The key was not tracked, so no later write invalidated it.
     #[test]
     fn a_read_at_a_node_that_seems_down_is_tracked() {
         let (setup, span_ms) = (Setup::default(), 20_000);
