@@ -176,7 +176,10 @@ async fn run_until_stopped(
     let running = Rc::clone(&host);
     let failed = spawn_local(async move { running.run().await });
     tokio::select! {
-        error = failed => Err(error.unwrap_or_else(|panic| resume_unwind(panic.into_panic())).into()),
+        ended = failed => match ended {
+            Ok(error) => Err(error.into()),
+            Err(panic) => resume_unwind(panic.into_panic()),
+        },
         stopped = stopped => stopped,
     }
 }

@@ -202,7 +202,7 @@ impl Shared {
         }
     }
 
-    /// Notifies the peers after each change of a record that is made here, for ever. They also poll.
+    /// Notifies the peers after each change of a record here, for ever. They also poll.
     pub(crate) async fn announce_records(&self) {
         loop {
             self.metadata.changed_here.notified().await;

@@ -152,7 +152,9 @@ families! { |it|
         ]);
     Gauge "starling_verification_age_seconds"
         "The longest time since any shard was verified equal with one of its other owners."
-        => value(it.status.verification.oldest.map(|since| seconds(it.shared.platform.now().since(since))));
+        => value(it.status.verification.oldest.map(|since| {
+            seconds(it.shared.platform.now().since(since))
+        }));
     Counter "starling_verification_bytes" "Bytes of verification requests and responses."
         => count(it.status.verification.counts.bytes);
     Counter "starling_restored_versions"

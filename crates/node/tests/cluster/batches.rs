@@ -159,6 +159,6 @@ fn each_user_has_receipts_and_a_limit_of_its_own() {
     assert_eq!(once(&mut net, "ann", refused), Outcome::Failed(CallError::TooManyReceipts));
     assert_eq!(once(&mut net, "ann", 1), counted(1), "a repeat is still answered");
     assert_eq!(once(&mut net, "bob", 1), counted(refused), "neither her answer nor her limit");
-    net.run_in_bursts(3_720_000, 60_000);
+    net.run(3_700_000);
     assert_eq!(once(&mut net, "ann", refused), counted(refused + 1), "expiry makes room");
 }

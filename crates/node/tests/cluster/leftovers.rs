@@ -104,7 +104,7 @@ fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResu
     // An expired key and a reset counter start afresh.
     net.ask(id(1), call("k0", add(&["again"])));
     net.ask(id(2), call("k9", Operation::Increment { by: 5 }));
-    net.run_in_bursts(26 * HOUR_MS, 600 * SECOND_MS);
+    net.run_in_bursts(26 * HOUR_MS, HOUR_MS);
     for node in 1..=3 {
         check(members(&mut net, id(node), "k0") == 1, || format!("node {node}: k0 changed"))?;
         let nine = number(&mut net, id(node), "k9");
@@ -118,7 +118,7 @@ fn all_leftovers_are_removed(seed: u64, mutation: Option<Mutation>) -> CheckResu
     check(left == 3 * 4, || format!("{left} rows are left"))?;
     net.ask(id(1), call("k0", Operation::Delete));
     net.ask(id(1), call("k9", Operation::Delete));
-    net.run_in_bursts(HOUR_MS, 60 * SECOND_MS);
+    net.run(HOUR_MS);
     let left = rows(&mut net);
     check(left == 0, || format!("{left} rows are left in the end"))
 }
@@ -176,10 +176,10 @@ fn extend_expiry_during_partition(seed: u64, mutation: Option<Mutation>) -> Chec
     check(persisted == Outcome::Integer(1), || format!("{persisted:?}"))?;
     // This element reaches no other node before the key has expired there.
     net.ask(id(3), at(Level::One, "b", add(&["late"])));
-    net.run_in_bursts(HOUR_MS, 60 * SECOND_MS);
+    net.run(HOUR_MS);
     check(members(&mut net, id(3), "a") == 2, || "the persisted key expired".into())?;
     net.heal();
-    net.run_in_bursts(HOUR_MS, 60 * SECOND_MS);
+    net.run(HOUR_MS);
     for node in owners {
         let shown = members(&mut net, node, "a");
         check(shown == 2, || format!("{node:?} shows {shown} of 2 members"))?;
@@ -300,6 +300,6 @@ fn a_deleted_hash_of_many_counters_leaves_no_rows() {
         net.ask(id(1), at(Level::One, "h", increment));
     }
     assert_eq!(net.ask(id(1), call("h", Operation::Delete)), Outcome::Integer(1));
-    net.run_in_bursts(HOUR_MS, 60 * SECOND_MS);
+    net.run(HOUR_MS);
     assert_eq!(rows(&mut net), 0);
 }

@@ -477,13 +477,18 @@ impl Net {
         self.now = end;
     }
 
-    /// Lets a long time pass, of which the nodes run only the last three seconds of each period:
-    /// days of heartbeats would take minutes.
+    /// Lets a long time pass, of which the nodes run only the last four rounds of each period: days
+    /// of heartbeats would take minutes.
     pub fn run_in_bursts(&mut self, span_ms: u64, period_ms: u64) {
+        let rounds =
+            self.configs.values().map(|it| it.exchange_interval_ms.max(it.gossip.interval_ms));
+        let burst_ms = 4 * rounds.max().expect("there are nodes");
         for _ in 0..span_ms / period_ms {
-            self.now = self.now.plus(period_ms - 3_000);
-            self.run(3_000);
+            self.now = self.now.plus(period_ms - burst_ms);
+            self.run(burst_ms);
         }
+        // After each leap the nodes must agree on the time again, or they remove nothing.
+        assert!(self.nodes.values().any(|node| node.clock_status().is_certain));
     }
 
     /// The messages that are on their way, each with its sender and its receiver.

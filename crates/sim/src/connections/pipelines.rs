@@ -1,5 +1,5 @@
 //! A client with keys of its own gets the replies that one Redis would give, in order: in pipelines
-//! that arrive in pieces, in transactions and scripts, over HTTP, and at its next node after a crash.
+//! that arrive in pieces, in transactions and scripts, over HTTP, and after a crash.
 
 use std::collections::VecDeque;
 
@@ -154,7 +154,7 @@ impl Writer {
         let has_failed = reply.split([' ', '[']).any(is_error) || line == "EXEC" && reply == "nil";
         let is_excused = world.may_be_unordered(self.since) || has_failed && !is_right;
         if is_excused && world.setup.has_faults() {
-            // Nobody knows which of its writes took effect, or ever will.
+            // Any of its writes may have taken effect, or may do so later.
             self.take_new_keys();
             (self.open, self.unsent, self.http) = Default::default();
             self.redis.take().into_iter().for_each(|old| world.hang_up(old));

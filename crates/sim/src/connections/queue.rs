@@ -1,4 +1,4 @@
-//! Blocked clients: no element lies in a list while a client waits for one, wherever each of them is
+//! Blocked clients: no element lies in a list while a client waits for one, wherever it is
 //! connected, and a client that has hung up takes none with it.
 
 use std::collections::BTreeSet;
@@ -130,7 +130,7 @@ impl Queue {
         Err((PROMISE, format!("a client waits for more than {limit_ms} ms beside job {element}")))
     }
 
-    /// Checks that nobody waits beside an element, long after the last fault.
+    /// Checks that no client waits beside an element, long after the last fault.
     pub(super) fn check_end(&self, world: &World<'_>) -> Checked {
         for (connection, _) in &self.waiters {
             let address = cells::KeyAddress { keyspace: cells::Keyspace(1), key: b"jobs" };
