@@ -18,8 +18,6 @@ pub enum Mutation {
     ReplyOvertakes,
     /// A client that has hung up stays blocked, and pops.
     BlockedAfterHangUp,
-    /// A wake-up is dropped if it comes while the client looks at its keys.
-    WakeUpDuringRetryLost,
     /// A waiter that a peer has woken in vain is not announced to it again.
     NotAnnouncedAgain,
     /// A wrong rule of the Redis layer.

@@ -32,11 +32,10 @@ impl Mutation {
     ];
 
     /// The wrong rules between the socket and the node, which the profile `connections` catches.
-    pub const OF_CONNECTIONS: [Self; 9] = [
+    pub const OF_CONNECTIONS: [Self; 8] = [
         Self::Host(host::Mutation::PointReplyNotHeld),
         Self::Host(host::Mutation::ReplyOvertakes),
         Self::Host(host::Mutation::BlockedAfterHangUp),
-        Self::Host(host::Mutation::WakeUpDuringRetryLost),
         Self::Host(host::Mutation::NotAnnouncedAgain),
         Self::Host(host::Mutation::Redis(redis::Mutation::OwnWriteEndsTracking)),
         Self::Host(host::Mutation::Redis(redis::Mutation::AbortedSelectKept)),

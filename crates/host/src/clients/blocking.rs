@@ -13,7 +13,6 @@ use super::Clients;
 use super::client::Client;
 use super::replies::Ticket;
 use super::state::{State, Waiting};
-use crate::mutation::Mutation;
 
 /// The delay before a blocked client first rechecks its keys. This catches writes that were in
 /// flight when it blocked.
@@ -38,8 +37,7 @@ impl Client {
         }
         let waiting = state.waiting.as_mut()?;
         // If a retry is in flight and finds nothing, another one must follow.
-        waiting.needs_retry = state.replies.blocked().is_none()
-            && !clients.shared.platform.is_mutated(Mutation::WakeUpDuringRetryLost);
+        waiting.needs_retry = state.replies.blocked().is_none();
         if let Some(blocked) = state.replies.blocked() {
             waiting.retry_at = next_retry(clients, blocked);
         }

@@ -3,6 +3,8 @@
 use api::bounded::{BoundedOperation, Reach};
 use api::{Batch, Call, CallError, CallOrder, IdempotencyKey, Level, Operation, Outcome, Part};
 use causality::Millis;
+use cells::types::bounded::GenerationId;
+use cells::{Family, KeyAddress};
 use node::{Event, Mutation, Outbox, QuorumMode, RequestId, RunTime};
 use storage::{ScanControl, Store as _};
 
@@ -251,6 +253,52 @@ fn value_in_debt(mutation: Option<Mutation>) -> Outcome {
 fn a_debt_does_not_make_the_value_negative() {
     assert_eq!(value_in_debt(None), Outcome::Integer(0));
     assert_eq!(value_in_debt(Some(Mutation::BoundedValueIsNet)), Outcome::Integer(-5));
+}
+
+/// Node 1 has given half of ten units away, and then the rest without an acknowledgement: it is cut
+/// off from all others. Returns a call that gives whatever is left.
+fn unacknowledged_gift(mutation: Option<Mutation>) -> (Net, Call) {
+    let mut net = start(&[3, 3], 11);
+    net.run(10_000);
+    net.mutate(mutation);
+    net.ask(id(1), add(10));
+    assert_eq!(rights(&mut net), [5, 5]);
+    cut(&mut net);
+    (2..=3).for_each(|other| net.drop_between(id(1), id(other)));
+    let (now, key) = (net.instant(), KeyAddress { keyspace: add(0).keyspace, key: KEY.as_bytes() });
+    let versions = net.nodes.get_mut(&id(1)).expect("it is up").trace(now, key).versions;
+    let mut versions = versions.into_iter().flatten();
+    let birth =
+        versions.find(|one| one.column[0] == Family::Generation as u8).expect("it exists").dot;
+    let (generation, to) = (GenerationId { birth, expiry: None }, net.datacenter_of(id(4)));
+    let give = ordered(BoundedOperation::Give { generation, to, amount: 5, beside: id(1) });
+    net.ask_later(id(1), give.clone());
+    net.run(10);
+    (net, give)
+}
+
+#[test]
+fn a_gift_of_nothing_does_not_tell_of_an_unacknowledged_one() {
+    let told = |mutation| {
+        let (mut net, give) = unacknowledged_gift(mutation);
+        net.ask(id(1), give)
+    };
+    assert!(matches!(told(None), Outcome::Failed(_)));
+    assert_eq!(told(Some(Mutation::EmptyGiftNotWritten)), Outcome::Integer(10));
+}
+
+#[test]
+fn a_gift_that_the_next_primary_has_sold_is_not_told() {
+    let told = |mutation| {
+        let (mut net, give) = unacknowledged_gift(mutation);
+        net.run(10_000);
+        assert_eq!(net.ask(id(2), take_locally(5)), TAKEN);
+        net.stop_dropping();
+        net.run(20_000);
+        net.ask(id(1), give)
+    };
+    assert_eq!(told(None), Outcome::Integer(5));
+    assert_eq!(told(Some(Mutation::DebtIgnored)), Outcome::Integer(10));
 }
 
 /// Deletes a counter while the other datacenter is cut off; returns whether its accounts were kept

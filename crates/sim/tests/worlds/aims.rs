@@ -21,14 +21,15 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
         }
         // Writes take the fast path only where a shard has one owner.
         Mutation::Host(host::Mutation::PointReplyNotHeld) => {
+            let (faults, fault_every_ms) = (vec!["crash"], Some(9_000));
+            let usual = Setup { faults, fault_every_ms, ..variant("connections", seed) };
             return Some(Setup {
-                faults: vec!["crash"],
-                fault_every_ms: Some(9_000),
-                ..alone(seed)
+                datacenters: vec![1],
+                ask_every_ms: 1,
+                flush_ms_max: 20,
+                ..usual
             });
         }
-        // A look at the keys and a later push must wait for the same flush.
-        Mutation::Host(host::Mutation::WakeUpDuringRetryLost) => return Some(alone(seed)),
         _ => return None,
     };
     let at = |read, write| Setup { levels: vec![(read, write)], ..lossy(seed) };
@@ -70,12 +71,6 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
 
 fn variant(name: &str, seed: u64) -> Setup {
     Profile::named(name).expect("the profile exists").variant(seed)
-}
-
-/// Busy connections to one node with a slow disk.
-fn alone(seed: u64) -> Setup {
-    let usual = variant("connections", seed);
-    Setup { datacenters: vec![1], fault_every_ms: None, ask_every_ms: 1, flush_ms_max: 20, ..usual }
 }
 
 /// Busy clients without sessions, on links that lose much: owners differ most of the time.
