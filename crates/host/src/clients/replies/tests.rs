@@ -181,7 +181,9 @@ fn a_multi_round_command_continues_until_it_replies() {
         close(&mut replies, before, 0, value("v")).expect("the set is written now");
     assert_eq!(calls[0].key, b"d");
     assert!(!replies.is_in_rounds());
-    assert!(close(&mut replies, ticket, 0, Outcome::Integer(1)).is_none());
+    // The write, and the name of its event.
+    let stored = Outcome::Batch(vec![Outcome::Integer(1), Outcome::Done]);
+    assert!(close(&mut replies, ticket, 0, stored).is_none());
     assert_eq!(replies.output(), b"*1\r\n$1\r\nv\r\n:1\r\n");
     assert!(replies.is_settled());
 }
