@@ -54,7 +54,7 @@ impl World<'_> {
             }
             match client % 4 {
                 0 => {
-                    all.caches.entry(client).or_insert_with(|| Cache::new(client)).step(world, rng)
+                    all.caches.entry(client).or_insert_with(|| Cache::new(client)).step(world, rng);
                 }
                 1 => return all.queue.step(world, rng),
                 _ => {

@@ -77,7 +77,7 @@ impl Clients {
         match established {
             Some(Some(Ok(()))) => self.begin(socket),
             Some(Some(Err(error))) => {
-                platform.debug(format_args!("a client was rejected: {error}"))
+                platform.debug(format_args!("a client was rejected: {error}"));
             }
             Some(None) => platform.debug("a client was rejected: it sent no request"),
             None => {}

@@ -55,7 +55,7 @@ impl Keyspaces {
             match consistency.set(what, &value) {
                 Ok(()) => self.default_consistency.set(keyspace, consistency),
                 Err(error) => {
-                    self.record.platform.warn(format_args!("{field} is {value}: {error}"))
+                    self.record.platform.warn(format_args!("{field} is {value}: {error}"));
                 }
             }
         }

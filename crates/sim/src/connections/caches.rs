@@ -71,7 +71,7 @@ impl Cache {
             if let Reply::Push(parts) = &reply {
                 match &parts[1] {
                     Reply::Array(keys) => {
-                        keys.iter().for_each(|key| drop(self.values.remove(&show(key))))
+                        keys.iter().for_each(|key| drop(self.values.remove(&show(key))));
                     }
                     _ => self.values.clear(),
                 }
