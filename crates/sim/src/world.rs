@@ -382,14 +382,16 @@ impl<'a> World<'a> {
             self.log(at, || line.unwrap_or_default());
         }
         self.deliver(at, out);
+        // Before the clients read: a reply may be excused by how this turn has made it.
+        if has_turned && failure.is_none() {
+            self.observe(Observed::Turned { at });
+        }
         self.receive_replies(at);
         self.read_connections(at);
         if let Some(failure) = failure {
             self.log(at, || failure.to_string());
             self.crash(at, Crash::Process);
             self.after(RESTART_MS, Due::Restart(at));
-        } else if has_turned {
-            self.observe(Observed::Turned { at });
         }
         self.reschedule_wake(at);
     }
