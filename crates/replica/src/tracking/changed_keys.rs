@@ -23,6 +23,13 @@ pub(crate) struct ChangedKeys(Option<Vec<ChangedKey>>);
 impl ChangedKeys {
     #[inline]
     pub(crate) fn note(&mut self, op: &Op<'_>) {
+        if self.0.is_some() {
+            self.record(op);
+        }
+    }
+
+    #[inline(never)]
+    fn record(&mut self, op: &Op<'_>) {
         let Some(keys) = &mut self.0 else { return };
         let (keyspace, key) = (op.cell.key.keyspace, op.cell.key.key);
         let family = op.cell.family().filter(|_| op.body != Body::Remove);
