@@ -10,6 +10,8 @@ pub(crate) mod calls;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by the suite only"))]
 pub enum Mutation {
+    /// A primary answers a read at a quorum from its own data.
+    PrimaryReadsAlone,
     /// A shard is dropped as soon as the view says that others own it.
     DroppedEarly,
     /// While shards move, a write satisfies its level among the old owners alone.

@@ -180,8 +180,9 @@ const fn is_one(level: Level) -> bool {
 /// A read-modify-write reads at its write level too. So it sees everything written at that level,
 /// to remove, extend or count it, whichever owner runs the call.
 ///
-/// A primary has everything that a majority of its datacenter has, so it reads other owners only
-/// for levels that go beyond that.
+/// A primary has all writes that were ordered in its datacenter, so it reads no other owner for a
+/// write at a level within it. A read level above one asks for more: its followers may have
+/// acknowledged a write of another datacenter, or one with `ORDER near`, that it has not got yet.
 fn read_phase_level(cx: &Context, shard: u16, call: &Call, ack_policy: AckPolicy) -> Level {
     if call.operation.is_blind() {
         return Level::One;
@@ -189,8 +190,9 @@ fn read_phase_level(cx: &Context, shard: u16, call: &Call, ack_policy: AckPolicy
     let level = read_level(cx, shard, call);
     let primary_meets = |level| is_met_by_primary(cx, shard, level);
     let is_write = call.operation.is_write();
+    let is_alone = cx.is_mutated(Mutation::PrimaryReadsAlone);
     if ack_policy == AckPolicy::WithPrimary
-        && primary_meets(level)
+        && (is_one(level) || is_alone)
         && (!is_write || primary_meets(call.write))
     {
         return Level::One;
@@ -221,14 +223,16 @@ fn is_cut_off(cx: &Context, shard: u16, call: &Call) -> bool {
     !requirement.can_be_met(|node| cx.is_reachable(node))
 }
 
-/// Whether a primary's own data meets a level, so that it need not read other owners.
+/// Whether a level asks for no more than a majority of the primary's datacenter.
 pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool {
     if matches!(level, Level::One | Level::LocalOne | Level::LocalQuorum) {
         return true;
     }
     let owners = cx.topology.owners(shard);
     let local_quorum = Requirement::new(Level::LocalQuorum, &owners);
-    local_quorum.implies(&Requirement::new(level, &owners))
+    // Another datacenter counts this one's followers without their primary.
+    let is_alone = level == Level::Any || owners.iter().all(|owner| owner.is_local);
+    is_alone && local_quorum.implies(&Requirement::new(level, &owners))
 }
 
 /// Returns a call's read level: `All` if the local replica may be staler than the call allows.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{CallError, Level, Operation, Outcome};
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome};
 use causality::NodeId;
 use node::{Mutation, QuorumMode, RequestId};
 
@@ -345,5 +345,41 @@ fn every_coordination_mutation_is_caught() {
     for mutation in Mutation::COORDINATION {
         let has_scenario = crate::scenarios::SCENARIOS.iter().any(|(wrong, _)| *wrong == mutation);
         assert!(has_scenario || is_caught(mutation), "{mutation:?} is not caught");
+    }
+}
+
+/// What node 1, a primary, reads after node `writer` has written without reaching it.
+fn read_at_a_primary_that_was_left_out(
+    (datacenters, writer, order): (&[u32], u32, CallOrder),
+    (write, read): (Level, Level),
+    mutation: Option<Mutation>,
+) -> Outcome {
+    let mut net = Net::start(datacenters, 1);
+    net.run(10_000);
+    net.mutate(mutation);
+    let elsewhere = (datacenters[0] + 1..=datacenters.iter().sum()).chain([writer]);
+    elsewhere.for_each(|node| net.drop_between(id(1), id(node)));
+    // Nor does a relay pass the write on in time.
+    net.freeze(id(1));
+    let add = call("k", Operation::SetAdd { members: vec![b"m".to_vec()] });
+    assert_eq!(net.ask(id(writer), Call { write, order, ..add }), Outcome::Integer(1));
+    let members = call("k", Operation::SetMembers);
+    let request = net.ask_later(id(1), Call { read, order: CallOrder::Primary, ..members });
+    net.thaw(id(1));
+    net.run(400);
+    let mut replies = net.take_replies().into_iter();
+    replies.find(|(id, ..)| *id == request).expect("it is answered").1
+}
+
+#[test]
+fn a_read_at_a_quorum_sees_a_write_that_only_the_primarys_followers_have() {
+    for (world, levels) in [
+        ((&[2, 1][..], 3, CallOrder::Primary), (Level::Quorum, Level::Quorum)),
+        ((&[3, 1], 4, CallOrder::Primary), (Level::EachQuorum, Level::LocalQuorum)),
+        ((&[3], 2, CallOrder::Near), (Level::Quorum, Level::Quorum)),
+    ] {
+        let read = |mutation| read_at_a_primary_that_was_left_out(world, levels, mutation);
+        assert_eq!(read(None), Outcome::Values(vec![b"m".to_vec()]), "{levels:?}");
+        assert_eq!(read(Some(Mutation::PrimaryReadsAlone)), Outcome::Values(vec![]), "{levels:?}");
     }
 }
