@@ -1,7 +1,8 @@
 //! The pipelined calls of a session take effect in the order in which they were sent.
 
 use api::{
-    Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
+    Call, CallError, CallOrder, Consistency, Level, Lifetime, Operation, Outcome, SessionId,
+    SetCondition,
 };
 use node::Mutation;
 
@@ -58,6 +59,12 @@ fn set(value: &str) -> Operation {
 fn pipelined(key: &str, level: Level, operation: Operation) -> Call {
     let (order, session) = (CallOrder::Primary, Some(SessionId(1)));
     Call { order, session, read: level, write: level, ..call(key, operation) }
+}
+
+/// A call that the primary runs without reading other owners, so that it travels in a sequence.
+fn at_default_levels(operation: Operation) -> Call {
+    let Consistency { read, write, .. } = Consistency::default();
+    Call { read, ..pipelined("k", write, operation) }
 }
 
 /// Sends calls without waiting for replies; each reply depends on the call before it.
@@ -138,7 +145,7 @@ fn a_read_is_not_retried_after_a_later_write_may_have_run() {
     let mut net = start(&[3], 1);
     net.mute(id(2));
     for operation in [Operation::Get, set("later"), Operation::Get] {
-        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, operation));
+        net.ask_later(id(2), at_default_levels(operation));
     }
     net.run(50);
     net.unmute_all();
@@ -177,7 +184,7 @@ fn a_pipeline_passes_a_proxy_in_a_few_round_trips() {
     let mut net = start(&[3], 1);
     PROXY(&mut net, 0);
     for _ in 0..100 {
-        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, Operation::Get));
+        net.ask_later(id(2), at_default_levels(Operation::Get));
     }
     net.run(100);
     assert_eq!(net.take_replies().len(), 100);
