@@ -59,6 +59,10 @@ pub(crate) fn say(
         return;
     }
     let is_there = before != Before::Unknown && exists(cx, shard, key, Context::time);
+    // Only leftovers were removed, such as the expiry of a set that had lost its last member.
+    if before == Before::Absent && !is_there && said == [ChangeKind::Other] {
+        return;
+    }
     let is_new = is_there && before != Before::Present;
     let is_emptied = !is_there && before == Before::Present && !said.contains(&ChangeKind::Deleted);
     let first = [(before == Before::Expired, ChangeKind::Expired), (is_new, ChangeKind::Created)];
