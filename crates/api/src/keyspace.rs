@@ -12,6 +12,9 @@ use crate::{CallOrder, Level, LevelError, Staleness};
 /// The number of keyspaces available to clients.
 pub const KEYSPACE_COUNT: u32 = 16;
 
+/// The key of the cluster's Redis parameters, in the system keyspace.
+pub const PARAMETERS_KEY: &str = "parameters";
+
 /// Parses a keyspace name such as `db0`.
 #[must_use]
 pub fn parse_keyspace(name: &[u8]) -> Option<Keyspace> {

@@ -59,7 +59,7 @@ impl Metadata {
         Self {
             accounts: Accounts::new(config, record("users")),
             keyspaces: Keyspaces::new(record("keyspaces")),
-            parameters: Parameters::new(record("parameters")),
+            parameters: Parameters::new(record(api::PARAMETERS_KEY)),
             is_loaded: Cell::new(false),
             changed_elsewhere: Signal::default(),
             changed_here,

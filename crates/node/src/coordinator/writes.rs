@@ -3,9 +3,9 @@
 //! Invariants: a write whose level cannot be met by the reachable nodes is refused before anything
 //! is minted; an operation that was minted is on its way to every owner, or hinted for it.
 
-use api::{Call, CallError, Level, Operation, Outcome};
+use api::{Call, CallError, Level, Operation, Outcome, PARAMETERS_KEY};
 use causality::Instant;
-use cells::{Family, OwnedOp};
+use cells::{Family, Keyspace, OwnedOp};
 use storage::StoreError;
 use wire::{Batch, Message, Ops, ShardId};
 
@@ -166,9 +166,11 @@ pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<()
     refusal.or_else(|| lack_of_space(cx, call)).map_or(Ok(()), Err)
 }
 
-/// Returns an error if the store has no room for a call. Repair and removals have a reserve.
+/// Returns an error if the store has no room for a call. Repair and removals have a reserve,
+/// and so has `CONFIG SET`: an operator needs it to get out of the shortage.
 pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
-    if !call.operation.needs_room() {
+    let is_parameters = call.keyspace == Keyspace::OWN && call.key == PARAMETERS_KEY.as_bytes();
+    if !call.operation.needs_room() || is_parameters {
         return None;
     }
     match cx.store.admit() {
