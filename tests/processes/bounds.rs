@@ -112,6 +112,18 @@ fn on_a_low_disk_a_transaction_or_script_does_all_or_nothing() {
 }
 
 #[test]
+fn on_a_low_disk_settings_can_be_changed_and_a_refused_transaction_shows_what_ran() {
+    let lone = start::lone("disk_free_min = 1152921504606846976");
+    let mut client = lone.client(1);
+    let mut call = |line: &str| client.call(&line.split(' ').collect::<Vec<_>>()).unwrap();
+    assert_eq!(kit::text(&call("CONFIG SET maxmemory-policy allkeys-lru")), "OK");
+    let reply = ["MULTI", "CLIENT SETNAME ran", "SET k v", "EXEC"].map(call);
+    let Reply::Array(replies) = &reply[3] else { panic!("{reply:?}") };
+    assert_eq!(kit::text(&replies[0]), "OK");
+    assert!(error(&replies[1]).starts_with("OOM"), "{replies:?}");
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "clients run side by side")]
 fn slow_readers_get_all_replies() {
     let cluster = start::cluster();

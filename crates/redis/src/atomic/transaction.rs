@@ -57,6 +57,8 @@ struct Planner<'r, 't, 'w> {
     may_write: bool,
     needs_room: bool,
     replies_size: usize,
+    /// A command has run here that no refusal can undo.
+    has_run: bool,
 }
 
 /// Runs `EXEC`.
@@ -67,8 +69,9 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (database, checks, count) = (client.database.get(), watched.take(), queue.count());
     let Queue { may_write, needs_room, .. } = queue;
     let (pieces, units) = (VecDeque::with_capacity(count + 1), Units::new());
+    let (first, replies_size, has_run) = (0, 0, false);
     let mut planner =
-        Planner { request, pieces, units, first: 0, may_write, needs_room, replies_size: 0 };
+        Planner { request, pieces, units, first, may_write, needs_room, replies_size, has_run };
     let mut charge = std::mem::take(&mut queue.charge);
     let has_data = !checks.is_empty() || queue.commands().any(|(command, _)| is_of_data(command));
     for (command, args) in queue.commands() {
@@ -152,6 +155,7 @@ impl<'t, 'w> Planner<'_, 't, 'w> {
                 bound_reply(&mut reply, 0, self.replies_size);
                 reply.shrink_to_fit();
                 self.replies_size += reply.len();
+                self.has_run |= command.name != "select" && !ANYWHERE.contains(&command.name);
                 Piece::Replied(reply)
             }
             // It looks at data after all, as `CLUSTER COUNTKEYSINSLOT` does.
@@ -189,7 +193,9 @@ impl<'t, 'w> Planner<'_, 't, 'w> {
     /// Adds the watched keys: to the only unit if it has their shard, or else to a round before.
     fn end(mut self, checks: Vec<Check>) -> VecDeque<Piece> {
         let is_inside = |check: &Check| self.units.contains_key(&self.place_of_key(&check.key));
-        if self.first > 0 || self.units.len() > 1 || !checks.iter().all(is_inside) {
+        // One error for all would hide that a `HELLO` or `SUBSCRIBE` has taken effect.
+        let is_undoable = !self.has_run || !checks.is_empty();
+        if !is_undoable || self.first > 0 || self.units.len() > 1 || !checks.iter().all(is_inside) {
             self.close_units();
         }
         for check in checks {
