@@ -68,11 +68,17 @@ impl TimeFormat {
         Ok(Millis(u64::try_from(moment).unwrap_or(0)))
     }
 
+    /// Converts an argument to an expiry. A time that has come becomes 0, so that it has also come
+    /// for a primary whose clock is behind this node's.
+    pub(crate) fn to_expiry(self, amount: i64, now: Now) -> Result<Millis, Refusal> {
+        self.to_cluster_time(amount, now).map(|at| if at > now.time { at } else { Millis(0) })
+    }
+
     /// Parses an expiry that must be positive, as in `SET`.
     pub(crate) fn parse_lifetime(self, amount: &[u8], now: Now) -> Result<Lifetime, Refusal> {
         match parse_integer(amount)? {
             ..=0 => Err(Refusal::InvalidExpire),
-            amount => self.to_cluster_time(amount, now).map(Lifetime::Until),
+            amount => self.to_expiry(amount, now).map(Lifetime::Until),
         }
     }
 
@@ -112,6 +118,14 @@ mod tests {
         assert_eq!(TimeFormat::SECONDS.to_reply(TIME.plus(1499), NOW), 1);
         assert_eq!(TimeFormat::SECONDS.to_reply(TIME.plus(1500), NOW), 2);
         assert_eq!(TimeFormat::MILLIS.to_reply(TIME.minus(1), NOW), 0);
+    }
+
+    #[test]
+    fn an_expiry_that_has_come_is_past_on_every_clock() {
+        assert_eq!(TimeFormat::SECONDS.to_expiry(0, NOW), Ok(Millis(0)));
+        assert_eq!(TimeFormat::MILLIS.to_expiry(-1, NOW), Ok(Millis(0)));
+        assert_eq!(TimeFormat::UNIX_SECONDS.to_expiry(1_700_000_000, NOW), Ok(Millis(0)));
+        assert_eq!(TimeFormat::MILLIS.to_expiry(1, NOW), Ok(TIME.plus(1)));
     }
 
     #[test]

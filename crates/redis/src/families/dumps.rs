@@ -73,8 +73,7 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
     }
     let ttl: u64 = parse_unsigned(ttl, "ERR Invalid TTL value, must be >= 0")?;
-    let expiry =
-        (ttl > 0).then(|| form.to_cluster_time(ttl.cast_signed(), request.now)).transpose()?;
+    let expiry = (ttl > 0).then(|| form.to_expiry(ttl.cast_signed(), request.now)).transpose()?;
     let content = dump::decode(payload).map_err(|error| match error {
         dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
         dump::DumpError::Body => Refusal::text("ERR Bad data format"),

@@ -113,7 +113,7 @@ fn parse_expiry(
     amount: &[u8],
 ) -> Result<Millis, Refusal> {
     let amount: u64 = parse_unsigned(amount, "ERR invalid expire time, must be >= 0")?;
-    Some(form.to_cluster_time(amount.cast_signed(), request.now)?)
+    Some(form.to_expiry(amount.cast_signed(), request.now)?)
         .filter(|at| *at <= EXPIRY_MAX)
         .ok_or(Refusal::InvalidExpire)
 }

@@ -95,7 +95,7 @@ fn expire_at(request: &Request<'_, '_>, form: TimeFormat) -> Result<Step, Refusa
     let ([key, amount], args) = request.split_args();
     let conditions = parse_conditions(args)?;
     let (presence, comparison) = (conditions.presence(), conditions.comparison());
-    let at = form.to_cluster_time(parse_integer(amount)?, request.now)?;
+    let at = form.to_expiry(parse_integer(amount)?, request.now)?;
     if args.is_empty() {
         return request.call(key, Operation::ExpireAt { at }, ReplyShape::Integer);
     }
