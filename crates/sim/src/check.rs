@@ -48,6 +48,8 @@ type CheckResult = Result<(), Violation>;
 /// What checkers observe during a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Observed<'a> {
+    /// A node has started, with what its disk held.
+    Started { at: usize },
     /// A node has handled an event.
     Turned { at: usize },
     /// A node sends a message.
@@ -87,6 +89,7 @@ pub(crate) struct Checkers {
 impl Checkers {
     pub(crate) fn observe(&mut self, world: &World<'_>, observed: Observed<'_>) -> CheckResult {
         match observed {
+            Observed::Started { at } => self.dots.started(world, at),
             Observed::Turned { at } => self.turned(world, at)?,
             Observed::Sent { at, message } => self.monotonic.sent(world, at, message),
             Observed::Arrived { from, at, message } => {

@@ -192,6 +192,7 @@ impl<'a> World<'a> {
         self.log(at, || "starts".into());
         match self.machines[at].start(self.now, self.setup) {
             Ok(()) => {
+                self.observe(Observed::Started { at });
                 self.reschedule_wake(at);
                 for other in (0..self.machines.len()).filter(|other| *other != at) {
                     self.connect(at, other);

@@ -70,7 +70,10 @@ impl World<'_> {
                 }
             }
             Observed::Settled => self.order.emptied.clear(),
-            Observed::Sent { .. } | Observed::Arrived { .. } | Observed::Answered { .. } => {}
+            Observed::Started { .. }
+            | Observed::Sent { .. }
+            | Observed::Arrived { .. }
+            | Observed::Answered { .. } => {}
         }
     }
 

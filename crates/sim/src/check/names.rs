@@ -8,6 +8,8 @@ use cells::{OwnedBody, OwnedCellAddress};
 use wire::shard::OpsResponse;
 use wire::{Message, ShardId};
 
+use crate::world::World;
+
 /// The fields that all copies of an operation share, even after it is superseded.
 type OpHeader = (HybridTime, OwnedCellAddress, Vec<Dot>);
 
@@ -27,6 +29,18 @@ impl UniqueDots {
     pub(super) fn data_lost(&mut self, at: usize) {
         self.known.retain(|_, known| {
             known.holders.remove(&at);
+            !known.holders.is_empty()
+        });
+    }
+
+    /// An owner that died before it had logged an operation does not hold it.
+    pub(super) fn started(&mut self, world: &World<'_>, at: usize) {
+        let Some(node) = world.machines[at].node() else { return };
+        let summaries: BTreeMap<_, _> = node.shard_summaries().into_iter().collect();
+        self.known.retain(|(shard, dot), known| {
+            if summaries.get(&shard.0).is_some_and(|summary| !summary.clock.contains(*dot)) {
+                known.holders.remove(&at);
+            }
             !known.holders.is_empty()
         });
     }

@@ -495,6 +495,12 @@ fn named_seeds() {
     }
 }
 
+/// Checker bug: it counted an owner that had died before logging an operation as holding its dot.
+#[test]
+fn a_dot_that_no_disk_holds_may_be_reused() {
+    pass("small", 241);
+}
+
 /// Thirty days without one node, while the others restart: nothing is resurrected, nothing is lost.
 #[test]
 fn a_node_comes_back_after_thirty_days() {
