@@ -92,9 +92,11 @@ fn keys() {
     for (line, at) in [
         ("EXPIRE k 3", NOW.plus(3_000)),
         ("PEXPIRE k 3", NOW.plus(3)),
-        ("EXPIREAT k 3", Millis(3_000)),
-        ("PEXPIREAT k 3", Millis(3)),
-        ("EXPIRE k -1", NOW.minus(1_000)),
+        ("EXPIREAT k 1700000003", NOW.plus(3_000)),
+        ("PEXPIREAT k 1700000000003", NOW.plus(3)),
+        ("EXPIREAT k 3", Millis(0)),
+        ("EXPIRE k 0", Millis(0)),
+        ("EXPIRE k -1", Millis(0)),
         ("EXPIREAT k -1", Millis(0)),
     ] {
         check(line, &[("k", Operation::ExpireAt { at })]);
