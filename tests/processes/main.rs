@@ -26,6 +26,7 @@ mod start;
 mod strangers;
 mod streams;
 mod tools;
+mod transactions;
 mod users;
 mod web;
 mod web_data;

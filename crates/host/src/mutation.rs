@@ -12,6 +12,8 @@ pub enum Mutation {
     AllSentAhead,
     /// A checkpoint stores the current rows with the clocks of an earlier checkpoint.
     CheckpointWithoutClocks,
+    /// A checkpoint begins while a transaction is open.
+    CheckpointInTransaction,
     /// The reply to a write on the fast path leaves before the write is logged.
     PointReplyNotHeld,
     /// A reply that needs no call leaves before those of earlier commands.

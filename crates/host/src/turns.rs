@@ -27,7 +27,7 @@ use std::time::Duration;
 use causality::{Instant, NodeId};
 use node::{Event, Micros, Node, Outbox};
 use redis::Work;
-use storage::{DurableStore, FlushResult, GroupCommit, StoreError};
+use storage::{DurableStore, FlushResult, GroupCommit, Store, StoreError};
 use wire::Message;
 
 use crate::clients::view;
@@ -378,11 +378,14 @@ impl<'a> Turns<'a> {
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), HostError> {
-        let kept = if self.owes_checkpoint { checkpoint(node) } else { Ok(()) };
+        let time = node.time(now);
+        node.store_mut().set_time(time.0);
+        let may_checkpoint = self.owes_checkpoint && !node.store_mut().is_in_transaction();
+        let kept = if may_checkpoint { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {
             Ok(()) => {
                 self.is_disk_full = false;
-                self.owes_checkpoint = false;
+                self.owes_checkpoint &= !may_checkpoint;
             }
             Err(HostError::Store(error @ StoreError::Full { .. })) => {
                 if !replace(&mut self.is_disk_full, true) {
@@ -449,6 +452,13 @@ impl<'a> Turns<'a> {
     /// Runs a slice of the store's background work.
     fn maintain_store(&mut self, node: &mut Node<DurableStore>, is_idle: bool) {
         let upkeep = &mut self.upkeep;
+        if self.shared.platform.is_mutated(Mutation::CheckpointInTransaction)
+            && node.store_mut().is_in_transaction()
+        {
+            node.store_mut().end_transaction();
+            _ = checkpoint(node);
+            node.store_mut().begin_transaction();
+        }
         if upkeep.is_checkpoint_due(node.store_mut()) {
             let is_skipped = self.shared.platform.is_mutated(Mutation::CheckpointWithoutClocks);
             match if is_skipped { Ok(()) } else { node.save_states() } {

@@ -6,7 +6,7 @@ pub(crate) mod shard_state;
 
 use std::collections::BTreeMap;
 
-use causality::{Instant, Millis, NodeId};
+use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
 use replica::Replica;
 use storage::{ByShard, Store};
 use wire::Message;
@@ -51,6 +51,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) transfers: Transfers,
     /// Shards whose log may hold operations that not every owner has reported.
     pub(crate) unstable: ShardSet,
+    /// By shard, the first dot of a suspended transaction: a crash would take it back.
+    pub(crate) unfinished: BTreeMap<u16, Dot>,
     pub(crate) changes: Changes,
     pub(crate) ledger: Ledger,
     pub(crate) counts: Counts,
@@ -113,6 +115,24 @@ impl Context {
     /// Whether the node has just started, and does not serve yet.
     pub(crate) const fn is_starting(&self) -> bool {
         self.transfers.is_unconfirmed()
+    }
+
+    /// Whether a transaction that has written is suspended.
+    #[inline]
+    pub(crate) fn has_unfinished_writes(&self) -> bool {
+        !self.unfinished.is_empty()
+    }
+
+    /// Returns a replica's clock for others to wait for: without a suspended transaction's dots.
+    pub(crate) fn finished_clock(&self, shard: u16, replica: &Replica) -> Clock {
+        let mut clock = replica.whole_clock();
+        if let Some(first) = self.unfinished.get(&shard)
+            && let Some(mut counters) = clock.remove(first.actor)
+        {
+            counters.intersect(&Counters::up_to(first.counter - 1));
+            clock.insert_all(first.actor, &counters);
+        }
+        clock
     }
 
     pub(crate) const fn new_request(&mut self) -> wire::RequestId {

@@ -86,12 +86,20 @@ impl Coordinator {
         let deadlines = [
             self.calls.next_deadline(),
             self.waits.next_deadline(),
-            self.pipelines.next_deadline(),
             self.rights.next_deadline(),
-            self.forwards.next_deadline(),
-            Some(self.primaries.next_deadline()),
+            Some(self.next_deadline_in_transaction()),
         ];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// The next deadline of what goes on while a transaction that has written is suspended.
+    pub(crate) fn next_deadline_in_transaction(&self) -> Instant {
+        let deadlines = [
+            self.calls.deadlines.first().map(|(at, _)| at),
+            self.pipelines.next_deadline(),
+            self.forwards.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().fold(self.primaries.next_deadline(), Instant::min)
     }
 
     pub(crate) fn age_latencies(&mut self, now: Instant) {
@@ -119,11 +127,10 @@ impl Coordinator {
             || self.calls.bytes + bytes + held_bytes >= limits.call_bytes_max
     }
 
-    /// Whether a call must wait for a transaction that spans several turns. One that a primary
-    /// runs is not isolated from calls that have given up the primary's order.
+    /// Whether a call must wait for a transaction that spans several turns.
     fn is_held_up(&self, ack_policy: AckPolicy) -> bool {
         self.is_in_transaction()
-            && (ack_policy == AckPolicy::WithPrimary || !self.transactions.is_run_as_primary())
+            && (ack_policy == AckPolicy::WithPrimary || !self.transactions.admits_unordered())
     }
 
     /// Whether a transaction spans several turns, so that other calls must wait.

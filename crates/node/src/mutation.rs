@@ -12,6 +12,10 @@ pub(crate) mod calls;
 pub enum Mutation {
     /// A primary answers a read at a quorum from its own data.
     PrimaryReadsAlone,
+    /// The log does not set a transaction apart, so what a crash leaves of it is replayed.
+    UnfinishedReplayed,
+    /// Peers fetch the writes of a transaction that has not ended.
+    ServedInTransaction,
     /// A shard is dropped as soon as the view says that others own it.
     DroppedEarly,
     /// While shards move, a write satisfies its level among the old owners alone.

@@ -8,6 +8,7 @@ mod calls;
 mod changes;
 #[cfg(feature = "mutation")]
 mod damage;
+mod deferring;
 mod effects;
 pub(crate) mod eviction;
 mod messages;
@@ -30,6 +31,7 @@ use crate::ledger::histogram::Micros;
 use crate::maintenance::Maintenance;
 use crate::replication::Replication;
 use crate::startup::Startup;
+use deferring::Deferred;
 
 /// One node. It owns its store; the driver reaches it through [`Node::store_mut`].
 ///
@@ -42,6 +44,7 @@ pub struct Node<S: ?Sized> {
     pub(crate) anti_entropy: AntiEntropy,
     pub(crate) maintenance: Maintenance,
     startup: Startup,
+    deferred: Deferred,
     /// When the background tasks ran last.
     timers_ran: Instant,
     /// When the stream of changes is next told of expiries.
@@ -94,9 +97,11 @@ impl Node<dyn Store> {
 
     fn route(&mut self, event: Event) {
         let (now, is_woken) = (self.cx.now, matches!(event, Event::Woken));
-        apply_ordered_change(&mut self.cx);
-        self.run_effects();
-        drop_checkpointed(&mut self.cx);
+        if !self.cx.has_unfinished_writes() {
+            apply_ordered_change(&mut self.cx);
+            self.run_effects();
+            drop_checkpointed(&mut self.cx);
+        }
         self.coordinator.primaries.end_tenures(&mut self.cx);
         self.run_effects();
         match event {

@@ -5,6 +5,7 @@
 pub(crate) mod apply;
 pub(crate) mod dependencies;
 pub(crate) mod hints;
+mod pieces;
 mod receive;
 pub(crate) mod relays;
 
@@ -19,12 +20,14 @@ use crate::fallbacks::OpRef;
 use dependencies::WaitingOps;
 use hints::replay::{note_held, settle};
 use hints::{Hints, OpRefs};
+use pieces::Pieces;
 use relays::Relays;
 
 /// The writes that are on their way from this node, or wait here to be applied.
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
     pub(crate) hints: Hints,
+    pub(crate) pieces: Pieces,
     pub(crate) relays: Relays,
     pub(crate) waiting_ops: WaitingOps,
 }

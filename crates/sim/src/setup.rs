@@ -133,8 +133,6 @@ pub enum Workload {
 /// A guarantee that is not given yet. Runs that demand one are expected to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// A transaction is all or nothing, also on a disk that is low or fails.
-    WholeTransactions,
     /// A write with an unknown end runs at one moment, under its condition, or never.
     NoLateWrite,
     /// A write that is answered with `ERR` has not taken effect.

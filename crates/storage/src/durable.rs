@@ -167,10 +167,21 @@ impl DurableStore {
         self.log.flush(&mut *self.disk)
     }
 
+    /// Sets the cluster time, in milliseconds, that the log's next marks record.
+    pub const fn set_time(&mut self, time: u64) {
+        self.log.set_time(time);
+    }
+
+    /// Returns whether a transaction is open, so that no checkpoint can begin.
+    #[must_use]
+    pub const fn is_in_transaction(&self) -> bool {
+        self.log.is_in_transaction()
+    }
+
     /// Returns a ticket for everything appended so far.
     #[must_use]
     pub fn flush_ticket(&self) -> Ticket {
-        Ticket(self.log.end().0)
+        Ticket(self.log.promised_end().0)
     }
 
     /// Returns the ticket up to which the flush policy is met: durable under `Always`, handed to
@@ -365,6 +376,14 @@ impl Store for DurableStore {
 
     fn is_log_too_large(&self) -> bool {
         self.log.bytes() > self.options.log_bytes_max.min(self.disk_free_bytes)
+    }
+
+    fn begin_transaction(&mut self) {
+        self.log.begin_transaction();
+    }
+
+    fn end_transaction(&mut self) {
+        self.log.end_transaction();
     }
 
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {

@@ -11,6 +11,7 @@
 mod flushing;
 mod group_commit;
 mod index;
+mod marks;
 mod preallocation;
 mod record;
 mod recover;
@@ -27,6 +28,7 @@ use crate::disk::{Disk, read_exact_at};
 use crate::options::{FlushPolicy, Millis};
 use crate::store::{EntryId, StoreError};
 use index::ShardIndex;
+use marks::Marks;
 use record::{Body, HEADER_BYTES, Record};
 
 use flushing::WrittenOffset;
@@ -67,8 +69,11 @@ pub(crate) struct Log {
     written_offset: WrittenOffset,
     /// The active segment's file may be longer than what was written.
     preallocation: Preallocation,
-    /// Segments to delete once the log is durable up to the position after their `DropSegment`.
-    obsolete: Vec<(u32, Position)>,
+    /// Segments to delete once the log is durable through the mark after their `DropSegment`.
+    obsolete: Vec<(u32, Option<Position>)>,
+    marks: Marks,
+    /// The disk had no room for a part of a transaction, which stays in the buffer.
+    is_full: bool,
     is_failed: bool,
 }
 
@@ -196,6 +201,7 @@ impl Log {
 
     /// Writes and flushes everything appended so far.
     pub(crate) fn flush(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        self.mark();
         self.write(disk)?;
         self.sync(disk)
     }
@@ -227,7 +233,7 @@ impl Log {
         for segment in unneeded {
             self.make_room(disk)?;
             self.push(0, Body::DropSegment { segment });
-            self.obsolete.push((segment, self.end()));
+            self.obsolete.push((segment, None));
         }
         Ok(())
     }
@@ -300,11 +306,26 @@ impl Log {
 
     fn make_room(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         self.check_usable()?;
-        if self.buffer.len() >= BUFFER_BYTES_MAX {
-            self.write(disk)?;
-            self.roll_if_long(disk)?;
+        let is_in_transaction = self.is_in_transaction();
+        if self.buffer.len() < BUFFER_BYTES_MAX || self.is_full && is_in_transaction {
+            return Ok(());
         }
-        Ok(())
+        match self.write(disk) {
+            // A transaction that has begun is not stopped halfway.
+            Err(StoreError::Full { .. }) if is_in_transaction => {
+                self.is_full = true;
+                Ok(())
+            }
+            written => written.and_then(|()| self.roll_if_long(disk)),
+        }
+    }
+
+    /// Records how far the log is durable, if that has changed.
+    fn stamp(&mut self) {
+        if self.synced > self.stamped {
+            self.push(0, Body::Synced { through: self.synced });
+            self.stamped = self.synced;
+        }
     }
 
     fn check_usable(&self) -> Result<(), StoreError> {
@@ -320,9 +341,8 @@ impl Log {
         if self.buffer.is_empty() {
             return Ok(());
         }
-        if self.synced > self.stamped {
-            self.push(0, Body::Synced { through: self.synced });
-            self.stamped = self.synced;
+        if self.marks.last < self.end() {
+            self.stamp();
         }
         let active = self.segments.get_mut(&self.active).expect("the active segment is listed");
         let written = self.preallocation.write(disk, &active.name, active.end, &mut self.buffer);
@@ -339,6 +359,7 @@ impl Log {
         self.written = self.end();
         self.written_offset.set(self.written.offset());
         self.buffer.clear();
+        self.is_full = false;
         self.segments.entry(self.active).and_modify(|held| held.end = self.written.offset());
         Ok(())
     }
@@ -356,12 +377,11 @@ impl Log {
         self.remove_obsolete(disk)
     }
 
-    /// Deletes the segments whose `DropSegment` record is durable.
+    /// Deletes the segments whose `DropSegment` record is durable, with a mark after it.
     fn remove_obsolete(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let synced = self.synced;
-        for (number, _) in
-            self.obsolete.extract_if(.., |(_, logged_before)| *logged_before <= synced)
-        {
+        let is_safe = |(_, mark): &mut (u32, Option<Position>)| mark.is_some_and(|at| at <= synced);
+        for (number, _) in self.obsolete.extract_if(.., is_safe) {
             if let Some(segment) = self.segments.remove(&number) {
                 disk.remove(&segment.name)
                     .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
@@ -403,6 +423,13 @@ impl Log {
         let mut bytes = Vec::new();
         let record = Record { shard: 0, sequence: 0, body };
         record::encode(&mut bytes, Position::new(number, 0), &record);
+        // The segments before a checkpoint may go, so its own needs a mark.
+        let is_at_mark = self.marks.last == previous_end;
+        if is_at_mark {
+            let at = Position(Position::new(number, 0).0 + bytes.len() as u64);
+            let body = Body::Mark { time: self.marks.time };
+            record::encode(&mut bytes, at, &Record { body, ..record });
+        }
         let name = segment::file_name(number);
         let written = disk
             .append(&name, &bytes)
@@ -424,6 +451,9 @@ impl Log {
         self.preallocation = Preallocation::new(self.policy, self.segment_bytes, end);
         self.written = Position::new(number, end);
         self.synced = self.written;
+        if is_at_mark {
+            self.marks.last = self.written;
+        }
         Ok(())
     }
 

@@ -14,6 +14,8 @@ pub struct Report {
     pub is_clean: bool,
     /// Half written bytes at the end of the log, which were never acknowledged, were cut off.
     pub cut: Option<Cut>,
+    /// How many records of a turn or a transaction that did not end were cut off.
+    pub unfinished_count: u64,
     /// The log ends before a point that is known to have been durable.
     pub is_tail_lost: bool,
     /// The identity itself was damaged or missing.

@@ -180,6 +180,13 @@ pub trait Store: fmt::Debug {
         LogPosition::default()
     }
 
+    /// Begins a transaction: a crash before [`Store::end_transaction`] takes back all that is
+    /// logged from now on, whoever logs it. No checkpoint begins meanwhile.
+    fn begin_transaction(&mut self) {}
+
+    /// Ends the transaction, if one is open. It is durable with the turn.
+    fn end_transaction(&mut self) {}
+
     /// Appends one entry to the log. The caller must not append the same id twice.
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError>;
 

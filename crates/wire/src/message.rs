@@ -65,6 +65,15 @@ pub enum Message {
         /// One for each shard.
         parts: Vec<ShardOps>,
     },
+    /// A part of a transaction that is too large for one message; none is applied before all are.
+    Piece {
+        /// The request of the transaction's first piece.
+        transaction: RequestId,
+        /// How many pieces it has.
+        count: u64,
+        /// Answered like a [`Message::Replicate`].
+        part: ShardOps,
+    },
     /// The answer to [`Message::Replicate`].
     Acknowledged {
         /// The shard.
@@ -394,6 +403,7 @@ impl Message {
             | Self::Relayed { shard, ops, .. }
             | Self::Hints { shard, ops, .. } => (Some((*shard, ops)), &[][..]),
             Self::Transaction { parts } => (None, &parts[..]),
+            Self::Piece { part, .. } => (Some((part.shard, &part.ops)), &[][..]),
             _ => (None, &[][..]),
         };
         let all = one.into_iter().chain(parts.iter().map(|part| (part.shard, &part.ops)));

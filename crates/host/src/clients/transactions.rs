@@ -19,9 +19,8 @@ use storage::DurableStore;
 /// How much work a command does before it yields.
 const SLICE_WORK: u64 = 50 * Work::PHASE;
 
-/// How many slices a command or transaction gets before it first yields. Each turn's writes are
-/// logged, so a crash between two turns can leave it partly applied.
-const FIRST_TURN_SLICES: u32 = 4;
+/// How many slices a command or transaction gets before it first yields.
+const FIRST_TURN_SLICES: u64 = 4;
 
 /// A script's log line is cut off here, as in Redis.
 const LOG_LINE_SIZE_MAX: usize = 1024;
@@ -122,7 +121,8 @@ impl Clients {
         while let Some(mut running) = self.next_transaction() {
             node.set_origin(running.run.origin().map(|(node, client)| (node, client.0)));
             let mut here = NodeWorld { clients: self, node, now, slice };
-            let slices = if running.since.is_none() { FIRST_TURN_SLICES } else { 1 };
+            let first = FIRST_TURN_SLICES.div_ceil(self.shared.config.work_divisor);
+            let slices = if running.since.is_none() { first } else { 1 };
             let reply = (0..slices).find_map(|_| running.run.resume(at, &view, &mut here));
             node.set_origin(None);
             running.run.take_reads().into_iter().for_each(|reads| self.track_reads(reads));

@@ -27,6 +27,9 @@ pub(crate) fn begin(shared: &Shared, shards: Option<&BTreeSet<u16>>) -> Response
 /// Accepts the remaining rows of a damaged shard as correct, and persists that before responding.
 pub(crate) fn accept(shared: &Shared, shard: u16) -> Response {
     let mut node = shared.node.borrow_mut();
+    if node.store_mut().is_in_transaction() {
+        return Problem::from(api::CallError::HeldUp).response();
+    }
     match node.accept_rows(shared.platform.now(), shard) {
         Ok(versions_left) => {
             // The change is not in the log, so only a checkpoint makes it durable.

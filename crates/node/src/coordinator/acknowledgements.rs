@@ -89,6 +89,11 @@ impl Coordinator {
             && deadline <= cx.now
         {
             let late = self.calls.remove(request).expect("its deadline is noted");
+            // The answers of other owners may be among the messages that wait for a transaction.
+            if cx.has_unfinished_writes() && matches!(late.phase, Phase::Reading { .. }) {
+                late.into_incoming().into_iter().for_each(|incoming| self.park(cx, incoming));
+                continue;
+            }
             let error = late.refusal(|node| late.requirement.is_answered_by(node));
             let outcome = match late.phase {
                 Phase::Replicating(done) if cx.is_mutated(Mutation::TimeoutIsSuccess) => done,

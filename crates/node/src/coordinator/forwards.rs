@@ -265,7 +265,7 @@ impl Forwards {
 /// The clock that covers everything a client can have seen of a shard at this node.
 fn seen_here(cx: &Context, shard: u16) -> Option<Clock> {
     let fallback = cx.fallbacks.replica(shard).filter(|_| !cx.serves(shard));
-    fallback.or_else(|| cx.replicas.get(shard)).map(replica::Replica::whole_clock)
+    fallback.or_else(|| cx.replicas.get(shard)).map(|one| cx.finished_clock(shard, one))
 }
 
 fn keep_waiting(cx: &mut Context, PeerCall { from, request, .. }: &PeerCall) {

@@ -25,6 +25,9 @@ impl Coordinator {
             self.fail(requester, CallError::Busy);
             return;
         }
+        if cx.has_unfinished_writes() {
+            return self.fail(requester, CallError::Busy);
+        }
         // A write is accepted anyway: it becomes a sibling of what its session has seen.
         if !call.operation.is_write() && !fallback_has(cx, shard, &incoming.needs) {
             self.fail(requester, CallError::SessionAhead);

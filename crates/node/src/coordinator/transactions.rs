@@ -3,7 +3,8 @@
 //! have all its writes.
 //!
 //! Invariant: once a transaction has written, nothing that is short refuses its other writes; once
-//! a write of it has been refused, no later one runs.
+//! a write of it has been refused, no later one runs. The log has no mark between its first write
+//! and its commit, so a crash leaves all of it or none.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,8 +29,7 @@ use crate::primaries::has_one_primary;
 /// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
 
-/// The largest transaction that is replicated as one message. An owner applies a message in one
-/// turn.
+/// The largest transaction that is replicated as one message; larger ones go in pieces.
 const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 /// The transactions that are to run, and those that wait for acknowledgements.
@@ -94,8 +94,11 @@ impl Transactions {
         running.is_deposed |= written.any(|((_, of), ops)| *of == shard && writes_account(ops));
     }
 
-    pub(super) fn is_run_as_primary(&self) -> bool {
-        self.admitted.front().is_none_or(|running| running.is_run_as_primary)
+    /// Whether calls that have given up the primary's order may run beside the running transaction:
+    /// if a primary runs it, until it writes.
+    pub(super) fn admits_unordered(&self) -> bool {
+        let running = self.admitted.front();
+        running.is_none_or(|running| running.is_run_as_primary && running.written.is_empty())
     }
 
     /// Takes the outcome of a transaction's writes to one shard. Returns the transaction's reply
@@ -196,7 +199,17 @@ impl Coordinator {
         {
             return Outcome::Failed(error);
         }
-        match execute(cx, &self.primaries, at, call) {
+        if running.written.is_empty()
+            && call.operation.is_write()
+            && !cx.is_mutated(Mutation::UnfinishedReplayed)
+        {
+            cx.store.begin_transaction();
+        }
+        let executed = execute(cx, &self.primaries, at, call);
+        if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
+            cx.store.end_transaction();
+        }
+        match executed {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
                     running.keep(at.0, call, ops);
@@ -208,19 +221,26 @@ impl Coordinator {
     }
 
     /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
-    /// wait. Peers are still answered, and get its writes when it ends.
+    /// wait. Once it has written, so must everything that touches a replica.
     pub(crate) fn suspend_transaction(&mut self, cx: &mut Context, run_time: RunTime) {
         self.forwards.keep_forwards_waiting(cx);
         self.transactions.run_time = run_time;
+        for ((_, shard), ops) in
+            self.transactions.admitted.iter().take(1).flat_map(|one| &one.written)
+        {
+            cx.unfinished.entry(*shard).or_insert(ops[0].dot);
+        }
     }
 
-    /// Replicates a transaction's writes; returns whether its shards are to travel as one message.
+    /// Replicates a transaction's writes; returns how they are to travel.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
         AtomicCommand { id, reply_to, session, .. }: AtomicCommand,
         reply: Vec<u8>,
-    ) -> bool {
+    ) -> Packing {
+        cx.store.end_transaction();
+        cx.unfinished.clear();
         if self.is_in_transaction() {
             self.transactions.run_time = RunTime::Short;
             self.primaries.schedule_now();
@@ -229,7 +249,11 @@ impl Coordinator {
         let running = self.transactions.admitted.pop_front().filter(|running| running.id == id);
         let Admitted { at: (own, kind), written, written_size, level, is_deposed, .. } =
             running.expect("the driver runs every transaction, in the order of admission");
-        let is_joined = written.len() > 1 && written_size <= MESSAGE_SIZE_MAX;
+        let packing = match written.len() {
+            0 | 1 => Packing::AsSent,
+            _ if written_size <= MESSAGE_SIZE_MAX => Packing::OneMessage,
+            _ => Packing::Pieces,
+        };
         // Scripts and libraries are stored at this level.
         let level = level.unwrap_or(Level::LocalQuorum);
         if kind == ReplicaKind::Fallback {
@@ -270,25 +294,46 @@ impl Coordinator {
                 self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));
             }
         }
-        is_joined
+        packing
     }
 }
 
-fn size_of_op(op: &OwnedOp) -> usize {
+pub(crate) fn size_of_op(op: &OwnedOp) -> usize {
     size_of::<OwnedOp>() + op.cell.key.len() + op.cell.column.len() + op.payload_size()
 }
 
-/// Joins the `Replicate` messages from index `first` on into one per owner, so that if the primary
-/// dies, each owner has all of a transaction or none of it.
-pub(crate) fn join_shards(first: usize, out: &mut Outbox) {
-    let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
-    for (to, message) in out.sends.split_off(first) {
-        match message {
-            Message::Replicate { shard, request, ops } => {
-                by_owner.entry(to).or_default().push(ShardOps { shard, request, ops });
+/// How a transaction's writes travel, so that if the primary dies, each owner has all or none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Packing {
+    /// They are one message already.
+    AsSent,
+    OneMessage,
+    Pieces,
+}
+
+impl Packing {
+    /// Replaces the `Replicate` messages from index `first` on.
+    pub(crate) fn pack(self, first: usize, out: &mut Outbox) {
+        if self == Self::AsSent {
+            return;
+        }
+        let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
+        for (to, message) in out.sends.split_off(first) {
+            match message {
+                Message::Replicate { shard, request, ops } => {
+                    by_owner.entry(to).or_default().push(ShardOps { shard, request, ops });
+                }
+                other => out.sends.push((to, other)),
             }
-            other => out.sends.push((to, other)),
+        }
+        for (to, parts) in by_owner {
+            if self == Self::OneMessage {
+                out.sends.push((to, Message::Transaction { parts }));
+                continue;
+            }
+            let (transaction, count) = (parts[0].request, parts.len() as u64);
+            let pieces = parts.into_iter().map(|part| Message::Piece { transaction, count, part });
+            out.sends.extend(pieces.map(|piece| (to, piece)));
         }
     }
-    out.sends.extend(by_owner.into_iter().map(|(to, parts)| (to, Message::Transaction { parts })));
 }

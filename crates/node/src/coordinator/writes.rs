@@ -146,6 +146,7 @@ impl Coordinator {
         match message {
             Message::Replicate { shard, ops, .. } => is_own(*shard, ops),
             Message::Transaction { parts } => parts.iter().all(|one| is_own(one.shard, &one.ops)),
+            Message::Piece { part, .. } => is_own(part.shard, &part.ops),
             _ => false,
         }
     }

@@ -2,12 +2,12 @@
 //! path, transactions and sessions.
 
 use api::{Call, Outcome, PointCall, PointResult, SessionId, Token, TokenError};
-use causality::Instant;
+use causality::{Dot, Instant};
 use storage::Store;
 use wire::Message;
 
 use super::Node;
-use crate::coordinator::transactions::{RunTime, join_shards};
+use crate::coordinator::transactions::RunTime;
 use crate::event::{AtomicCommand, Outbox};
 
 impl Node<dyn Store> {
@@ -22,11 +22,10 @@ impl Node<dyn Store> {
         self.cx.now = now;
         let first_send = out.sends.len();
         self.with_outbox(out, |node| {
-            let is_joined = node.coordinator.commit(&mut node.cx, command, reply);
+            let packing = node.coordinator.commit(&mut node.cx, command, reply);
             node.run_effects();
-            if is_joined {
-                join_shards(first_send, &mut node.cx.out);
-            }
+            packing.pack(first_send, &mut node.cx.out);
+            node.run_deferred();
         });
     }
 
@@ -37,6 +36,13 @@ impl Node<dyn Store> {
         self.coordinator.is_written_as_primary(&self.cx, now, message)
     }
 
+    /// Whether a dot belongs to a suspended transaction, and so is no write yet.
+    #[must_use]
+    pub fn is_unfinished(&self, shard: u16, dot: Dot) -> bool {
+        let first = self.cx.unfinished.get(&shard);
+        first.is_some_and(|first| first.actor == dot.actor && first.counter <= dot.counter)
+    }
+
     /// Runs one call of the current transaction on the local replica.
     pub fn run_in_transaction(&mut self, now: Instant, call: &Call) -> Outcome {
         self.cx.now = now;
@@ -44,7 +50,7 @@ impl Node<dyn Store> {
     }
 
     /// Notes that a transaction outlasts this turn; other calls that would run here as primary must
-    /// wait. Peers are still answered, and get its writes when it ends.
+    /// wait. Once it has written, so must everything that touches a replica.
     pub fn suspend_transaction(&mut self, run_time: RunTime, out: &mut Outbox) {
         self.with_outbox(out, |node| node.coordinator.suspend_transaction(&mut node.cx, run_time));
     }

@@ -22,9 +22,10 @@ use crate::startup::on_history_request;
 impl Node<dyn Store> {
     /// Routes a peer's message. Stale responses are ignored.
     pub(super) fn receive(&mut self, from: NodeId, message: Message) {
+        let Some(peer) = self.cx.peers.get_mut(&from) else { return };
+        peer.last_heard = self.cx.now;
+        let Some(message) = self.defer(from, message) else { return };
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
-        let Some(peer) = cx.peers.get_mut(&from) else { return };
-        peer.last_heard = cx.now;
         let Some(message) = anti_entropy.snapshot_syncs.delay(from, message) else { return };
         let primaries = &mut coordinator.primaries;
         match message {
@@ -33,6 +34,10 @@ impl Node<dyn Store> {
             }
             Message::Transaction { parts } => {
                 parts.into_iter().for_each(|part| self.receive(from, part.into()));
+            }
+            Message::Piece { transaction, count, part } => {
+                let parts = replication.pieces.collect(cx.now, from, (transaction, count), part);
+                parts.into_iter().flatten().for_each(|part| self.receive(from, part.into()));
             }
             Message::Relay { shard, request, targets, ops } => {
                 relay_to(cx, &targets, from, Batch { shard, request }, &ops);
@@ -187,14 +192,26 @@ impl Node<dyn Store> {
         startup.request_history(cx, peer);
         send_view(cx, peer);
         coordinator.primaries.send_terms(cx, peer);
-        coordinator.primaries.reconcile(cx, peer);
         replication.hints.link_up(cx.now, peer, hint_delay_ms(cx));
+        if cx.has_unfinished_writes() {
+            self.deferred.linked.push(peer);
+        } else {
+            self.compare_with(peer);
+        }
+    }
+
+    /// Finds out what a peer with a new link has, and tells it what is here.
+    pub(super) fn compare_with(&mut self, peer: NodeId) {
+        let Self { coordinator, cx, .. } = self;
+        coordinator.primaries.reconcile(cx, peer);
         send_digest(cx, peer);
         request_reports_from(cx, peer);
     }
 
     pub(super) fn link_down(&mut self, peer: NodeId) {
-        let Self { coordinator, replication, anti_entropy, cx, .. } = self;
+        let Self { coordinator, replication, anti_entropy, deferred, cx, .. } = self;
+        deferred.forget(peer);
+        replication.pieces.forget(peer);
         if let Some(link) = cx.peers.get_mut(&peer) {
             link.is_linked = false;
             link.view = None;

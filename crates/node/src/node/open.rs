@@ -1,12 +1,13 @@
 //! Opening a node over its store, and saving what the next process needs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Instant, Millis, NodeId};
 use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, Settings, prefetch_entries};
 use storage::{ByShard, Entry, Store};
 
 use super::Node;
+use super::deferring::Deferred;
 use crate::anti_entropy::AntiEntropy;
 use crate::changes::Changes;
 use crate::cluster::bootstrap::resume_transfers;
@@ -73,6 +74,7 @@ impl<S: Store + 'static> Node<S> {
             fallbacks,
             transfers: Transfers::default(),
             unstable,
+            unfinished: BTreeMap::new(),
             ledger: Ledger::default(),
             changes: Changes::default(),
             counts: Counts::default(),
@@ -86,6 +88,7 @@ impl<S: Store + 'static> Node<S> {
             anti_entropy: AntiEntropy::default(),
             maintenance: Maintenance::default(),
             startup: Startup::new(now),
+            deferred: Deferred::default(),
             expiries_due: Instant(0),
             timers_ran: Instant(0),
             cx,

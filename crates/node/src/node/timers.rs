@@ -20,6 +20,7 @@ const EACH_ROUND: &[Task] = &[
         anti_entropy.verification.rebuild_damaged(cx, &mut anti_entropy.snapshot_syncs);
     },
     |Node { replication, cx, .. }| replication.hints.shed_hints(cx),
+    |Node { replication, cx, .. }| replication.pieces.time_out(cx.now),
     |Node { maintenance, anti_entropy, cx, .. }| {
         maintenance.begin_round(cx, &anti_entropy.snapshot_syncs);
     },
@@ -59,10 +60,24 @@ const BY_DEADLINE: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
 ];
 
+/// Those of them that go on while a transaction that has written is suspended.
+const IN_TRANSACTION: &[Task] = &[
+    |Node { coordinator, cx, .. }| gossiping::gossip(cx, coordinator.calls.len()),
+    |Node { coordinator, cx, .. }| coordinator.hedge_forwards(cx),
+    |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
+    |Node { coordinator, cx, .. }| coordinator.release_held(cx),
+    |Node { coordinator, cx, .. }| coordinator.time_out(cx),
+    |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
+];
+
 impl Node<dyn Store> {
     /// Returns when the node wants to be woken.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
+        if self.cx.has_unfinished_writes() {
+            let of_members = self.cx.next_round.min(self.cx.membership.next_deadline());
+            return Some(of_members.min(self.coordinator.next_deadline_in_transaction()));
+        }
         let deadlines = [
             Some(self.cx.next_round),
             Some(self.cx.membership.next_deadline()),
@@ -83,9 +98,17 @@ impl Node<dyn Store> {
             cx.clock.detect_suspend(cx.now, cx.next_round);
             clock_sync::sync_time(cx);
             cx.next_round = cx.now.plus(cx.config.exchange_interval_ms);
+            self.run_round();
+        }
+        self.deferred.has_tasks = self.cx.has_unfinished_writes();
+        self.run_tasks(if self.deferred.has_tasks { IN_TRANSACTION } else { BY_DEADLINE });
+    }
+
+    pub(super) fn run_round(&mut self) {
+        self.deferred.has_round = self.cx.has_unfinished_writes();
+        if !self.deferred.has_round {
             self.run_tasks(EACH_ROUND);
         }
-        self.run_tasks(BY_DEADLINE);
     }
 
     fn run_tasks(&mut self, tasks: &[Task]) {

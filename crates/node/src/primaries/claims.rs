@@ -84,7 +84,7 @@ impl Primaries {
             let lacks = |shard: &u16| {
                 cx.topology.is_owner(*shard, peer) && !self.in_sync.contains(&(peer, *shard))
             };
-            let clock = |shard| Some((shard, cx.replicas.get(shard)?.whole_clock()));
+            let clock = |shard| Some((shard, cx.finished_clock(shard, cx.replicas.get(shard)?)));
             let clocks = led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
             let message = PrimaryMessage::Claimed { number, terms: terms.clone(), clocks };
             send_message(cx, peer, &message);

@@ -1,9 +1,9 @@
 //! Transactions at levels beyond the primary, at owners that are no primary, and at fallback nodes.
 
-use api::{Call, CallError, CallOrder, Level, Operation, Outcome, Reads};
+use api::{Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, Reads, SetCondition};
 use causality::NodeId;
 use cells::Keyspace;
-use node::{AtomicCommand, Outbox, QuorumMode, RequestId, RunTime};
+use node::{AtomicCommand, Mutation, Outbox, QuorumMode, RequestId, RunTime};
 
 use crate::net::{Net, call, id};
 
@@ -136,4 +136,55 @@ fn a_fallback_node_runs_a_transaction_and_delivers_it() {
     assert_eq!(commit(&mut net, (node, command)), [done]);
     net.run(30_000);
     assert_eq!(net.ask(owners[0], call("a", Operation::Get)), Outcome::Value(b"2".into()));
+}
+
+/// Begins a transaction at the primary, and has it write to a key.
+fn begin_writing(net: &mut Net, key: &str) -> (NodeId, AtomicCommand) {
+    net.ask_later(id(1), unit(key, CallOrder::Primary, Level::LocalQuorum, Reads::Keys(vec![])));
+    let (node, command) = admitted(net);
+    run(net, node, &call(key, INCREMENT));
+    (node, command)
+}
+
+fn near_get(key: &str) -> Call {
+    Call { order: CallOrder::Near, read: Level::One, ..call(key, Operation::Get) }
+}
+
+#[test]
+fn peers_get_nothing_of_an_open_transaction_and_their_writes_wait_for_it() {
+    for mutation in [None, Some(Mutation::ServedInTransaction)] {
+        let mut net = Net::start(&[3], 1);
+        net.run(3_000);
+        net.mutate(mutation);
+        let (node, command) = begin_writing(&mut net, "a");
+        suspend(&mut net, node);
+        net.ask(id(2), Call { order: CallOrder::Near, write: Level::One, ..call("b", INCREMENT) });
+        net.run(5_000);
+        let seen = net.ask(id(2), near_get("a"));
+        assert_eq!(seen == Outcome::Nothing, mutation.is_none(), "{seen:?}");
+        let replies = commit(&mut net, (node, command));
+        assert_eq!(replies[0].1, Outcome::Value(Vec::new()), "it is still primary");
+        assert_eq!(net.ask(node, near_get("b")), Outcome::Value(b"1".into()));
+    }
+}
+
+#[test]
+fn an_owner_applies_no_piece_of_a_large_transaction_before_it_has_all() {
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    let (node, command) = begin_writing(&mut net, "a");
+    for key in ["b", "c", "d"] {
+        let (value, condition) = (vec![0; 9 << 20], SetCondition::Always);
+        let set = Operation::Set { value, lifetime: Lifetime::Forever, condition };
+        run(&mut net, node, &call(key, set));
+    }
+    let (now, mut out) = (net.instant(), Outbox::default());
+    net.nodes.get_mut(&node).unwrap().finish_transaction(now, command, Vec::new(), &mut out);
+    let last = out.sends.iter().rposition(|(to, _)| *to == id(2)).unwrap();
+    out.sends.remove(last);
+    net.take_outbox(node, out);
+    net.run(50);
+    assert_eq!(net.take_replies()[0].1, Outcome::Value(Vec::new()));
+    assert_eq!(net.ask(id(2), near_get("a")), Outcome::Nothing);
+    assert_eq!(net.ask(id(3), near_get("a")), Outcome::Value(b"1".into()));
 }

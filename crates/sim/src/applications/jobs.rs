@@ -87,7 +87,11 @@ impl Job {
         let bank = if promises.has_tags { "{bank}" } else { "bank" };
         let lines = match self {
             Self::Ordered(job) => return job.commands(),
-            Self::Transfer(from, to) => format!("MULTI\nDECR {bank}{from}\nINCR {bank}{to}\nEXEC"),
+            // With the reads between them, its writes may fall into different turns.
+            Self::Transfer(from, to) => {
+                let reads = format!("GET {bank}{to}\n").repeat(5);
+                format!("MULTI\nDECR {bank}{from}\n{reads}INCR {bank}{to}\nEXEC")
+            }
             Self::ScriptedTransfer(from, to) => {
                 format!("EVAL {TRANSFER} 2 {bank}{from} {bank}{to}")
             }

@@ -123,7 +123,7 @@ impl Promises {
         });
         // Half of an `XREADGROUP` advances the group and makes nothing pending.
         let group = missed(&self.consumed)
-            .filter(|_| self.ends_with_whole_calls(setup))
+            .filter(|_| self.ends_with_whole_calls())
             .map(|value| (u32::MAX, Job::Recover, format!("the group lost entry {value}")));
         let has_accounts = setup.workload == Workload::Applications;
         let audit = (!self.is_audited && has_accounts)
@@ -149,15 +149,12 @@ impl Promises {
 
     fn are_transfers_whole(&self, setup: &Setup) -> bool {
         setup.goal == Some(Goal::WholeInEveryDatacenter)
-            || self.is_over && self.ends_with_whole_calls(setup)
+            || self.is_over && self.ends_with_whole_calls()
     }
 
     /// Whether a call with an unknown end has all its writes or none, once the nodes are equal. A
-    /// disk that fails while they are logged keeps the first ones, and so may a peer that is
-    /// fetching them from a disk that is then lost.
-    fn ends_with_whole_calls(&self, setup: &Setup) -> bool {
-        let may_break_off = |fault| ["full", "flush", "tear"].contains(fault);
-        setup.goal == Some(Goal::WholeTransactions)
-            || !self.has_lost_disks && !setup.faults.iter().any(may_break_off)
+    /// peer that is fetching them, shard by shard, from a disk that is then lost keeps the first.
+    const fn ends_with_whole_calls(&self) -> bool {
+        !self.has_lost_disks
     }
 }

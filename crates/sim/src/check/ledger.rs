@@ -43,6 +43,7 @@ fn lacking((process, mine): &NodeClocks<'_>, (peer, theirs): &NodeClocks<'_>) ->
             }
             // An actor that the peer has retired is not in its open clock.
             let dots = counters.iter().map(|counter| causality::Dot::new(actor, counter));
+            let dots = dots.filter(|dot| !process.is_unfinished(*shard, *dot));
             count += dots.filter(|dot| !peer.has_applied(*shard, *dot)).count() as u64;
         }
     }

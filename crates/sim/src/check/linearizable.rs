@@ -106,7 +106,7 @@ impl World<'_> {
         }
         history.clock_error = Duration::from_millis(self.setup.clock_error_ms(self.now));
         let verdict = history.judge(match self.setup.goal {
-            Some(Goal::NoLateWrite | Goal::WholeTransactions) => OpenCalls::RunWhole,
+            Some(Goal::NoLateWrite) => OpenCalls::RunWhole,
             _ => OpenCalls::Merge,
         });
         if let Some(text) = verdict.failure() {

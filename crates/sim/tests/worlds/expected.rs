@@ -41,21 +41,6 @@ impl Expected {
 const NO_ORDER: &str = "linearizability: no order has";
 
 #[test]
-fn a_low_disk_leaves_all_of_a_transaction_or_none() {
-    let goal = Goal::WholeTransactions;
-    let low = Expected { goal, datacenters: &[3], faults: &["low"], says: &[], seed: 2 };
-    for seed in 0..6 {
-        assert_eq!(run_plan(&low.plan(seed, Some(goal))).err(), None, "seed {seed}");
-    }
-}
-
-#[test]
-fn a_crash_leaves_half_a_transaction() {
-    let (goal, says) = (Goal::WholeTransactions, &[NO_ORDER, "accounts"]);
-    Expected { goal, datacenters: &[3], faults: &["tear"], says, seed: 1 }.check();
-}
-
-#[test]
 fn a_deposed_primarys_write_arrives_after_its_condition_has_changed() {
     let (goal, says) = (Goal::NoLateWrite, &[NO_ORDER]);
     Expected { goal, datacenters: &[3], faults: &["split"], says, seed: 0 }.check();

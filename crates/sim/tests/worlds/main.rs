@@ -6,6 +6,7 @@ mod aims;
 mod expected;
 mod mutations;
 mod seeds;
+mod transactions;
 
 // Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]

@@ -52,7 +52,10 @@ impl DurableStore {
     pub fn is_write_stalled(&self) -> bool {
         let is_behind = self.checkpointing.is_some() || self.memtable.changed_count() > 0;
         let reserve = self.options.memory_bytes / RESERVE_PART;
-        is_behind && self.memtable.bytes() > self.rows_bytes_max + reserve / 2
+        // A transaction has a budget of its own, and no checkpoint could end the stall.
+        is_behind
+            && !self.is_in_transaction()
+            && self.memtable.bytes() > self.rows_bytes_max + reserve / 2
     }
 
     /// Makes room for one more row.

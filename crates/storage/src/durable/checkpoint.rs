@@ -66,6 +66,7 @@ impl DurableStore {
     pub fn is_checkpoint_due(&self) -> bool {
         let log_bytes = self.log.bytes_since(self.manifest.log.position);
         self.checkpointing.is_none()
+            && !self.is_in_transaction()
             && (self.is_checkpoint_asked
                 || self.is_write_stalled()
                 || self.is_disk_low()
@@ -78,10 +79,15 @@ impl DurableStore {
 
     /// Begins a checkpoint of the current rows and the states last set. Does nothing while one is
     /// running.
+    ///
+    /// # Panics
+    /// In a transaction, of which it would hold a part.
     pub fn begin_checkpoint(&mut self) {
+        assert!(!self.is_in_transaction(), "a checkpoint begins at a mark");
         if self.checkpointing.is_some() {
             return;
         }
+        self.log.mark();
         (self.is_checkpoint_asked, self.has_new_range_tombstone) = (false, false);
         let number = self.take_table_number();
         let age = self.next_age;

@@ -52,7 +52,8 @@ impl DurableStore {
         let (run, durable) = (identity.run, identity.durable);
         let opened = Log::open(&mut *disk, &options, run, &manifest.log, durable, &mut report)?;
 
-        report.is_tail_lost |= closed_at.is_some_and(|closed| closed > opened.end);
+        report.is_tail_lost |=
+            closed_at.is_some_and(|closed| closed > opened.end) && report.unfinished_count == 0;
         let is_at_end = closed_at == Some(opened.end);
         report.is_clean = is_at_end && report.cut.is_none() && report.damage.is_empty();
         (identity.run_in_data, identity.run) = (opened.run, opened.run);

@@ -66,6 +66,7 @@ impl fmt::Debug for PendingFlush {
 impl Log {
     /// Writes the buffer without flushing it.
     pub(crate) fn write_turn(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        self.mark();
         self.write(disk)?;
         self.roll_if_long(disk)?;
         self.remove_obsolete(disk)

@@ -15,6 +15,7 @@
 use crate::store::EntryId;
 
 pub(crate) const HEADER_BYTES: usize = 16;
+pub(crate) const MARK_BYTES: u64 = HEADER_BYTES as u64 + 8;
 const ENTRY_BYTES: usize = 16;
 const MARKER: u8 = 0xD7;
 /// The maximum body size; a larger length field means corruption.
@@ -60,6 +61,8 @@ pub(crate) enum Body<'a> {
     Synced { through: Position },
     /// A segment was removed on purpose.
     DropSegment { segment: u32 },
+    /// No transaction is open here. The time is the cluster's, in milliseconds.
+    Mark { time: u64 },
 }
 
 /// One record with the shard it belongs to.
@@ -93,6 +96,7 @@ pub(crate) fn encode(out: &mut Vec<u8>, at: Position, record: &Record<'_>) {
         Body::DropShard => (4, [&[], &[], &[]]),
         Body::Synced { through } => (5, [&through.0.to_le_bytes(), &[], &[]]),
         Body::DropSegment { segment } => (6, [&segment.to_le_bytes(), &[], &[]]),
+        Body::Mark { time } => (7, [&time.to_le_bytes(), &[], &[]]),
     };
     let body_len: usize = parts.iter().map(|part| part.len()).sum();
     assert!(body_len <= BODY_BYTES_MAX, "a log record of {body_len} bytes");
@@ -140,6 +144,7 @@ fn decode_body(kind: u8, body: &[u8]) -> Option<Body<'_>> {
         4 => Body::DropShard,
         5 => Body::Synced { through: Position(u64_at(body, 0)?) },
         6 => Body::DropSegment { segment: u32_at(body, 0)? },
+        7 => Body::Mark { time: u64_at(body, 0)? },
         _ => return None,
     })
 }

@@ -6,13 +6,14 @@
 //! flushed, and so do the checkpoint and the identity. A hole before that is damage: it is
 //! reported, and what follows it is still used. A hole after that is a torn tail: the log is cut
 //! there. Zeros up to the end of the last file were preallocated and mark the end of the log.
-//! Nothing is ever skipped silently.
+//! What follows the last mark is unfinished, and is cut too. Nothing is ever skipped silently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use codec::Reader;
 
-use super::record::{Body, Position, Record};
+use super::marks::{Marks, cut_after};
+use super::record::{Body, MARK_BYTES, Position, Record};
 use super::segment::{Parsed, file_name, file_segment, parse};
 use super::{Log, Preallocation, Replay, Segment, ShardLog, WrittenOffset};
 use crate::by_shard::ByShard;
@@ -118,6 +119,10 @@ struct Scan<'a> {
     /// Half-open ranges of missing segments, and the shards they affect.
     absent: Vec<(u32, u32, BTreeSet<u16>)>,
     end: Position,
+    /// The end of the last mark, unless damage after it may have hidden a later one.
+    mark: Option<Position>,
+    /// How many records follow the last mark.
+    unfinished_count: u64,
     run: u64,
     is_last_half_created: bool,
     /// A reused segment buffer: allocating costs more than reading.
@@ -137,22 +142,28 @@ impl Log {
         report: &mut Report,
     ) -> Result<Opened, StoreError> {
         let names = disk.list().map_err(|source| StoreError::Disk { doing: "listing", source })?;
-        let found: BTreeSet<u32> = names.iter().filter_map(|name| file_segment(name)).collect();
+        let mut found: BTreeSet<u32> = names.iter().filter_map(|name| file_segment(name)).collect();
         let mut scan = Scan::new(checkpoint, durable.max(checkpoint.position));
         scan.run(disk, &found, report)?;
         scan.report_missing(&found, report);
         report.is_tail_lost |= scan.end < scan.durable;
-        scan.remove_dropped(disk)?;
         let last = found.last().copied().unwrap_or(0);
-        let mut number = scan.durable.segment().max(last) + 1;
-        if scan.is_last_half_created {
-            number = last;
-        } else if found.contains(&last) {
+        let is_half_created = scan.is_last_half_created;
+        let number = if is_half_created { last } else { scan.durable.segment().max(last) + 1 };
+        let run = run.max(scan.run + 1);
+        if let Some(mark) = scan.mark.filter(|at| (checkpoint.position..scan.end).contains(at)) {
+            report.unfinished_count = scan.unfinished_count;
+            found.retain(|segment| scan.segments.contains_key(segment));
+            cut_after(disk, &mut found, mark)
+                .map_err(|source| StoreError::Disk { doing: "cutting the log", source })?;
+            scan = Scan::new(checkpoint, mark);
+            scan.run(disk, &found, &mut Report::default())?;
+        } else if !is_half_created && found.contains(&last) {
             settle_last(disk, &file_name(last), scan.end)
                 .map_err(|source| StoreError::Disk { doing: "settling the log", source })?;
         }
-        let replay = scan.replay();
-        let (end, run) = (scan.end, run.max(scan.run + 1));
+        scan.remove_dropped(disk)?;
+        let (replay, end) = (scan.replay(), scan.end);
         let is_dropped = |(shard, held): (u16, &ShardLog)| {
             (held.marks.dropped >= checkpoint.position && held.marks.dropped > Position(0))
                 .then_some(shard)
@@ -175,6 +186,8 @@ impl Log {
             written_offset: WrittenOffset::new(0),
             preallocation: Preallocation::new(options.flush, options.segment_bytes, 0),
             obsolete: Vec::new(),
+            marks: Marks { last: end, ..Marks::default() },
+            is_full: false,
             is_failed: false,
         };
         log.start_segment(disk, number, end)?;
@@ -201,6 +214,8 @@ impl<'a> Scan<'a> {
             skipped: BTreeSet::new(),
             absent: Vec::new(),
             end: Position::default(),
+            mark: None,
+            unfinished_count: 0,
             run: 0,
             is_last_half_created: false,
             buffer: Vec::new(),
@@ -287,6 +302,7 @@ impl<'a> Scan<'a> {
             self.record(Position::new(number, *offset), record, number, report);
         }
         for hole in &parsed.holes {
+            self.mark.take_if(|mark| *mark < Position::new(number, hole.end));
             self.holes.push(report.damage.len());
             report.damage.push(Damage {
                 what: format!("{} bytes {}..{}", file_name(number), hole.start, hole.end),
@@ -315,6 +331,7 @@ impl<'a> Scan<'a> {
 
     fn record(&mut self, at: Position, record: &Record<'_>, number: u32, report: &mut Report) {
         if record.is_counted() {
+            self.unfinished_count += 1;
             let held = self.shards.get_or_default(record.shard);
             let is_first = self.counted.insert(record.shard) && !self.is_counting;
             if !is_first && held.sequence != record.sequence {
@@ -346,6 +363,9 @@ impl<'a> Scan<'a> {
             }
             Body::DropSegment { segment } => {
                 self.dropped_segments.insert(segment);
+            }
+            Body::Mark { .. } => {
+                (self.mark, self.unfinished_count) = (Some(Position(at.0 + MARK_BYTES)), 0);
             }
             Body::Synced { .. } => {}
         }
@@ -379,6 +399,7 @@ impl<'a> Scan<'a> {
             Some(behind) if behind < number => {
                 self.absent.push((behind, number, std::mem::take(&mut self.gaps)));
                 self.holes.clear();
+                self.mark = None;
             }
             _ if self.is_counting => self.attribute_gaps(number, report),
             _ => {}

@@ -87,6 +87,7 @@ messages! {
     31 => Primaries(bytes),
     32 => Transaction { parts },
     33 => Clients(message),
+    36 => Piece { transaction, count, part },
 }
 
 fields!(ShardOps { shard, request, ops } at least 3);

@@ -65,6 +65,11 @@ impl Generator {
                 let ops: wire::Ops = (0..self.small()).map(|_| self.op()).collect();
                 Message::Transaction { parts: vec![wire::ShardOps { shard, request, ops }; 2] }
             }
+            Kind::Piece => {
+                let ops = (0..self.small()).map(|_| self.op()).collect();
+                let part = wire::ShardOps { shard, request, ops };
+                Message::Piece { transaction: request, count: 2, part }
+            }
             Kind::Replicate => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
                 Message::Replicate { shard, request, ops }

@@ -126,6 +126,10 @@ fn sample(kind: Kind) -> Message {
         Kind::Transaction => Message::Transaction {
             parts: vec![wire::ShardOps { shard, request, ops: ops().into() }],
         },
+        Kind::Piece => {
+            let part = wire::ShardOps { shard, request, ops: ops().into() };
+            Message::Piece { transaction: request, count: 2, part }
+        }
         Kind::Replicate => Message::Replicate { shard, request, ops: ops().into() },
         Kind::Acknowledged => {
             Message::Acknowledged { shard, request, outcome: Outcome::Busy, clock: Some(clock()) }

@@ -70,8 +70,9 @@ impl Sessions {
     ) -> Token {
         let mut token = Contents { shards: Vec::new(), has_forgotten: false };
         if let Some(session) = self.open.get(&session) {
-            let here =
-                |shard: u16| Some((shard, (u64::MAX, cx.replicas.get(shard)?.whole_clock())));
+            let here = |shard: u16| {
+                Some((shard, (u64::MAX, cx.finished_clock(shard, cx.replicas.get(shard)?))))
+            };
             let mut shards: BTreeMap<_, _> = session.touched.iter().filter_map(here).collect();
             for (shard, seen) in &session.seen {
                 shards.entry(*shard).or_insert((seen.last_use, Clock::new())).1.union(&seen.clock);

@@ -1,0 +1,103 @@
+//! What waits while a transaction that has written is suspended.
+//!
+//! Invariant: from its first write to its commit nothing else changes a replica, and nothing reads
+//! one for a peer. So a crash can take back all that follows the log's last mark, and nobody else
+//! has seen any of it. Heartbeats, votes, acknowledgements and forwarded calls go on.
+
+use causality::{Instant, NodeId};
+use storage::Store;
+use wire::{ControlMessage, Message};
+
+use super::Node;
+use crate::coordinator::transactions::size_of_op;
+use crate::mutation::Mutation;
+
+/// The most bytes of messages that wait. Others are dropped, as by an overloaded link.
+const SIZE_MAX: usize = 64 << 20;
+
+/// What a message counts besides its operations.
+const MESSAGE_SIZE: usize = 512;
+
+/// What a response to a fetch counts: its budget.
+const RESPONSE_SIZE: usize = 1 << 20;
+
+/// The work that is left for the end of the transaction.
+#[derive(Debug, Default)]
+pub(super) struct Deferred {
+    /// In the order of arrival, and with its time.
+    messages: Vec<(NodeId, Message, Instant)>,
+    size: usize,
+    /// The peers whose links have come up.
+    pub(super) linked: Vec<NodeId>,
+    pub(super) has_tasks: bool,
+    pub(super) has_round: bool,
+}
+
+impl Deferred {
+    /// Drops what came on a link that is gone.
+    pub(super) fn forget(&mut self, peer: NodeId) {
+        self.messages.retain(|(from, ..)| *from != peer);
+        self.linked.retain(|linked| *linked != peer);
+    }
+}
+
+impl Node<dyn Store> {
+    /// Keeps a message for the end of the transaction; returns it if it need not wait.
+    pub(super) fn defer(&mut self, from: NodeId, message: Message) -> Option<Message> {
+        let Self { deferred, cx, .. } = self;
+        if !cx.has_unfinished_writes()
+            || leaves_replicas_alone(&message)
+            || cx.is_mutated(Mutation::ServedInTransaction)
+        {
+            return Some(message);
+        }
+        if deferred.size < SIZE_MAX {
+            deferred.size += size_of_message(&message);
+            deferred.messages.push((from, message, cx.now.minus(cx.waited_ms)));
+        }
+        None
+    }
+
+    /// Does what has waited for a transaction, before the next one can put it off again.
+    pub(super) fn run_deferred(&mut self) {
+        let Deferred { messages, linked, has_tasks, has_round, .. } =
+            std::mem::take(&mut self.deferred);
+        linked.into_iter().for_each(|peer| self.compare_with(peer));
+        let waited_ms = self.cx.waited_ms;
+        for (from, message, arrived) in messages {
+            self.cx.waited_ms = self.cx.now.since(arrived);
+            self.receive(from, message);
+        }
+        self.cx.waited_ms = waited_ms;
+        if has_round {
+            self.run_round();
+        }
+        if has_tasks {
+            self.run_timers();
+        }
+    }
+}
+
+fn leaves_replicas_alone(message: &Message) -> bool {
+    match message {
+        Message::Acknowledged { .. }
+        | Message::Forward { .. }
+        | Message::Forwarded { .. }
+        | Message::Primaries(_) => true,
+        Message::Gossip(bytes) => matches!(
+            ControlMessage::decode(bytes),
+            Ok(ControlMessage::Rumours(_)
+                | ControlMessage::TimeRequest { .. }
+                | ControlMessage::TimeResponse { .. }
+                | ControlMessage::AppliedResponse { .. })
+        ),
+        _ => false,
+    }
+}
+
+fn size_of_message(message: &Message) -> usize {
+    match message {
+        Message::OpsResponse { .. } | Message::CellsResponse { .. } => RESPONSE_SIZE,
+        _ => MESSAGE_SIZE + message.ops().map(|(_, op)| size_of_op(op)).sum::<usize>(),
+    }
+}
