@@ -228,23 +228,30 @@ fn a_pop_from_many_keys_keeps_their_order() {
 #[test]
 fn a_backlog_of_one_user_does_not_hold_up_another() {
     // A lone node runs a command as it is parsed; one with peers queues its call.
-    check_backlog(&start::lone(""));
-    check_backlog(&start::cluster());
+    check_backlog(&start::lone(""), 1, "BITCOUNT");
+    check_backlog(&start::cluster(), 1, "BITCOUNT");
 }
 
-fn check_backlog(cluster: &Cluster) {
+#[test]
+fn a_backlog_of_one_user_does_not_hold_up_another_on_the_link_to_the_primary() {
+    // The first is slow at the primary, and the second has a long answer.
+    check_backlog(&start::cluster(), 2, "BITCOUNT");
+    check_backlog(&start::cluster(), 2, "GET");
+}
+
+fn check_backlog(cluster: &Cluster, node: usize, command: &str) {
     const COUNT: usize = 300;
-    let mut bystander = cluster.client(1);
+    let mut bystander = cluster.client(node);
     bystander.call(&["ACL", "SETUSER", "greedy", "on", "nopass", "+@all", "~*"]).unwrap();
     assert!(bystander.set("large", &"v".repeat(2 * MB)));
-    let mut greedy: Vec<Client> = (0..COUNT).map(|_| cluster.client(1)).collect();
+    let mut greedy: Vec<Client> = (0..COUNT).map(|_| cluster.client(node)).collect();
     greedy.iter_mut().for_each(|one| _ = one.call(&["AUTH", "greedy", "x"]).unwrap());
     for client in &mut greedy {
-        client.send(&["BITCOUNT", "large"]).unwrap();
+        client.send(&[command, "large"]).unwrap();
         client.send(&["INCR", "done"]).unwrap();
     }
     let done = text(&bystander.call(&["INCRBY", "done", "0"]).unwrap());
-    assert!(done.parse::<usize>().unwrap() < COUNT / 2, "it waited for {done} calls");
+    assert!(done.parse::<usize>().unwrap() < COUNT / 2, "it waited for {done} of {command}");
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub use notices::{BlockedKey, BusyScript, ChannelKind, KeyHash, Publication, Rea
 pub use operation::{Operation, Paged, Reads};
 pub use outcome::{ANSWER_SIZE_MAX, KeyType, Outcome, SHORT_ANSWER_SIZE_MAX};
 pub use point::{PointCall, PointOperation, PointResult};
-pub use session::{SessionId, Staleness, Token, TokenError};
+pub use session::{SessionId, Staleness, Token, TokenError, UserTag};
 pub use shard::{Position, ShardOperation};
 pub use siblings::{NotAContext, SealedContext, Sibling, Siblings};
 pub use strings::{Bit, BitOverflow, BitRange, BitUnit, Field, FieldStep, Sign, StringOperation};

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use cells::{KeyAddress, Keyspace};
 use codec::coded_struct;
 use thiserror::Error;
 
@@ -11,6 +12,21 @@ use crate::hexadecimal;
 /// Names a session at the node where it is open; chosen by the driver, unique while open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub u64);
+
+/// Tells users apart where their calls queue. Two users with the same tag only share their turns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UserTag(pub u16);
+coded_struct!(UserTag { 0 });
+
+impl UserTag {
+    /// The tag of a user's name, the same on all nodes.
+    #[must_use]
+    pub fn of(name: &str) -> Self {
+        let [low, high, ..] =
+            KeyAddress { keyspace: Keyspace::OWN, key: name.as_bytes() }.hash().to_le_bytes();
+        Self(u16::from_le_bytes([low, high]))
+    }
+}
 
 /// A staleness bound: a read reflects all writes older than this many milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

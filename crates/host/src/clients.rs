@@ -123,11 +123,6 @@ impl Clients {
         self.open_calls.borrow_mut().begin(request, at);
     }
 
-    /// The user whose connection waits for a request; `None` if it is not from a Redis client.
-    pub(crate) fn user_of(&self, request: RequestId) -> Option<Rc<str>> {
-        Some(self.open_calls.borrow_mut().open_call(request)?.client.account.user())
-    }
-
     /// Records when requests got their outcomes.
     pub(crate) fn note_done(&self, requests: impl Iterator<Item = RequestId>, at: Micros) {
         let mut open_calls = self.open_calls.borrow_mut();

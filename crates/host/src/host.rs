@@ -102,7 +102,7 @@ impl Host {
 
     /// Makes a call without a surface, and returns the wait for its outcome.
     pub fn call(&self, call: Call) -> impl Future<Output = Reply> + use<> {
-        self.shared.caller.begin(call)
+        self.shared.caller.begin(api::UserTag::default(), call)
     }
 
     /// Borrows the node between two turns.

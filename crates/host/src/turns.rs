@@ -256,8 +256,7 @@ impl<'a> Turns<'a> {
             if slice.is_over() || node.store_mut().is_write_stalled() {
                 let were_slow = count - events.len() < FEW_COUNT;
                 self.shared.inbox.put_back(events.by_ref());
-                let user_of = |request| self.clients.user_of(request);
-                were_slow.then(|| self.shared.inbox.demote(self.last_source, user_of));
+                were_slow.then(|| self.shared.inbox.demote(self.last_source));
                 break;
             }
             node.prefetch(events.as_slice().iter().take(PREFETCH_COUNT).map(|(_, event)| event));

@@ -27,6 +27,7 @@ pub(crate) mod sessions;
 mod sloppy;
 pub(crate) mod transactions;
 pub(crate) mod waits;
+mod windows;
 mod writes;
 
 use std::collections::BTreeMap;

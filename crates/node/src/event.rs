@@ -1,6 +1,6 @@
 //! A node's inputs and outputs.
 
-use api::{Call, KeyChange, Outcome, SessionId};
+use api::{Call, KeyChange, Outcome, SessionId, UserTag};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
 use wire::Message;
@@ -12,6 +12,23 @@ use crate::time::cluster_clock::SavedTime;
 /// Names a client's request until it is answered; chosen by the driver, unique while open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
+
+impl RequestId {
+    /// The bits of an id that are left for the driver's number. Those above name the user.
+    pub const NUMBER_BITS: u32 = 48;
+
+    /// The id of a user's request.
+    #[must_use]
+    pub const fn new(user: UserTag, number: u64) -> Self {
+        Self((user.0 as u64) << Self::NUMBER_BITS | number)
+    }
+
+    /// The user whose request it is.
+    #[must_use]
+    pub const fn user(self) -> UserTag {
+        UserTag((self.0 >> Self::NUMBER_BITS) as u16)
+    }
+}
 
 /// Names a transaction until it is answered; chosen by the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

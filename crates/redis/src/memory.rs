@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::{Rc, Weak};
 
+use api::UserTag;
 use thiserror::Error;
 
 /// A connection that holds no more than this is never evicted, nor refused for what others hold.
@@ -60,6 +61,7 @@ struct Holder {
     id: u64,
     /// The last user that has logged in.
     user: RefCell<Option<Rc<str>>>,
+    user_tag: Cell<UserTag>,
     limit: Cell<usize>,
     size: Cell<usize>,
     /// The budget's clock when the connection was last small.
@@ -111,6 +113,7 @@ impl MemoryBudget {
             budget: Rc::clone(self),
             id: self.last_id.get(),
             user: RefCell::default(),
+            user_tag: Cell::default(),
             limit: Cell::new(anonymous_max),
             size: Cell::new(0),
             since: Cell::new(0),
@@ -185,6 +188,7 @@ impl Account {
     pub fn log_in(&self, user: &str) {
         if let Some(holder) = &self.0 {
             holder.user.replace(Some(user.into()));
+            holder.user_tag.set(UserTag::of(user));
             holder.limit.set(holder.budget.limits.client);
         }
     }
@@ -193,6 +197,13 @@ impl Account {
     #[must_use]
     pub fn user(&self) -> Rc<str> {
         self.0.as_ref().and_then(|holder| holder.user.borrow().clone()).unwrap_or_default()
+    }
+
+    /// The tag of that user.
+    #[must_use]
+    #[inline]
+    pub fn user_tag(&self) -> UserTag {
+        self.0.as_ref().map(|holder| holder.user_tag.get()).unwrap_or_default()
     }
 
     /// Returns an empty charge for memory of this connection alone.

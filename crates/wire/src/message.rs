@@ -3,6 +3,7 @@
 //! Their numbers are those of [`Kind`](crate::Kind). What a message does is decided by its
 //! receiver; the values that only replicas understand are in [`crate::shard`].
 
+use api::UserTag;
 use causality::{Clock, HybridTime, Incarnation, Millis, NodeId};
 use merkle::{WalkRequest, WalkResponse};
 
@@ -39,6 +40,8 @@ pub enum Message {
     Forward {
         /// Identifies the request.
         request: RequestId,
+        /// Whose it is, so that users can take turns at the receiver.
+        user: UserTag,
         /// The request, in an encoding opaque to this crate.
         bytes: Box<[u8]>,
     },
@@ -49,6 +52,11 @@ pub enum Message {
         /// The answer, in an encoding opaque to this crate; empty while the request waits for a
         /// script.
         bytes: Box<[u8]>,
+    },
+    /// A long [`Message::Forwarded`] has been taken off the link, so there is room for more.
+    Taken {
+        /// The request that it answered.
+        request: RequestId,
     },
     /// Operations to apply: live replication, or hints.
     Replicate {

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 
-use api::{Call, Outcome, SessionId};
+use api::{Call, Outcome, SessionId, UserTag};
 use redis::{Account, ClientHub, ClientId, Push, Session, UnblockReason};
 
 use super::input::Input;
@@ -40,6 +40,8 @@ pub(crate) struct Client {
     /// Wakes the task: there is more to send, or reading may go on.
     pub(super) changed: Rc<Signal>,
     pub(super) account: Account,
+    /// In whose turn its calls run. It changes only while none is open, or they could overtake.
+    pub(super) user: Cell<UserTag>,
     /// Ends a wait for the throttle: the node closes the connection.
     pub(super) closed: Signal,
 }
@@ -84,6 +86,7 @@ impl Client {
             is_stuck: Cell::new(false),
             changed,
             account,
+            user: Cell::default(),
             closed: Signal::default(),
         })
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use api::{Batch, Call, CallOrder, ChangeKind, Level, Operation, Outcome, Part};
+use api::{Batch, Call, CallOrder, ChangeKind, Level, Operation, Outcome, Part, UserTag};
 use node::KeyOf;
 use redis::{ClientHub, Eviction};
 
@@ -70,7 +70,7 @@ async fn remove(hub: &ClientHub, caller: &Rc<Caller>, keys: BTreeSet<KeyOf>) -> 
             order: CallOrder::Primary,
             operation: Operation::Batch(Batch::of(parts.into())),
         };
-        caller.begin(call)
+        caller.begin(UserTag::default(), call)
     });
     let (mut count, removed) = (0, Outcome::Batch(vec![Outcome::Integer(1), Outcome::Done]));
     for removal in removals.collect::<Vec<_>>() {

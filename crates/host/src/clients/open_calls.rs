@@ -11,9 +11,9 @@ use super::client::Client;
 use super::replies::Ticket;
 use super::span::Span;
 
-/// A request id is a slot index in its low bits, and the slot's generation above them.
+/// A request's number is a slot index in its low bits, and the slot's generation above them.
 const SLOT_BITS: u32 = 24;
-const GENERATION_BITS: u32 = 36;
+const GENERATION_BITS: u32 = RequestId::NUMBER_BITS - 1 - SLOT_BITS;
 const SLOTS_COUNT_MAX: usize = 1 << SLOT_BITS;
 
 /// The client waiting for the outcome of a call.
@@ -49,8 +49,9 @@ impl OpenCalls {
         }
         let slot = &mut self.slots[at];
         slot.generation = (slot.generation + 1) % (1 << GENERATION_BITS);
+        let user = open_call.client.user.get();
         slot.open_call = Some(open_call);
-        RequestId(slot.generation << SLOT_BITS | at as u64)
+        RequestId::new(user, slot.generation << SLOT_BITS | at as u64)
     }
 
     /// Records when the node starts a request.
@@ -67,17 +68,22 @@ impl OpenCalls {
         }
     }
 
-    pub(super) fn open_call(&mut self, request: RequestId) -> Option<&mut OpenCall> {
+    fn open_call(&mut self, request: RequestId) -> Option<&mut OpenCall> {
         let slot = self.slots.get_mut(usize::try_from(request.0).ok()? % SLOTS_COUNT_MAX)?;
-        slot.open_call.as_mut().filter(|_| slot.generation == request.0 >> SLOT_BITS)
+        slot.open_call.as_mut().filter(|_| slot.generation == generation_of(request))
     }
 
     /// Removes and returns an open call.
     pub(super) fn take(&mut self, request: RequestId) -> Option<OpenCall> {
         let at = usize::try_from(request.0).ok()? % SLOTS_COUNT_MAX;
         let slot = self.slots.get_mut(at)?;
-        let open_call = slot.open_call.take_if(|_| slot.generation == request.0 >> SLOT_BITS)?;
+        let open_call = slot.open_call.take_if(|_| slot.generation == generation_of(request))?;
         self.free.push(at);
         Some(open_call)
     }
+}
+
+/// It includes the bit that marks the requests of other callers, so those match no slot.
+const fn generation_of(request: RequestId) -> u64 {
+    (request.0 % (1 << RequestId::NUMBER_BITS)) >> SLOT_BITS
 }

@@ -153,6 +153,9 @@ impl Client {
             let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
             let has_more = position + consumed < input.len();
             let unsent_size = state.replies.unsent_size();
+            if state.replies.is_settled() {
+                self.user.set(self.account.user_tag());
+            }
             let mut incoming =
                 Incoming { clients, client: self, args: &args, has_more, now, slice, at };
             match state.take(&mut incoming) {

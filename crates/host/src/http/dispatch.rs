@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, keyspaces};
+use api::{Call, CallError, Consistency, Outcome, SessionId, Staleness, UserTag, keyspaces};
 use cells::Keyspace;
 use http::documents::node::{KeyspaceDefaults, Keyspaces};
 use http::{
@@ -39,9 +39,10 @@ impl Http {
             Step::Reply(response) => response,
             Step::Query(Query::Watch) => return None,
             Step::Query(query) => self.answer(query, &user).await,
-            Step::Calls { calls, pending, session } => {
-                self.call(calls, pending, session).await.unwrap_or_else(Problem::response)
-            }
+            Step::Calls { calls, pending, session } => self
+                .call(UserTag::of(&user), calls, pending, session)
+                .await
+                .unwrap_or_else(Problem::response),
         })
     }
 
@@ -74,6 +75,7 @@ impl Http {
     /// Makes a request's calls. A session lasts for this request; its token is in the response.
     async fn call(
         &self,
+        user: UserTag,
         calls: Vec<Call>,
         pending: Pending,
         session: Option<Session>,
@@ -84,7 +86,7 @@ impl Http {
             node.borrow_mut().adopt_token(id, &token).map_err(Problem::bad_session)?;
         }
         let calls = calls.into_iter().map(|call| Call { session: id, ..call });
-        let (outcomes, is_sloppy) = call_all(caller, &*self.shared.platform, calls).await;
+        let (outcomes, is_sloppy) = call_all(caller, &*self.shared.platform, user, calls).await;
         let mut response = finish(pending, outcomes);
         if is_sloppy {
             response = response.with(SLOPPY_HEADER, "true");
@@ -161,6 +163,7 @@ impl Http {
 async fn call_all(
     caller: &Caller,
     platform: &dyn Platform,
+    user: UserTag,
     calls: impl IntoIterator<Item = Call>,
 ) -> (Vec<Outcome>, bool) {
     let (mut outcomes, mut is_any_sloppy) = (Vec::new(), false);
@@ -174,7 +177,7 @@ async fn call_all(
             outcomes.push(Outcome::Failed(CallError::Busy));
             continue;
         }
-        let Reply { outcome, is_sloppy, .. } = caller.call(call).await;
+        let Reply { outcome, is_sloppy, .. } = caller.call(user, call).await;
         size += outcome.size();
         outcomes.push(outcome);
         is_any_sloppy |= is_sloppy;
@@ -222,7 +225,7 @@ mod tests {
             order: CallOrder::Primary,
             operation: Operation::Delete,
         };
-        let done = call_all(&caller, &*platform, vec![call; 4]);
+        let done = call_all(&caller, &*platform, UserTag::default(), vec![call; 4]);
         let done = unless(done, answer_slowly(&inbox, &caller, &*platform));
         let (outcomes, _) = platform.block_on(done).unwrap();
         // The second call is under way at the deadline, and keeps its outcome.

@@ -1,6 +1,6 @@
 //! Lists the keys of a keyspace in pages, shard by shard.
 
-use api::{Call, CallOrder, Level, Operation, Outcome, Position, ShardOperation};
+use api::{Call, CallOrder, Level, Operation, Outcome, Position, ShardOperation, UserTag};
 use http::documents::data::{Key, Keys};
 use http::{KeyScan, Problem, Response, cursor};
 
@@ -20,7 +20,8 @@ impl Http {
             && found.len() < scan.limit as usize
         {
             let count_max = scan.limit - u32::try_from(found.len()).unwrap_or(scan.limit);
-            match self.keys_of(&scan, shard, ShardOperation::Keys { from, count_max }).await {
+            let call = call_of(&scan, shard, ShardOperation::Keys { from, count_max });
+            match self.shared.caller.call(UserTag::of(user), call).await.outcome {
                 Outcome::Keys { keys, next: position } => {
                     found.extend(keys);
                     let next_shard = (shard + 1, Position::START);
@@ -38,18 +39,17 @@ impl Http {
             found.into_iter().map(|(key, kind)| Key { key: key.into(), r#type: kind.name() });
         Response::json(200, &Keys { keys: keys.collect(), next: next.map(cursor) })
     }
+}
 
-    async fn keys_of(&self, scan: &KeyScan, shard: u16, operation: ShardOperation) -> Outcome {
-        let call = Call {
-            keyspace: scan.keyspace,
-            key: Vec::new(),
-            read: scan.level,
-            write: Level::One,
-            session: None,
-            staleness: None,
-            order: CallOrder::Primary,
-            operation: Operation::OnShard { shard, operation },
-        };
-        self.shared.caller.call(call).await.outcome
+const fn call_of(scan: &KeyScan, shard: u16, operation: ShardOperation) -> Call {
+    Call {
+        keyspace: scan.keyspace,
+        key: Vec::new(),
+        read: scan.level,
+        write: Level::One,
+        session: None,
+        staleness: None,
+        order: CallOrder::Primary,
+        operation: Operation::OnShard { shard, operation },
     }
 }

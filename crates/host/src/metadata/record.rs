@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use api::{Call, CallOrder, Level, Operation, Outcome};
+use api::{Call, CallOrder, Level, Operation, Outcome, UserTag};
 use cells::Keyspace;
 
 use crate::platform::{Directory, Platform};
@@ -90,7 +90,7 @@ impl Record {
             order: CallOrder::Near,
             operation,
         };
-        match self.caller.call(call).await.outcome {
+        match self.caller.call(UserTag::default(), call).await.outcome {
             Outcome::Failed(error) => {
                 Err(format!("NOREPLICAS {} cannot be reached: {error}", self.name))
             }

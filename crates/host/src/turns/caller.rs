@@ -6,14 +6,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use api::Call;
+use api::{Call, UserTag};
 use node::{Event, Reply, RequestId};
 
 use crate::signal::Signal;
 use crate::turns::inbox::Inbox;
 
 /// Set in the request ids of these calls, and clear in those of Redis clients.
-const ID_BIT: u64 = 1 << 62;
+const ID_BIT: u64 = 1 << (RequestId::NUMBER_BITS - 1);
 
 /// The place for one outcome.
 #[derive(Default)]
@@ -41,14 +41,14 @@ impl Caller {
     }
 
     /// Makes a call and waits for its outcome.
-    pub(crate) async fn call(&self, call: Call) -> Reply {
+    pub(crate) async fn call(&self, user: UserTag, call: Call) -> Reply {
         self.inbox.room().await;
-        self.begin(call).await
+        self.begin(user, call).await
     }
 
     /// Makes a call at once, even if the inbox is full.
-    pub(crate) fn begin(&self, call: Call) -> impl Future<Output = Reply> + use<> {
-        let request = RequestId(self.new_id());
+    pub(crate) fn begin(&self, user: UserTag, call: Call) -> impl Future<Output = Reply> + use<> {
+        let request = RequestId::new(user, self.new_id());
         let awaited = Rc::<Awaited>::default();
         self.asked.borrow_mut().insert(request, Rc::clone(&awaited));
         self.inbox.push(Event::Called { request, call });

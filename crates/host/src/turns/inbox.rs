@@ -8,8 +8,9 @@ use std::collections::VecDeque;
 use std::mem::{replace, take};
 use std::rc::Rc;
 
+use api::UserTag;
 use causality::NodeId;
-use node::{Event, Micros, RequestId};
+use node::{Event, Micros};
 use wire::Message;
 
 use crate::platform::Platform;
@@ -29,17 +30,19 @@ pub(crate) type Arrivals = Vec<(Micros, Event)>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Peer(NodeId),
-    Call(RequestId),
+    /// The calls of a user, made here or forwarded.
+    User(UserTag),
     Timer,
 }
 
 pub(crate) const fn source_of(event: &Event) -> Source {
     match event {
+        Event::Received { message: Message::Forward { user, .. }, .. } => Source::User(*user),
         Event::Received { from: peer, .. }
         | Event::LinkUp(peer)
         | Event::LinkDown(peer)
         | Event::Gone(peer) => Source::Peer(*peer),
-        Event::Called { request, .. } => Source::Call(*request),
+        Event::Called { request, .. } => Source::User(request.user()),
         Event::Woken => Source::Timer,
     }
 }
@@ -125,11 +128,11 @@ impl Inbox {
     /// Moves the events of one peer, or the calls of one user, behind all others, so that
     /// heartbeats and other users do not wait for a backlog of slow calls. Each peer's events and
     /// each user's calls stay in order.
-    pub(crate) fn demote<U: PartialEq>(&self, source: Source, user_of: impl Fn(RequestId) -> U) {
-        let user = if let Source::Call(request) = source { Some(user_of(request)) } else { None };
-        let is_demoted = |event: &Event| match source_of(event) {
-            Source::Call(request) => user == Some(user_of(request)),
-            other => other == source,
+    pub(crate) fn demote(&self, source: Source) {
+        let is_demoted = |event: &Event| match event {
+            // Its calls too: they must not overtake the news of its link.
+            Event::Received { from, .. } if source == Source::Peer(*from) => true,
+            _ => source_of(event) == source,
         };
         let mut events = self.events.borrow_mut();
         if !events.iter().all(|(_, event)| is_demoted(event)) {
@@ -201,7 +204,7 @@ mod tests {
         let (inbox, [one, two]) = (inbox(), [NodeId(1), NodeId(2)]);
         let events = [Event::LinkUp(one), Event::Woken, Event::Gone(one), Event::LinkUp(two)];
         (0..).zip(events).for_each(|(at, event)| inbox.push_at(Micros(at), event));
-        inbox.demote(Source::Peer(one), |_| ());
+        inbox.demote(Source::Peer(one));
         let order: Vec<u64> = inbox.events.borrow().iter().map(|(at, _)| at.0).collect();
         assert_eq!(order, [1, 3, 0, 2]);
     }

@@ -77,6 +77,12 @@ impl Coordinator {
                     self.park(cx, incoming);
                 }
             }
+            Phase::Reading { .. } if self.is_window_full(waiting.reply_to.requester) => {
+                let ack_policy = waiting.reply_to.ack_policy;
+                if let Ok(incoming) = waiting.into_incoming() {
+                    self.wait_for_window(incoming, ack_policy);
+                }
+            }
             Phase::Reading { call, .. } => {
                 self.run_call(cx, waiting.reply_to, waiting.shard, &call);
             }

@@ -16,6 +16,7 @@ use super::envelope::{ForwardedAnswer, Role};
 use super::fallback_nodes::first_fallback_node;
 use super::forwards::Forwarded;
 use super::owner_choice::level_of;
+use super::windows::note_taken;
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
 use crate::event::Requester;
@@ -71,9 +72,10 @@ impl Coordinator {
         let p99_ms = self.forwards.latencies.p99_ms(to).filter(|_| is_hedged);
         let hedge_at = p99_ms.map(|p99_ms| cx.now.plus(p99_ms));
         self.forwards.budget.asked();
+        let user = self.forwards.user_of(incoming.requester);
         let forwarded = Forwarded { incoming, role, attempts, hedge_at, tried, size };
         self.forwards.insert(request, Box::new(forwarded));
-        cx.send(to, Message::Forward { request, bytes });
+        cx.send(to, Message::Forward { request, user, bytes });
     }
 
     /// Sends the reads that take longer than usual to a second owner.
@@ -92,7 +94,8 @@ impl Coordinator {
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
-                cx.send(to, Message::Forward { request, bytes });
+                let user = self.forwards.user_of(forwarded.incoming.requester);
+                cx.send(to, Message::Forward { request, user, bytes });
             }
             self.forwards.insert(request, forwarded);
         }
@@ -137,6 +140,7 @@ impl Coordinator {
         request: wire::RequestId,
         bytes: &[u8],
     ) {
+        note_taken(cx, from, request, bytes.len());
         let Ok(ForwardedAnswer { outcome, seen, written, is_sloppy }) =
             ForwardedAnswer::from_bytes(bytes)
         else {
@@ -186,6 +190,7 @@ impl Coordinator {
     pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
         let lost = self.forwards.sent_to(owner).collect();
         self.lose(cx, owner, lost);
+        self.close_windows(owner);
     }
 
     /// Handles calls that were forwarded to a replaced primary, which may never answer.

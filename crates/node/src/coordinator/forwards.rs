@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::Outcome;
+use api::{Outcome, UserTag};
 use causality::{Clock, Instant, NodeId};
 use codec::Coded;
 use wire::Message;
@@ -14,6 +14,7 @@ use super::call::IncomingCall;
 use super::envelope;
 use super::envelope::{ForwardedAnswer, Role};
 use super::latencies::{HedgeBudget, Latencies};
+use super::windows::Windows;
 use crate::context::Context;
 use crate::event::Requester;
 use crate::ledger::histogram::Micros;
@@ -48,6 +49,7 @@ pub(crate) struct Forwards {
     last_peer_call: u64,
     /// Peers' sequences in which a call did not run here at once.
     sequences: BTreeMap<(NodeId, u64), PeerSequence>,
+    pub(super) windows: Windows,
 }
 
 /// Hedged reads: second requests, sent because the first owner took longer than usual.
@@ -80,6 +82,7 @@ impl Forwarded {
 pub(super) struct PeerCall {
     pub(super) from: NodeId,
     pub(super) request: wire::RequestId,
+    pub(super) user: UserTag,
     /// The shard whose clock the answer must include, for the session at the forwarding node.
     pub(super) seen_of: Option<u16>,
     /// The primary's clock of that shard, if this node was only a proxy.
@@ -158,6 +161,14 @@ impl Forwards {
         attempt.is_some_and(|(_, sent)| now.since(*sent) > SILENT_AFTER_MS * 1_000)
     }
 
+    /// The user for whom a call is made.
+    pub(super) fn user_of(&self, requester: Requester) -> UserTag {
+        match requester {
+            Requester::Client(request) => request.user(),
+            _ => self.peer_calls.get(&requester).map(|call| call.user).unwrap_or_default(),
+        }
+    }
+
     /// Encodes a call for another node.
     pub(super) fn envelope(&self, now: Instant, incoming: &IncomingCall, role: Role) -> Box<[u8]> {
         let has_session = incoming.call.session.is_some()
@@ -190,14 +201,15 @@ impl Forwards {
         self.by_owner.range(all).map(|(_, request)| *request)
     }
 
-    /// The number of forwarded calls in flight, and their size in bytes.
+    /// The number of forwarded calls in flight or waiting for a window, and their size in bytes.
     pub(crate) fn load(&self) -> (usize, usize) {
-        (self.out.len(), self.bytes)
+        let (waiting_count, waiting_bytes) = self.windows.load();
+        (self.out.len() + waiting_count, self.bytes + waiting_bytes)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let waits = [self.deadlines.first(), self.hedges.first()];
-        waits.into_iter().flatten().map(|(at, _)| at).min()
+        waits.into_iter().flatten().map(|(at, _)| at).chain(self.windows.next_deadline()).min()
     }
 
     /// Keeps a call that a peer has forwarded, until it is answered.
@@ -217,10 +229,11 @@ impl Forwards {
         is_sloppy: bool,
     ) {
         let Some(peer_call) = self.peer_calls.remove(&requester) else { return };
-        let PeerCall { from, request, seen_of, seen, written } = peer_call;
+        let PeerCall { from, request, user, seen_of, seen, written } = peer_call;
         let seen = seen.or_else(|| seen_here(cx, seen_of?));
-        let bytes = ForwardedAnswer { outcome, seen, written, is_sloppy }.to_bytes().into();
-        cx.send(from, Message::Forwarded { request, bytes });
+        let bytes = ForwardedAnswer { outcome, seen, written, is_sloppy }.to_bytes();
+        self.windows.note_sent(cx, (from, user), request, bytes.len());
+        cx.send(from, Message::Forwarded { request, bytes: bytes.into() });
     }
 
     /// Records a read's latency for every owner asked; a lower bound for those yet to answer.

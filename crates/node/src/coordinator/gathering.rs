@@ -11,7 +11,6 @@ use super::sessions::Needs;
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::{Requester, TransactionId};
-use crate::primaries::route::Route;
 
 /// A transaction that waits for its reads.
 #[derive(Debug)]
@@ -63,15 +62,7 @@ impl Coordinator {
             self.gatherings.insert(id, gathering);
             return;
         }
-        // The node may have lost its role, or the shard, while it was reading.
-        let Gathering { incoming, ack_policy, .. } = gathering;
-        if ack_policy == AckPolicy::WithPrimary && self.route(cx, &incoming) != Route::Here {
-            self.park(cx, incoming);
-        } else if cx.serves(incoming.shard) {
-            self.read_and_run(cx, incoming, Level::One, ack_policy);
-        } else {
-            self.forward(cx, incoming);
-        }
+        self.resume(cx, gathering.incoming, gathering.ack_policy);
     }
 }
 

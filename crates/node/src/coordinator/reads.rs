@@ -20,6 +20,7 @@ use crate::event::{ReplyTo, Requester};
 use crate::fetch::{Fetch, Fetched};
 use crate::mutation::Mutation;
 use crate::mutation::calls::asked_level;
+use crate::primaries::route::Route;
 
 impl Coordinator {
     /// Runs a call on a local shard, or starts its read phase. Returns whether it has run.
@@ -57,6 +58,10 @@ impl Coordinator {
             self.park(cx, incoming);
             return false;
         }
+        if is_one(read) && self.is_window_full(incoming.requester) {
+            self.wait_for_window(incoming, ack_policy);
+            return false;
+        }
         let IncomingCall { requester, shard, call, needs, deadline, .. } = incoming;
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
@@ -83,6 +88,18 @@ impl Coordinator {
             let waiting = PendingCall { reply_to, shard, requirement, phase, fallback_nodes, size };
             self.begin_read(cx, Box::new(waiting));
             false
+        }
+    }
+
+    /// Runs a call that has read what it needs, and has waited since. The node may have lost its
+    /// role, or the shard, meanwhile.
+    pub(super) fn resume(&mut self, cx: &mut Context, incoming: IncomingCall, policy: AckPolicy) {
+        if policy == AckPolicy::WithPrimary && self.route(cx, &incoming) != Route::Here {
+            self.park(cx, incoming);
+        } else if cx.serves(incoming.shard) {
+            self.read_and_run(cx, incoming, Level::One, policy);
+        } else {
+            self.forward(cx, incoming);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Routes a call from a client or a peer: it runs here, is forwarded, or waits for a primary.
 
-use api::{Call, CallError, CallOrder, Operation};
+use api::{Call, CallError, CallOrder, Operation, UserTag};
 use causality::NodeId;
 
 use super::call::IncomingCall;
@@ -21,7 +21,7 @@ use crate::primaries::route::{Route, is_for_primary, needs_primary};
 const TIMEOUT_MS: u64 = 1_500;
 
 /// The work budget per event for starting held calls: their number plus the elements they touch.
-const RELEASE_WORK_MAX: u64 = 512;
+pub(super) const RELEASE_WORK_MAX: u64 = 512;
 
 impl Coordinator {
     /// Handles a client's call.
@@ -177,6 +177,7 @@ impl Coordinator {
         cx: &mut Context,
         from: NodeId,
         request: wire::RequestId,
+        user: UserTag,
         bytes: &[u8],
     ) {
         let Ok(forwarded) = envelope::decode_call(bytes) else { return };
@@ -184,7 +185,7 @@ impl Coordinator {
         let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
         let seen_of = shard.filter(|_| wants_seen);
-        let peer_call = PeerCall { from, request, seen_of, seen: None, written: Vec::new() };
+        let peer_call = PeerCall { from, request, user, seen_of, seen: None, written: Vec::new() };
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));

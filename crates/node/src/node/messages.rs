@@ -58,9 +58,10 @@ impl Node<dyn Store> {
             Message::OpsResponse { shard, request, response } => {
                 self.on_ops_response(from, Batch { shard, request }, response);
             }
-            Message::Forward { request, bytes } => {
-                coordinator.on_forward(cx, from, request, &bytes);
+            Message::Forward { request, user, bytes } => {
+                coordinator.on_forward(cx, from, request, user, &bytes);
             }
+            Message::Taken { request } => coordinator.on_taken(cx, from, request),
             Message::Forwarded { request, bytes } if bytes.is_empty() => {
                 coordinator.forwards.wait_longer(cx, request);
             }

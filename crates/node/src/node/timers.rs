@@ -54,6 +54,7 @@ const BY_DEADLINE: &[Task] = &[
     |Node { replication, cx, .. }| replication.waiting_ops.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
     |Node { coordinator, cx, .. }| coordinator.release_held(cx),
+    |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
     |Node { coordinator, cx, .. }| coordinator.move_rights(cx),
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),

@@ -34,11 +34,11 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
     let near = |request: &RequestId| RequestId(request.0 + shift);
     Some(match message {
         Message::Primaries(bytes) => Message::Primaries(garble(bytes, rng)),
-        Message::Forward { request, bytes } if rng.bool() => {
+        Message::Forward { request, bytes, .. } if rng.bool() => {
             Message::Forwarded { request: near(request), bytes: garble(bytes, rng) }
         }
-        Message::Forward { request, bytes } => {
-            Message::Forward { request: near(request), bytes: garble(bytes, rng) }
+        Message::Forward { request, user, bytes } => {
+            Message::Forward { request: near(request), user: *user, bytes: garble(bytes, rng) }
         }
         Message::Forwarded { request, bytes } => {
             Message::Forwarded { request: near(request), bytes: garble(bytes, rng) }

@@ -38,6 +38,7 @@ mod types;
 mod verification;
 mod views;
 mod waits;
+mod windows;
 
 // Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]

@@ -434,6 +434,10 @@ impl Net {
         self.nodes.values_mut().for_each(|node| node.mutate(mutation));
     }
 
+    pub fn has_reply(&self, request: RequestId) -> bool {
+        self.replies.contains_key(&request)
+    }
+
     /// Takes the replies so far, each with whether fallback nodes took part.
     pub fn take_replies(&mut self) -> Vec<(RequestId, Outcome, bool)> {
         let replies = std::mem::take(&mut self.replies).into_iter();

@@ -57,7 +57,7 @@ messages! {
     1 => Hello(hello),
     2 => Refused { request, reason, text },
     3 => Gossip(bytes),
-    4 => Forward { request, bytes },
+    4 => Forward { request, user, bytes },
     5 => Forwarded { request, bytes },
     6 => Replicate { shard, request, ops },
     7 => Acknowledged { shard, request, outcome, clock },
@@ -87,6 +87,7 @@ messages! {
     31 => Primaries(bytes),
     32 => Transaction { parts },
     33 => Clients(message),
+    34 => Taken { request },
     36 => Piece { transaction, count, part },
 }
 

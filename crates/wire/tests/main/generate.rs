@@ -57,7 +57,12 @@ impl Generator {
                 wire::ClientMessage::Changed { number: request.0, read, changes: vec![change] }
                     .into()
             }
-            Kind::Forward => Message::Forward { request, bytes: self.bytes(300) },
+            Kind::Forward => Message::Forward {
+                request,
+                user: api::UserTag(self.rng.u16(..)),
+                bytes: self.bytes(300),
+            },
+            Kind::Taken => Message::Taken { request },
             Kind::Forwarded => Message::Forwarded { request, bytes: self.bytes(300) },
             Kind::StatusRequest => Message::StatusRequest { request, bytes: self.bytes(300) },
             Kind::StatusResponse => Message::StatusResponse { request, bytes: self.bytes(300) },

@@ -119,7 +119,10 @@ fn sample(kind: Kind) -> Message {
                 vec![api::KeyChange { keyspace: Keyspace(1), key: b"key".into(), kind, origin }];
             wire::ClientMessage::Changed { number: 7, read: None, changes }.into()
         }
-        Kind::Forward => Message::Forward { request, bytes: Box::from(*b"GET") },
+        Kind::Forward => {
+            Message::Forward { request, user: api::UserTag(9), bytes: Box::from(*b"GET") }
+        }
+        Kind::Taken => Message::Taken { request },
         Kind::Forwarded => Message::Forwarded { request, bytes: Box::from(*b"nil") },
         Kind::StatusRequest => Message::StatusRequest { request, bytes: Box::from(*b"you?") },
         Kind::StatusResponse => Message::StatusResponse { request, bytes: Box::from(*b"{}") },

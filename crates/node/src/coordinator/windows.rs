@@ -1,0 +1,184 @@
+//! Flow control for the answers to forwarded calls.
+//!
+//! A short call can have a long answer, which is charged to its client only at that client's node.
+//! So each user at each peer has a *window*: while it is full of answers that the peer has not
+//! taken yet, the user's calls from there wait, and do not run. That bounds what a user can make
+//! this node hold, and how much stands on the link before the answers of others.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use api::{CallError, Operation, UserTag};
+use causality::{Instant, NodeId};
+use codec::Coded;
+use wire::{Message, RequestId};
+
+use super::Coordinator;
+use super::call::IncomingCall;
+use super::routing::RELEASE_WORK_MAX;
+use crate::cluster::levels::AckPolicy;
+use crate::context::Context;
+use crate::event::Requester;
+
+/// Shorter answers are not counted: a connection has a bounded number of open calls.
+const LONG_SIZE_MIN: usize = 8 << 10;
+
+/// A window is full at this many bytes. The answer that fills it may be of any size.
+const WINDOW_SIZE: usize = 8 << 20;
+
+/// The windows that are not empty.
+#[derive(Debug, Default)]
+pub(super) struct Windows {
+    open: BTreeMap<(NodeId, UserTag), Window>,
+    waiting_count: usize,
+    waiting_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    sent: VecDeque<Sent>,
+    size: usize,
+    waiting: VecDeque<Waiting>,
+}
+
+/// An answer on its way.
+#[derive(Debug)]
+struct Sent {
+    request: RequestId,
+    size: usize,
+    /// Then it counts as lost.
+    until: Instant,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    incoming: IncomingCall,
+    ack_policy: AckPolicy,
+    size: usize,
+}
+
+impl Window {
+    const fn is_full(&self) -> bool {
+        self.size >= WINDOW_SIZE
+    }
+
+    fn forget_first(&mut self, count: usize) {
+        self.size -= self.sent.drain(..count).map(|sent| sent.size).sum::<usize>();
+    }
+
+    /// When its first waiting call can go on, or must be given up.
+    fn next_deadline(&self) -> Option<Instant> {
+        let deadline = self.waiting.front()?.incoming.deadline;
+        let oldest = self.sent.front().filter(|_| self.is_full());
+        Some(oldest.map_or(Instant(0), |sent| sent.until.min(deadline)))
+    }
+}
+
+impl Windows {
+    /// The number and the bytes of the waiting calls.
+    pub(super) const fn load(&self) -> (usize, usize) {
+        (self.waiting_count, self.waiting_bytes)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.open.values().filter_map(Window::next_deadline).min()
+    }
+
+    pub(super) fn note_sent(
+        &mut self,
+        cx: &Context,
+        to: (NodeId, UserTag),
+        request: RequestId,
+        size: usize,
+    ) {
+        if size >= LONG_SIZE_MIN {
+            let window = self.open.entry(to).or_default();
+            window.size += size;
+            window.sent.push_back(Sent { request, size, until: cx.deadline() });
+        }
+    }
+
+    fn of_peer(&mut self, peer: NodeId) -> impl Iterator<Item = &mut Window> {
+        let all = (peer, UserTag(0))..=(peer, UserTag(u16::MAX));
+        self.open.range_mut(all).map(|(_, window)| window)
+    }
+
+    /// Takes a call that can go on, or whose time is over.
+    fn take_due(&mut self, now: Instant) -> Option<Waiting> {
+        let is_due = |window: &&mut Window| window.next_deadline().is_some_and(|due| due <= now);
+        let waiting = self.open.values_mut().find(is_due)?.waiting.pop_front()?;
+        self.waiting_count -= 1;
+        self.waiting_bytes -= waiting.size;
+        Some(waiting)
+    }
+}
+
+impl Coordinator {
+    /// Whether a call is a peer's, and must wait for room in its window.
+    #[inline]
+    pub(super) fn is_window_full(&self, requester: Requester) -> bool {
+        let open = &self.forwards.windows.open;
+        let window = || {
+            let call = self.forwards.peer_calls.get(&requester)?;
+            open.get(&(call.from, call.user))
+        };
+        !open.is_empty() && window().is_some_and(Window::is_full)
+    }
+
+    pub(super) fn wait_for_window(&mut self, incoming: IncomingCall, ack_policy: AckPolicy) {
+        let call = &self.forwards.peer_calls[&incoming.requester];
+        let (windows, size) = (&mut self.forwards.windows, incoming.call.to_bytes().len());
+        windows.waiting_count += 1;
+        windows.waiting_bytes += size;
+        let window = windows.open.entry((call.from, call.user)).or_default();
+        window.waiting.push_back(Waiting { incoming, ack_policy, size });
+    }
+
+    /// Frees the room of an answer, and of earlier ones: they were taken before it, or are lost.
+    pub(crate) fn on_taken(&mut self, cx: &mut Context, from: NodeId, request: RequestId) {
+        for window in self.forwards.windows.of_peer(from) {
+            let at = window.sent.iter().position(|sent| sent.request == request);
+            window.forget_first(at.map_or(0, |at| at + 1));
+        }
+        self.advance_windows(cx);
+    }
+
+    /// Gives up the calls of a peer that is out of reach: it could not be told that they have run.
+    pub(super) fn close_windows(&mut self, peer: NodeId) {
+        for window in self.forwards.windows.of_peer(peer) {
+            window.forget_first(window.sent.len());
+            window.waiting.iter_mut().for_each(|waiting| waiting.incoming.deadline = Instant(0));
+        }
+    }
+
+    /// Starts waiting calls for which there is room, and refuses those that have waited too long.
+    pub(crate) fn advance_windows(&mut self, cx: &mut Context) {
+        self.forwards.windows.open.retain(|_, window| {
+            window.forget_first(window.sent.iter().take_while(|sent| sent.until <= cx.now).count());
+            !window.sent.is_empty() || !window.waiting.is_empty()
+        });
+        let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
+        // An answer takes its room in the window only at the end of this event.
+        while cx.counts.elements < work_end && self.replies_size < LONG_SIZE_MIN {
+            work_end -= 1;
+            let Some(waiting) = self.forwards.windows.take_due(cx.now) else { return };
+            let Waiting { incoming, ack_policy, .. } = waiting;
+            if incoming.deadline <= cx.now {
+                self.fail(incoming.requester, CallError::Busy);
+                continue;
+            }
+            // The driver makes a transaction's answer after this event.
+            let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
+            self.resume(cx, incoming, ack_policy);
+            if is_atomic {
+                return;
+            }
+        }
+    }
+}
+
+/// Tells an owner that a long answer of it has arrived.
+pub(super) fn note_taken(cx: &mut Context, from: NodeId, request: RequestId, size: usize) {
+    if size >= LONG_SIZE_MIN {
+        cx.send(from, Message::Taken { request });
+    }
+}
