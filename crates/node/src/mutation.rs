@@ -200,6 +200,8 @@ pub enum Mutation {
     PipelineUnordered,
     /// A primary runs the rest of a sequence although it has delayed or refused one of its calls.
     SequenceContinued,
+    /// A primary runs the rest of a sequence while one of its calls reads other owners.
+    SequenceNotHeld,
     /// A stale owner answers a read before it has repaired itself.
     RepairedLater,
     /// An owner that does not answer is waited for, and no other one is asked.
@@ -324,7 +326,7 @@ impl Mutation {
     pub const OF_DAMAGE: [Self; 2] = [Self::DamagedServed, Self::EmptiedWithoutCopy];
 
     /// The wrong rules of coordination.
-    pub const COORDINATION: [Self; 25] = [
+    pub const COORDINATION: [Self; 26] = [
         Self::ContextIgnored,
         Self::HintCountsAsOwner,
         Self::RepeatedAnswerCounts,
@@ -347,6 +349,7 @@ impl Mutation {
         Self::WritesHedged,
         Self::PipelineUnordered,
         Self::SequenceContinued,
+        Self::SequenceNotHeld,
         Self::RepairedLater,
         Self::ReadNeverHedged,
         Self::DeadlineIgnored,

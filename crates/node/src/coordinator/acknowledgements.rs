@@ -78,9 +78,10 @@ impl Coordinator {
                 }
             }
             Phase::Reading { .. } if self.is_window_full(waiting.reply_to.requester) => {
-                let ack_policy = waiting.reply_to.ack_policy;
-                if let Ok(incoming) = waiting.into_incoming() {
-                    self.wait_for_window(incoming, ack_policy);
+                let (policy, read_at) = (waiting.reply_to.ack_policy, waiting.requirement.level());
+                if let Ok(mut incoming) = waiting.into_incoming() {
+                    incoming.read_at = Some(read_at);
+                    self.wait_for_window(cx, incoming, policy);
                 }
             }
             Phase::Reading { call, .. } => {

@@ -1,6 +1,6 @@
 //! A call and what it waits for.
 
-use api::{Call, CallError, Outcome, Staleness};
+use api::{Call, CallError, Level, Outcome, Staleness};
 use causality::{Clock, Instant, NodeId};
 use replica::Replica;
 
@@ -21,9 +21,21 @@ pub(crate) struct IncomingCall {
     pub(crate) deadline: Instant,
     /// Its last attempt was refused, because the owner lacked what its session has seen.
     pub(crate) is_ahead: bool,
+    /// The level at which its keys have been fetched into this replica since it arrived.
+    pub(crate) read_at: Option<Level>,
 }
 
 impl IncomingCall {
+    pub(super) const fn new(
+        requester: Requester,
+        shard: u16,
+        call: Call,
+        needs: Needs,
+        deadline: Instant,
+    ) -> Self {
+        Self { requester, shard, call, needs, deadline, is_ahead: false, read_at: None }
+    }
+
     /// The error for a call that waits to be retried at its deadline.
     pub(super) fn timeout_error(&self, otherwise: CallError) -> CallError {
         if self.is_ahead { CallError::SessionAhead } else { otherwise }
@@ -115,14 +127,7 @@ impl PendingCall {
         match self.phase {
             Phase::Reading { call, until, .. } => {
                 let needs = until.map_or(Needs::Nothing, Needs::Clock);
-                Ok(IncomingCall {
-                    requester,
-                    shard: self.shard,
-                    call,
-                    needs,
-                    deadline,
-                    is_ahead: false,
-                })
+                Ok(IncomingCall::new(requester, self.shard, call, needs, deadline))
             }
             Phase::Replicating(_) => Err(requester),
         }

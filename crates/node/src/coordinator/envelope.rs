@@ -7,7 +7,7 @@ use codec::{Coded, DecodeError, coded_enum, coded_struct};
 use super::sessions::Needs;
 
 /// The role in which the receiver runs a forwarded call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Role {
     /// As any owner.
     Near,

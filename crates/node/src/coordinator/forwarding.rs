@@ -235,7 +235,7 @@ const fn role_without_primary(call: &Call) -> Role {
 }
 
 /// Whether the call had no effect, and may be retried at another owner.
-const fn had_no_effect(outcome: &Outcome) -> bool {
+pub(super) const fn had_no_effect(outcome: &Outcome) -> bool {
     let Outcome::Failed(error) = outcome else { return false };
     matches!(
         error,

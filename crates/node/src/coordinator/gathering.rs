@@ -1,23 +1,35 @@
-//! The read phase of a transaction: an ordinary read on each of its shards, all at once, whose only
-//! purpose is what it fetches. The transaction then runs here, as at any other level.
+//! The read phase of several calls at once: those of a transaction, or those that are held back in
+//! a pipeline. It is an ordinary read on each of their shards, whose only purpose is what it
+//! fetches. The calls then run here in order, as at any other level.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Batch, Call, CallOrder, Level, Operation, Outcome, Part, Reads, ShardOperation};
 
 use super::Coordinator;
 use super::call::IncomingCall;
+use super::pipelines::{Access, Held};
+use super::read_plan::{KEYS_MAX, keys_of};
+use super::reads::{is_one, read_phase_level};
+use super::routing::has_one_order;
 use super::sessions::Needs;
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
-use crate::event::{Requester, TransactionId};
+use crate::event::{KeyOf, Requester, TransactionId};
 
-/// A transaction that waits for its reads.
+/// Reads that are under way.
 #[derive(Debug)]
 pub(super) struct Gathering {
-    incoming: IncomingCall,
-    ack_policy: AckPolicy,
+    level: Level,
     reads_left: usize,
+    purpose: Purpose,
+}
+
+#[derive(Debug)]
+enum Purpose {
+    Transaction(Box<IncomingCall>, AckPolicy),
+    /// So many held calls of the pipeline in which the reads are in flight.
+    Pipeline(usize),
 }
 
 impl Coordinator {
@@ -29,13 +41,61 @@ impl Coordinator {
         read: Level,
         ack_policy: AckPolicy,
     ) {
-        let mut reads = reads_of(cx, &incoming.call);
+        let count = |shard| (shard, Operation::OnShard { shard, operation: ShardOperation::Count });
+        let mut reads = match &incoming.call.operation {
+            Operation::Atomic { reads: Reads::Keys(keys), .. } => reads_of(cx, keys),
+            _ => (0..cx.topology.shard_count()).map(count).collect(),
+        };
         // The transaction itself is refused what it needs of these.
         reads.retain(|(shard, _)| cx.serves(*shard));
         if reads.is_empty() {
             self.read_and_run(cx, incoming, read, ack_policy);
             return;
         }
+        let (id, reads_left) = self.begin_reads(cx, &incoming, read, reads);
+        let purpose = Purpose::Transaction(Box::new(incoming), ack_policy);
+        self.gatherings.insert(id, Gathering { level: read, reads_left, purpose });
+    }
+
+    /// Starts one read phase for a released call and for those held behind it, which would else
+    /// take a round trip each. It is as good as their own, since it begins after they have arrived.
+    /// Returns whether the call must wait for that.
+    pub(super) fn read_ahead(&mut self, cx: &mut Context, first: &mut Held) -> bool {
+        let (incoming, sender) = (&first.incoming, first.position.sender);
+        let read = read_phase_level(cx, incoming.shard, &incoming.call, AckPolicy::WithPrimary);
+        if is_one(read) || first.is_read_ahead || !has_one_order(cx, incoming) {
+            return false;
+        }
+        let mut keys = BTreeSet::new();
+        if !add_keys(cx, &mut keys, &incoming.call) {
+            return false;
+        }
+        let behind = self.pipelines.held(sender);
+        let covered = behind.take_while(|held| add_keys(cx, &mut keys, &held.incoming.call));
+        let mut count = 1;
+        for held in covered {
+            held.is_read_ahead = true;
+            count += 1;
+        }
+        if count == 1 {
+            return false;
+        }
+        let (reads, purpose) = (reads_of(cx, &keys), Purpose::Pipeline(count));
+        let (id, reads_left) = self.begin_reads(cx, incoming, read, reads);
+        self.gatherings.insert(id, Gathering { level: read, reads_left, purpose });
+        self.pipelines.begin(Requester::Gathering(id), first.position, Access::ALONE, false);
+        first.is_read_ahead = true;
+        true
+    }
+
+    /// Returns the id of the reads, and their number.
+    fn begin_reads(
+        &mut self,
+        cx: &mut Context,
+        incoming: &IncomingCall,
+        read: Level,
+        reads: Vec<(u16, Operation)>,
+    ) -> (TransactionId, usize) {
         let (id, reads_left) = (self.transactions.new_id(), reads.len());
         for (shard, operation) in reads {
             let key = match &operation {
@@ -45,24 +105,37 @@ impl Coordinator {
             let (order, session) = (CallOrder::Near, None);
             let call = Call { key, read, session, order, operation, ..incoming.call };
             let (requester, needs) = (Requester::Gathering(id), Needs::Nothing);
-            let one = IncomingCall { requester, shard, call, needs, ..incoming };
+            let one = IncomingCall::new(requester, shard, call, needs, incoming.deadline);
             self.read_and_run(cx, one, read, AckPolicy::All);
         }
-        self.gatherings.insert(id, Gathering { incoming, ack_policy, reads_left });
+        (id, reads_left)
     }
 
     /// Takes the outcome of one read. The first failure, or the last success, ends the phase.
     pub(super) fn on_gathered(&mut self, cx: &mut Context, id: TransactionId, outcome: Outcome) {
         let Some(mut gathering) = self.gatherings.remove(&id) else { return };
         gathering.reads_left -= 1;
-        if let Outcome::Failed(error) = outcome {
-            return self.fail(gathering.incoming.requester, error);
-        }
-        if gathering.reads_left > 0 {
+        let is_failed = matches!(outcome, Outcome::Failed(_));
+        if gathering.reads_left > 0 && !is_failed {
             self.gatherings.insert(id, gathering);
             return;
         }
-        self.resume(cx, gathering.incoming, gathering.ack_policy);
+        let read_at = Some(gathering.level);
+        match (gathering.purpose, outcome) {
+            (Purpose::Transaction(incoming, _), Outcome::Failed(error)) => {
+                self.fail(incoming.requester, error)
+            }
+            (Purpose::Transaction(incoming, policy), _) => {
+                self.resume(cx, IncomingCall { read_at, ..*incoming }, policy);
+            }
+            (Purpose::Pipeline(count), outcome) => {
+                let sender = self.pipelines.end_answered(cx, Requester::Gathering(id), &outcome);
+                // After a failure each call tries for itself, and gets its own error.
+                let Some(sender) = sender.filter(|_| !is_failed) else { return };
+                let covered = self.pipelines.held(sender).take(count);
+                covered.for_each(|held| held.incoming.read_at = read_at);
+            }
+        }
     }
 }
 
@@ -73,14 +146,27 @@ pub(super) fn needs_gathering(call: &Call, ack_policy: AckPolicy) -> bool {
     *reads != Reads::Shard || *spans_all && ack_policy != AckPolicy::WithPrimary
 }
 
-/// The cheapest operations whose read phases fetch what a transaction reads, with their shards.
-fn reads_of(cx: &Context, call: &Call) -> Vec<(u16, Operation)> {
-    let Operation::Atomic { reads: Reads::Keys(keys), .. } = &call.operation else {
-        let count = |shard| (shard, Operation::OnShard { shard, operation: ShardOperation::Count });
-        return (0..cx.topology.shard_count()).map(count).collect();
+/// Adds the keys that a call reads; false if they are unknown, not here, or too many.
+fn add_keys(cx: &Context, keys: &mut BTreeSet<KeyOf>, call: &Call) -> bool {
+    let own: Vec<KeyOf> = match (&call.operation, keys_of(call)) {
+        (Operation::Atomic { reads: Reads::Keys(own), .. }, _) if own.len() <= KEYS_MAX => {
+            own.clone()
+        }
+        (Operation::Atomic { .. }, _) | (_, None) => return false,
+        (_, Some(own)) => own.iter().map(|of| (of.keyspace, of.key.to_vec())).collect(),
     };
+    let is_here = |(_, key): &KeyOf| !key.is_empty() && cx.serves(cx.topology.shard_of(key));
+    let fits = !own.is_empty() && keys.len() + own.len() <= KEYS_MAX && own.iter().all(is_here);
+    if fits {
+        keys.extend(own);
+    }
+    fits
+}
+
+/// The cheapest operations whose read phases fetch some keys, with their shards.
+fn reads_of<'a>(cx: &Context, keys: impl IntoIterator<Item = &'a KeyOf>) -> Vec<(u16, Operation)> {
     let mut parts: BTreeMap<u16, Vec<Part>> = BTreeMap::new();
-    for (keyspace, key) in keys.iter().cloned() {
+    for (keyspace, key) in keys.into_iter().cloned() {
         let of_shard = parts.entry(cx.topology.shard_of(&key)).or_default();
         of_shard.push(Part { keyspace, key, operation: Operation::Exists });
     }

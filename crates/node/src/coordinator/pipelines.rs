@@ -6,8 +6,8 @@
 //! shard.
 //!
 //! Calls for the same primary do not wait for each other: they travel in order, as one *sequence*.
-//! If the primary cannot run one of them at once, it refuses the rest of the sequence, and the
-//! sender retries those in order.
+//! If the primary cannot run one of them at once, it holds the rest back in the same way. If it
+//! cannot run one at all, it refuses the rest, and the sender retries those in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,7 @@ use hashbrown::HashMap;
 use smallvec::SmallVec;
 
 use super::call::IncomingCall;
+use super::envelope::Role;
 use crate::context::Context;
 use crate::event::Requester;
 
@@ -25,13 +26,21 @@ use crate::event::Requester;
 #[derive(Debug, Default)]
 pub(crate) struct Pipelines {
     /// Neither hash map is ever iterated.
-    open: HashMap<SessionId, Pipeline>,
+    open: HashMap<Sender, Pipeline>,
     in_flight: HashMap<Requester, (Position, Option<u16>)>,
     /// Sessions whose first held call may be free to start.
-    ready: BTreeSet<SessionId>,
+    ready: BTreeSet<Sender>,
     held_count: usize,
     held_bytes: usize,
     last_number: u64,
+}
+
+/// Whose calls are kept in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Sender {
+    Session(SessionId),
+    /// A peer, for one of its sequences.
+    Peer(NodeId, Role),
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +59,8 @@ struct Pipeline {
 pub(super) struct Held {
     pub(super) position: Position,
     pub(super) incoming: IncomingCall,
+    /// Its keys are being read ahead, or that has been tried.
+    pub(super) is_read_ahead: bool,
     size: usize,
 }
 
@@ -67,7 +78,7 @@ struct Group {
 /// A call's position in the order of its session.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
-    session: SessionId,
+    pub(super) sender: Sender,
     number: u64,
 }
 
@@ -90,6 +101,9 @@ pub(super) enum Mode {
 }
 
 impl Access {
+    /// In flight with no other call.
+    pub(super) const ALONE: Self = Self { shard: None, mode: Mode::Exclusive };
+
     fn conflicts_with(self, other: Self) -> bool {
         let overlaps = self.shard.zip(other.shard).is_none_or(|(one, other)| one == other);
         overlaps && (self != other || self.mode == Mode::Exclusive)
@@ -114,26 +128,31 @@ impl Pipelines {
         (!self.ready.is_empty()).then_some(Instant(0))
     }
 
-    pub(super) const fn next_position(&mut self, session: SessionId) -> Position {
+    pub(super) const fn next_position(&mut self, sender: Sender) -> Position {
         self.last_number += 1;
-        Position { session, number: self.last_number }
+        Position { sender, number: self.last_number }
     }
 
     /// Whether a call could overtake an earlier one.
     #[inline]
     pub(super) fn must_hold(&self, position: Position, access: Access) -> bool {
-        self.open.get(&position.session).is_some_and(|pipeline| pipeline.holds_up(position, access))
+        self.open.get(&position.sender).is_some_and(|pipeline| pipeline.holds_up(position, access))
+    }
+
+    /// The held calls of a sender, in order.
+    pub(super) fn held(&mut self, sender: Sender) -> impl Iterator<Item = &mut Held> {
+        self.open.get_mut(&sender).into_iter().flat_map(|pipeline| pipeline.held.values_mut())
     }
 
     pub(super) fn hold(&mut self, position: Position, incoming: IncomingCall) {
         let size = incoming.call.to_bytes().len();
-        self.insert(Held { position, incoming, size });
+        self.insert(Held { position, incoming, is_read_ahead: false, size });
     }
 
     fn insert(&mut self, held: Held) {
         self.held_count += 1;
         self.held_bytes += held.size;
-        let pipeline = self.open.entry(held.position.session).or_default();
+        let pipeline = self.open.entry(held.position.sender).or_default();
         let before = pipeline.held.insert(held.position.number, held);
         assert!(before.is_none(), "a position is given out once");
     }
@@ -149,7 +168,7 @@ impl Pipelines {
         let last_write = if is_write { position.number } else { 0 };
         let before = self.in_flight.insert(requester, (position, access.shard));
         assert!(before.is_none(), "a call is in flight once");
-        let pipeline = self.open.entry(position.session).or_default();
+        let pipeline = self.open.entry(position.sender).or_default();
         assert!(!pipeline.holds_up(position, access), "no call overtakes an earlier one");
         pipeline.needs_backoff = false;
         if let Some(group) = pipeline.groups.iter_mut().find(|group| group.access == access) {
@@ -163,12 +182,14 @@ impl Pipelines {
     }
 
     /// Records that a call is no longer in flight; extends the held calls' timeout to `deadline`.
-    pub(super) fn end(&mut self, requester: Requester, deadline: Instant) {
-        let Some((Position { session, .. }, shard)) = self.in_flight.remove(&requester) else {
-            return;
-        };
-        let pipeline = self.open.get_mut(&session).expect("it has a call in flight");
-        pipeline.deadline = pipeline.deadline.max(deadline);
+    /// Returns its sender if it was in flight.
+    pub(super) fn end(&mut self, requester: Requester, deadline: Instant) -> Option<Sender> {
+        let (Position { sender, .. }, shard) = self.in_flight.remove(&requester)?;
+        let pipeline = self.open.get_mut(&sender).expect("it has a call in flight");
+        // A peer's call must not run after the peer has stopped waiting for it.
+        if let Sender::Session(_) = sender {
+            pipeline.deadline = pipeline.deadline.max(deadline);
+        }
         // Two groups on one shard would conflict, so the shard names the call's group.
         let count = pipeline.groups.iter().filter(|group| group.access.shard == shard).count();
         assert_eq!(count, 1, "a call in flight is in one group");
@@ -177,24 +198,31 @@ impl Pipelines {
             group.count > 0
         });
         if !pipeline.held.is_empty() {
-            self.ready.insert(session);
+            self.ready.insert(sender);
         } else if pipeline.groups.is_empty() {
-            self.open.remove(&session);
+            self.open.remove(&sender);
         }
+        Some(sender)
     }
 
-    /// Records that a call was answered.
+    /// Records that a call was answered; returns its sender if it was in flight.
     #[inline]
-    pub(super) fn end_answered(&mut self, cx: &Context, requester: Requester, outcome: &Outcome) {
-        if !self.in_flight.is_empty() {
-            self.end(requester, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() });
+    pub(super) fn end_answered(
+        &mut self,
+        cx: &Context,
+        requester: Requester,
+        outcome: &Outcome,
+    ) -> Option<Sender> {
+        if self.in_flight.is_empty() {
+            return None;
         }
+        self.end(requester, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() })
     }
 
     /// Whether a write was sent after this call of a sequence. A retry could then see that write.
     pub(super) fn is_before_write(&self, requester: Requester) -> bool {
         self.in_flight.get(&requester).is_some_and(|(position, shard)| {
-            let mut groups = self.open[&position.session].groups.iter();
+            let mut groups = self.open[&position.sender].groups.iter();
             groups.any(|group| group.access.shard == *shard && group.last_write > position.number)
         })
     }
@@ -203,7 +231,7 @@ impl Pipelines {
     pub(super) fn retry(&mut self, incoming: IncomingCall) {
         let requester = incoming.requester;
         let (position, scope) = self.in_flight[&requester];
-        let pipeline = self.open.get_mut(&position.session).expect("it has a call in flight");
+        let pipeline = self.open.get_mut(&position.sender).expect("it has a call in flight");
         pipeline.needs_backoff = true;
         for group in pipeline.groups.iter_mut().filter(|group| group.access.shard == scope) {
             // It is exclusive already if another call of the sequence was refused before.
@@ -218,8 +246,8 @@ impl Pipelines {
     /// Also returns whether it must pause first.
     pub(super) fn release(&mut self) -> Option<(Held, bool)> {
         loop {
-            let session = *self.ready.first()?;
-            if let Some(pipeline) = self.open.get_mut(&session) {
+            let sender = *self.ready.first()?;
+            if let Some(pipeline) = self.open.get_mut(&sender) {
                 if let Some((_, mut held)) = pipeline.held.pop_first() {
                     self.held_count -= 1;
                     self.held_bytes -= held.size;
@@ -227,7 +255,7 @@ impl Pipelines {
                     return Some((held, pipeline.needs_backoff));
                 }
                 if pipeline.groups.is_empty() {
-                    self.open.remove(&session);
+                    self.open.remove(&sender);
                 }
             }
             self.ready.pop_first();
@@ -236,10 +264,10 @@ impl Pipelines {
 
     /// Holds a released call until another call of its session has ended.
     pub(super) fn put_back(&mut self, held: Held) {
-        let session = held.position.session;
-        let is_awaiting = self.open.get(&session).is_some_and(|open| !open.groups.is_empty());
+        let sender = held.position.sender;
+        let is_awaiting = self.open.get(&sender).is_some_and(|open| !open.groups.is_empty());
         assert!(is_awaiting, "only the end of a call in flight releases it again");
-        self.ready.remove(&session);
+        self.ready.remove(&sender);
         self.insert(held);
     }
 }

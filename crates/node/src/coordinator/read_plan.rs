@@ -36,7 +36,7 @@ use crate::fetch::{Fetch, fetch_keys, fetch_shard};
 use crate::mutation::Mutation;
 
 /// The most keys requested individually; a batch with more fetches the whole shard.
-const KEYS_MAX: usize = 64;
+pub(super) const KEYS_MAX: usize = 64;
 
 /// The hedge delay for an owner without latency samples.
 const UNKNOWN_MS: u64 = 20;

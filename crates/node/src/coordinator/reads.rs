@@ -38,6 +38,7 @@ impl Coordinator {
             return false;
         }
         let read = read_phase_level(cx, shard, &incoming.call, ack_policy);
+        let read = if incoming.read_at == Some(read) { Level::One } else { read };
         if !is_one(read) && needs_gathering(&incoming.call, ack_policy) {
             self.gather(cx, incoming, read, ack_policy);
             return false;
@@ -59,7 +60,7 @@ impl Coordinator {
             return false;
         }
         if is_one(read) && self.is_window_full(incoming.requester) {
-            self.wait_for_window(incoming, ack_policy);
+            self.wait_for_window(cx, incoming, ack_policy);
             return false;
         }
         let IncomingCall { requester, shard, call, needs, deadline, .. } = incoming;
@@ -91,13 +92,12 @@ impl Coordinator {
         }
     }
 
-    /// Runs a call that has read what it needs, and has waited since. The node may have lost its
-    /// role, or the shard, meanwhile.
+    /// Goes on with a call that has waited here. The node may have lost its role, or the shard.
     pub(super) fn resume(&mut self, cx: &mut Context, incoming: IncomingCall, policy: AckPolicy) {
         if policy == AckPolicy::WithPrimary && self.route(cx, &incoming) != Route::Here {
             self.park(cx, incoming);
         } else if cx.serves(incoming.shard) {
-            self.read_and_run(cx, incoming, Level::One, policy);
+            self.coordinate(cx, incoming, policy);
         } else {
             self.forward(cx, incoming);
         }
@@ -116,6 +116,9 @@ impl Coordinator {
         if let Phase::Reading { call, scope, plan, .. } = &mut waiting.phase {
             **plan = self.calls.plan_read(cx, shard, *scope, &waiting.requirement);
             plan.local_hash = leaf_hash(cx, shard, call);
+            // Equal versions say nothing about one that arrives before the call runs.
+            plan.is_exact = matches!(waiting.reply_to.requester, Requester::Gathering(_))
+                && !cx.is_mutated(Mutation::ChangedKeyNotReread);
         }
         self.calls.budget.asked();
         self.wait(cx, request, waiting);
@@ -188,7 +191,7 @@ impl Coordinator {
     }
 }
 
-const fn is_one(level: Level) -> bool {
+pub(super) const fn is_one(level: Level) -> bool {
     matches!(level, Level::One | Level::LocalOne)
 }
 
@@ -200,7 +203,12 @@ const fn is_one(level: Level) -> bool {
 /// A primary has all writes that were ordered in its datacenter, so it reads no other owner for a
 /// write at a level within it. A read level above one asks for more: its followers may have
 /// acknowledged a write of another datacenter, or one with `ORDER near`, that it has not got yet.
-fn read_phase_level(cx: &Context, shard: u16, call: &Call, ack_policy: AckPolicy) -> Level {
+pub(super) fn read_phase_level(
+    cx: &Context,
+    shard: u16,
+    call: &Call,
+    ack_policy: AckPolicy,
+) -> Level {
     if call.operation.is_blind() {
         return Level::One;
     }

@@ -4,6 +4,8 @@
 use api::{CallError, Outcome};
 
 use super::Coordinator;
+use super::forwarding::had_no_effect;
+use super::pipelines::Sender;
 use crate::context::Context;
 use crate::event::{Reply, Requester};
 
@@ -58,7 +60,16 @@ impl Coordinator {
                 self.pipelines.end_answered(cx, requester, &outcome);
                 cx.out.replies.push(Reply { request, outcome, is_sloppy });
             }
-            Requester::Peer(_) => self.forwards.answer_peer(cx, requester, outcome, is_sloppy),
+            Requester::Peer(_) => {
+                let sender = self.pipelines.end_answered(cx, requester, &outcome);
+                // The peer will send this call again, so those behind it must not run.
+                if let Some(Sender::Peer(from, role)) = sender
+                    && had_no_effect(&outcome)
+                {
+                    self.forwards.pin_sequence(cx, from, role, requester, None);
+                }
+                self.forwards.answer_peer(cx, requester, outcome, is_sloppy);
+            }
             Requester::Gathering(id) => self.on_gathered(cx, id, outcome),
             Requester::Mover(id) => self.rights.answered(id, outcome),
             Requester::Transaction(id) => {

@@ -113,7 +113,7 @@ impl Rights {
         let mover = self.wake((call.keyspace, call.key.clone()));
         mover.is_uneven |= is_balance;
         let (call, needs) = (call.clone(), Needs::Nothing);
-        let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
+        let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
         mover.waiting.push(incoming);
         true
     }
@@ -374,5 +374,6 @@ fn own_call(cx: &Context, id: u64, key: &KeyOf, operation: BoundedOperation) -> 
         needs: Needs::Nothing,
         deadline: cx.deadline(),
         is_ahead: false,
+        read_at: None,
     }
 }

@@ -6,7 +6,7 @@ use causality::NodeId;
 use super::call::IncomingCall;
 use super::envelope::{ForwardedCall, Role};
 use super::forwards::PeerCall;
-use super::pipelines::{Access, Held, Mode, Position};
+use super::pipelines::{Access, Held, Mode, Position, Sender};
 use super::reads::{is_met_by_primary, needs_no_read_phase};
 use super::sessions::Needs;
 use super::transactions::RunTime;
@@ -32,14 +32,14 @@ impl Coordinator {
             return;
         };
         let (needs, deadline) = (Needs::Nothing, cx.deadline());
-        let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
+        let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
         let route = self.route(cx, &incoming);
         let session = incoming.call.session.filter(|_| !cx.is_mutated(Mutation::PipelineUnordered));
         let Some(session) = session else {
             self.dispatch(cx, incoming, route, None);
             return;
         };
-        let position = self.pipelines.next_position(session);
+        let position = self.pipelines.next_position(Sender::Session(session));
         let access = access(cx, &incoming, route);
         if !self.pipelines.must_hold(position, access) {
             self.start(cx, incoming, route, position, access);
@@ -55,21 +55,30 @@ impl Coordinator {
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
         while cx.counts.elements < work_end && !self.has_answered_enough() {
             work_end -= 1;
-            let Some((held, needs_backoff)) = self.pipelines.release() else { return };
+            let Some((mut held, needs_backoff)) = self.pipelines.release() else { return };
             let Held { position, ref incoming, .. } = held;
             let route = if needs_backoff { Route::Later } else { self.route(cx, incoming) };
-            let mut access = access(cx, incoming, route);
-            // Only for held calls: a proxy retries a single call itself.
-            if let Route::ViaProxy(node) = route
-                && cx.topology.is_near(node)
-                && needs_no_read_phase(cx, incoming.shard, &incoming.call)
+            let access = match (position.sender, route) {
+                (Sender::Peer(..), _) => Access::ALONE,
+                // Only for held calls: a proxy retries a single call itself.
+                (_, Route::ViaProxy(node))
+                    if cx.topology.is_near(node) && may_join_sequence(cx, incoming) =>
+                {
+                    Access { mode: Mode::ProxiedSequence(node), ..access(cx, incoming, route) }
+                }
+                _ => access(cx, incoming, route),
+            };
+            let is_late = incoming.deadline <= cx.now;
+            if self.pipelines.must_hold(position, access)
+                || !is_late && route == Route::Here && self.read_ahead(cx, &mut held)
             {
-                access.mode = Mode::ProxiedSequence(node);
-            }
-            if self.pipelines.must_hold(position, access) {
                 self.pipelines.put_back(held);
-            } else if incoming.deadline <= cx.now {
-                self.fail(incoming.requester, incoming.timeout_error(CallError::Busy));
+            } else if let Sender::Peer(from, role) = position.sender {
+                // The peer knows whether its client still waits, and then sends the call again.
+                let route = if is_late { Route::Near } else { route };
+                self.start_for_peer(cx, held.incoming, (from, role), route, Some(position));
+            } else if is_late {
+                self.fail(held.incoming.requester, held.incoming.timeout_error(CallError::Busy));
             } else {
                 self.start(cx, held.incoming, route, position, access);
             }
@@ -189,7 +198,7 @@ impl Coordinator {
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
-        let incoming = IncomingCall { requester, shard, call, needs, deadline, is_ahead: false };
+        let incoming = IncomingCall::new(requester, shard, call, needs, deadline);
         if cx.is_mutated(Mutation::ForwardedTwice) && cx.serves(shard) {
             let again = IncomingCall { requester: Requester::Peer(u64::MAX), ..incoming.clone() };
             self.coordinate(cx, again, AckPolicy::All);
@@ -219,8 +228,33 @@ impl Coordinator {
         from: NodeId,
         role: Role,
     ) {
-        let (requester, route) = (incoming.requester, self.route(cx, &incoming));
-        let mut passed_to = None;
+        let sender = role.sequence().map(|_| Sender::Peer(from, role));
+        let sender = sender.filter(|_| !cx.is_mutated(Mutation::SequenceNotHeld));
+        match sender.map(|sender| self.pipelines.next_position(sender)) {
+            Some(position) if self.pipelines.must_hold(position, Access::ALONE) => {
+                if self.is_full(cx) {
+                    self.forwards.pin_sequence(cx, from, role, incoming.requester, None);
+                    return self.fail(incoming.requester, CallError::Busy);
+                }
+                self.pipelines.hold(position, incoming);
+            }
+            position => {
+                let route = self.route(cx, &incoming);
+                self.start_for_peer(cx, incoming, (from, role), route, position);
+            }
+        }
+    }
+
+    /// Runs, passes on or refuses a peer's call that no earlier one of its sequence holds up.
+    fn start_for_peer(
+        &mut self,
+        cx: &mut Context,
+        incoming: IncomingCall,
+        (from, role): (NodeId, Role),
+        route: Route,
+        position: Option<Position>,
+    ) {
+        let (requester, mut passed_to) = (incoming.requester, None);
         match route {
             _ if self.forwards.could_overtake(from, role, route)
                 && !cx.is_mutated(Mutation::SequenceContinued) =>
@@ -228,9 +262,16 @@ impl Coordinator {
                 self.fail(requester, CallError::NoPrimary);
             }
             Route::Here => {
-                if self.coordinate(cx, incoming, AckPolicy::WithPrimary) {
-                    return;
+                let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
+                let has_run = self.coordinate(cx, incoming, AckPolicy::WithPrimary);
+                // The driver runs a transaction after this event, in which held calls could start.
+                if let Some(position) = position
+                    && (!has_run
+                        || is_atomic && self.pipelines.held(position.sender).next().is_some())
+                {
+                    self.pipelines.begin(requester, position, Access::ALONE, false);
                 }
+                return;
             }
             Route::Primary(node) if let Role::Proxy(sequence) = role => {
                 // Should two sequences get the same id, calls are only refused and retried.
@@ -276,19 +317,29 @@ pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
 #[inline]
 fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     let (shard, call) = (incoming.shard, &incoming.call);
-    let is_local = |level| is_met_by_primary(cx, shard, level);
-    let is_ordered = call.order == CallOrder::Primary;
-    // Beyond the datacenter, one order for all keys would cost a round trip for each call.
-    let has_one_order = is_ordered
-        && is_local(call.read)
-        && is_local(call.write)
-        && cx.topology.has_same_candidates();
-    let spans_all =
-        has_one_order || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
+    let spans_all = has_one_order(cx, incoming)
+        || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
     let mode = match route {
-        Route::Primary(node) if needs_no_read_phase(cx, shard, call) => Mode::Sequence(node),
+        Route::Primary(node) if may_join_sequence(cx, incoming) => Mode::Sequence(node),
         _ if spans_all || call.operation.is_write() => Mode::Exclusive,
         _ => Mode::Read,
     };
     Access { shard: (!spans_all).then_some(shard), mode }
+}
+
+/// Whether a call is kept in order with those of its session on all keys. Beyond the datacenter,
+/// that would cost a round trip for each call.
+#[inline]
+pub(super) fn has_one_order(cx: &Context, IncomingCall { shard, call, .. }: &IncomingCall) -> bool {
+    let is_local = |level| is_met_by_primary(cx, *shard, level);
+    call.order == CallOrder::Primary
+        && is_local(call.read)
+        && is_local(call.write)
+        && cx.topology.has_same_candidates()
+}
+
+/// Whether a call may travel behind others. Reads that need no order among themselves are quicker
+/// side by side, if the primary must ask other owners for each.
+fn may_join_sequence(cx: &Context, incoming: &IncomingCall) -> bool {
+    needs_no_read_phase(cx, incoming.shard, &incoming.call) || has_one_order(cx, incoming)
 }

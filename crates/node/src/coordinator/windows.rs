@@ -14,6 +14,7 @@ use wire::{Message, RequestId};
 
 use super::Coordinator;
 use super::call::IncomingCall;
+use super::read_plan::leaf_hash;
 use super::routing::RELEASE_WORK_MAX;
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
@@ -53,6 +54,8 @@ struct Sent {
 struct Waiting {
     incoming: IncomingCall,
     ack_policy: AckPolicy,
+    /// The hash around its keys. If they change, what it has read may no longer be enough.
+    hash: u128,
     size: usize,
 }
 
@@ -124,13 +127,19 @@ impl Coordinator {
         !open.is_empty() && window().is_some_and(Window::is_full)
     }
 
-    pub(super) fn wait_for_window(&mut self, incoming: IncomingCall, ack_policy: AckPolicy) {
+    pub(super) fn wait_for_window(
+        &mut self,
+        cx: &Context,
+        incoming: IncomingCall,
+        ack_policy: AckPolicy,
+    ) {
         let call = &self.forwards.peer_calls[&incoming.requester];
         let (windows, size) = (&mut self.forwards.windows, incoming.call.to_bytes().len());
         windows.waiting_count += 1;
         windows.waiting_bytes += size;
         let window = windows.open.entry((call.from, call.user)).or_default();
-        window.waiting.push_back(Waiting { incoming, ack_policy, size });
+        let hash = leaf_hash(cx, incoming.shard, &incoming.call);
+        window.waiting.push_back(Waiting { incoming, ack_policy, hash, size });
     }
 
     /// Frees the room of an answer, and of earlier ones: they were taken before it, or are lost.
@@ -161,11 +170,12 @@ impl Coordinator {
         while cx.counts.elements < work_end && self.replies_size < LONG_SIZE_MIN {
             work_end -= 1;
             let Some(waiting) = self.forwards.windows.take_due(cx.now) else { return };
-            let Waiting { incoming, ack_policy, .. } = waiting;
+            let Waiting { mut incoming, ack_policy, hash, .. } = waiting;
             if incoming.deadline <= cx.now {
                 self.fail(incoming.requester, CallError::Busy);
                 continue;
             }
+            incoming.read_at.take_if(|_| hash != leaf_hash(cx, incoming.shard, &incoming.call));
             // The driver makes a transaction's answer after this event.
             let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
             self.resume(cx, incoming, ack_policy);

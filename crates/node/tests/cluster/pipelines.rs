@@ -1,8 +1,7 @@
 //! The pipelined calls of a session take effect in the order in which they were sent.
 
 use api::{
-    Call, CallError, CallOrder, Consistency, Level, Lifetime, Operation, Outcome, SessionId,
-    SetCondition,
+    Call, CallError, CallOrder, Level, Lifetime, Operation, Outcome, SessionId, SetCondition,
 };
 use node::Mutation;
 
@@ -61,17 +60,11 @@ fn pipelined(key: &str, level: Level, operation: Operation) -> Call {
     Call { order, session, read: level, write: level, ..call(key, operation) }
 }
 
-/// A call that the primary runs without reading other owners, so that it travels in a sequence.
-fn at_default_levels(operation: Operation) -> Call {
-    let Consistency { read, write, .. } = Consistency::default();
-    Call { read, ..pipelined("k", write, operation) }
-}
-
 /// Sends calls without waiting for replies; each reply depends on the call before it.
 fn check(
     net: &mut Net,
     node: u32,
-    (order, level): (CallOrder, Level),
+    (order, read, write): (CallOrder, Level, Level),
     fault: Fault,
 ) -> Result<(), String> {
     let mut expected = Vec::new();
@@ -85,7 +78,7 @@ fn check(
             (Operation::Get, Outcome::Value((round + 100).to_string().into())),
         ] {
             let (key, session) = (format!("k{}", round % 3), Some(SessionId(1)));
-            let call = Call { order, write: level, session, ..call(&key, operation) };
+            let call = Call { order, read, write, session, ..call(&key, operation) };
             expected.push((net.ask_later(id(node), call), outcome, false));
             net.run(1);
         }
@@ -101,16 +94,22 @@ fn check(
 }
 
 pub fn calls_keep_their_order(seed: u64, mutation: Option<Mutation>) -> Result<(), String> {
-    let usual = (CallOrder::Primary, Level::LocalQuorum);
-    let cases: [(&[u32], _, _, Fault); 8] = [
-        (&[3], 1..=1, (CallOrder::Near, Level::LocalQuorum), NO_FAULT),
-        (&[5], 4..=5, (CallOrder::Near, Level::LocalQuorum), NO_FAULT),
-        (&[3, 3], 1..=2, (CallOrder::Primary, Level::Quorum), NO_FAULT),
+    let usual = (CallOrder::Primary, Level::LocalOne, Level::LocalQuorum);
+    let reading = (CallOrder::Primary, Level::LocalQuorum, Level::LocalQuorum);
+    let near = (CallOrder::Near, Level::One, Level::LocalQuorum);
+    let cases: [(&[u32], _, _, Fault); 12] = [
+        (&[3], 1..=1, near, NO_FAULT),
+        (&[5], 4..=5, near, NO_FAULT),
+        (&[3, 3], 1..=2, (CallOrder::Primary, Level::One, Level::Quorum), NO_FAULT),
         (&[3], 2..=2, usual, NO_FAULT),
         (&[3], 1..=3, usual, HAND_OVER),
         (&[5], 1..=3, usual, HAND_OVER),
         (&[3], 1..=2, usual, LEASE_GAP),
         (&[3], 2..=2, usual, PROXY),
+        (&[3], 1..=2, reading, NO_FAULT),
+        (&[3], 1..=3, reading, HAND_OVER),
+        (&[5], 2..=2, reading, HAND_OVER),
+        (&[3], 2..=2, reading, PROXY),
     ];
     for (case, (datacenters, nodes, consistency, fault)) in cases.into_iter().enumerate() {
         for node in nodes {
@@ -145,7 +144,7 @@ fn a_read_is_not_retried_after_a_later_write_may_have_run() {
     let mut net = start(&[3], 1);
     net.mute(id(2));
     for operation in [Operation::Get, set("later"), Operation::Get] {
-        net.ask_later(id(2), at_default_levels(operation));
+        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, operation));
     }
     net.run(50);
     net.unmute_all();
@@ -184,8 +183,29 @@ fn a_pipeline_passes_a_proxy_in_a_few_round_trips() {
     let mut net = start(&[3], 1);
     PROXY(&mut net, 0);
     for _ in 0..100 {
-        net.ask_later(id(2), at_default_levels(Operation::Get));
+        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, Operation::Get));
     }
     net.run(100);
     assert_eq!(net.take_replies().len(), 100);
+}
+
+#[test]
+fn pipelined_reads_at_a_quorum_share_their_round_trips_and_see_what_only_followers_have() {
+    for node in [1, 2] {
+        let mut net = start(&[3], 1);
+        net.starve(id(1), true);
+        let keys = || (0..40).map(|number| format!("k{number}"));
+        for key in keys() {
+            let near = Call { write: Level::LocalQuorum, ..call(&key, set(&key)) };
+            assert_eq!(net.ask(id(3), near), Outcome::Done);
+        }
+        net.starve(id(1), false);
+        for key in keys() {
+            net.ask_later(id(node), pipelined(&key, Level::LocalQuorum, Operation::Get));
+        }
+        net.run(80);
+        let outcomes = net.take_replies().into_iter().map(|(_, outcome, _)| outcome);
+        let expected = keys().map(|key| Outcome::Value(key.into()));
+        assert_eq!(outcomes.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "node {node}");
+    }
 }

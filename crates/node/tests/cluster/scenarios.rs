@@ -10,7 +10,7 @@ use crate::{actor_retirement, contexts, hedges, hints, reads, relays, repairs, v
 type Scenario = fn(u64, Option<Mutation>) -> Result<(), String>;
 
 /// Mutations that random runs rarely expose, each with a scenario that does.
-pub const SCENARIOS: [(Mutation, Scenario); 26] = [
+pub const SCENARIOS: [(Mutation, Scenario); 27] = [
     (Mutation::OneFallbackForAll, a_fallback_counts_for_one_owner),
     (Mutation::LocalMetElsewhere, local_levels_stay_in_their_datacenter),
     (Mutation::LostWriteRetried, a_forwarded_write_runs_once),
@@ -26,6 +26,7 @@ pub const SCENARIOS: [(Mutation, Scenario); 26] = [
     (Mutation::ReadNeverHedged, repairs::a_frozen_owner_does_not_block_a_read),
     (Mutation::DeadlineIgnored, hedges::a_timed_out_call_is_not_run),
     (Mutation::PipelineUnordered, crate::pipelines::calls_keep_their_order),
+    (Mutation::SequenceNotHeld, crate::pipelines::calls_keep_their_order),
     (Mutation::SequenceContinued, crate::pipelines::calls_keep_their_order),
     (Mutation::WritesHedged, hedges::a_slow_write_runs_once),
     (Mutation::ContextIgnored, contexts::unread_siblings_survive),
