@@ -205,3 +205,48 @@ fn a_waiter_that_was_woken_in_vain_is_woken_again_from_the_same_node() {
     let shortest = waits.min().unwrap();
     assert!(shortest < Duration::from_millis(300), "{shortest:?}");
 }
+
+/// Waits until so many clients of node 1 are blocked or paused.
+fn until_blocked(operator: &mut Client, count: usize) {
+    until("clients are blocked", TIMEOUT, || {
+        let info = kit::text(&operator.call(&["INFO", "clients"]).unwrap());
+        info.contains(&format!("blocked_clients:{count}\r")).then_some(())
+    });
+}
+
+#[test]
+fn nothing_is_written_for_a_client_that_left_while_it_was_blocked_or_paused() {
+    let cluster = start::cluster();
+    let (mut operator, mut blocked) = (cluster.client(1), cluster.client(1));
+    blocked.send(&["BLPOP", "jobs", "0"]).unwrap();
+    // The end of the connection is behind all this.
+    (0..100).for_each(|_| blocked.send(&["ECHO", &"v".repeat(2_000)]).unwrap());
+    until_blocked(&mut operator, 1);
+    drop(blocked);
+    until_blocked(&mut operator, 0);
+
+    let mut paused = cluster.client(1);
+    operator.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+    paused.send(&["SET", "k", "late"]).unwrap();
+    until_blocked(&mut operator, 1);
+    drop(paused);
+    until_blocked(&mut operator, 0);
+    operator.call(&["CLIENT", "UNPAUSE"]).unwrap();
+    assert_eq!(operator.call(&["RPUSH", "jobs", "one"]).unwrap(), Reply::Integer(1));
+    assert_eq!(operator.call(&["LLEN", "jobs"]).unwrap(), Reply::Integer(1));
+    assert_eq!(operator.get("k"), None);
+}
+
+#[test]
+fn a_blocked_client_pops_nothing_while_writes_are_paused() {
+    let cluster = start::cluster();
+    let (mut operator, mut blocked) = (cluster.client(1), cluster.client(1));
+    blocked.send(&["BLPOP", "jobs", "0"]).unwrap();
+    until_blocked(&mut operator, 1);
+    operator.call(&["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+    cluster.client(2).call(&["RPUSH", "jobs", "one"]).unwrap();
+    sleep(Duration::from_millis(200));
+    assert_eq!(operator.call(&["LLEN", "jobs"]).unwrap(), Reply::Integer(1));
+    operator.call(&["CLIENT", "UNPAUSE"]).unwrap();
+    assert!(matches!(blocked.receive().unwrap(), Reply::Array(_)));
+}

@@ -63,6 +63,12 @@ impl Session {
         self.hub.paused(self.transaction.would_write(command), now)
     }
 
+    /// Returns until when `CLIENT PAUSE` keeps a blocked command from looking at its keys again.
+    #[must_use]
+    pub fn retry_paused_until(&self, blocked: &Blocked, now: Instant) -> Option<Instant> {
+        self.hub.paused(blocked.caller.command.flags.contains(&Flag::Write), now)
+    }
+
     /// Returns whether the user is still permitted to receive a push message.
     #[must_use]
     pub fn may_receive(&self, push: &Push) -> bool {

@@ -257,6 +257,7 @@ impl ClientHub {
     pub(crate) fn unpause(&self) {
         if self.pause.take().is_some() {
             self.add_action(ClientAction::Resume);
+            self.recheck_all();
         }
     }
 

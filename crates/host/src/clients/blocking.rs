@@ -35,11 +35,16 @@ impl Client {
             self.changed.notify();
             return None;
         }
-        let waiting = state.waiting.as_mut()?;
+        let (waiting, now) = (state.waiting.as_mut()?, clients.shared.platform.now());
         // If a retry is in flight and finds nothing, another one must follow.
         waiting.needs_retry = state.replies.blocked().is_none();
         if let Some(blocked) = state.replies.blocked() {
             waiting.retry_at = next_retry(clients, blocked);
+            if let Some(until) = state.session.retry_paused_until(blocked, now) {
+                waiting.retry_at = waiting.retry_at.min(Micros::from_millis(until));
+                self.changed.notify();
+                return None;
+            }
         }
         state.replies.retry()
     }

@@ -21,7 +21,7 @@ use super::{Clients, queries};
 use crate::mutation::Mutation;
 use crate::platform::{Socket, Timer, unless};
 
-/// How much is read beyond what can run now, so that a blocked client's disconnect is noticed.
+/// How much is read beyond what can run now.
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 /// After this long without taking any output, a client counts as one that has stopped reading.
 const STUCK_TIME: Duration = Duration::from_millis(50);
@@ -220,15 +220,17 @@ impl Client {
         let state = &mut *self.state.borrow_mut();
         let has_unsent = self.socket.has_unsent();
         let is_waiting = state.replies.blocked().is_some();
-        // A blocked command must not pop an element for a client that has disconnected.
+        let is_suspended = is_waiting || state.paused_until.is_some();
+        // A blocked or paused command must not write for a client that has disconnected.
         let is_cut_off = state.replies.is_cut_off() || self.account.is_evicted();
         let stays = clients.shared.platform.is_mutated(Mutation::BlockedAfterHangUp);
-        let is_gone = is_cut_off || is_waiting && state.has_ended && !stays;
+        let is_gone = is_cut_off || is_suspended && state.has_ended && !stays;
         let is_answered = state.replies.is_empty() && !state.has_slow_request;
         let is_done = state.is_closing && is_answered && !has_unsent || is_gone;
-        let is_suspended = is_waiting || state.paused_until.is_some();
         let is_behind = is_suspended || state.unparsed != Unparsed::Nothing || self.is_queued.get();
-        let may_read_ahead = unread == 0 || unread < READ_AHEAD_SIZE_MAX && state.is_known();
+        // Its disconnect shows only behind all that it has sent, so its budget is the only limit.
+        let has_room = is_suspended || unread < READ_AHEAD_SIZE_MAX;
+        let may_read_ahead = unread == 0 || has_room && state.is_known();
         let may_read = (is_suspended || state.may_take()) && (!is_behind || may_read_ahead);
         let is_writing = has_unsent || !state.replies.output().is_empty();
         let is_held_up = is_writing && !may_read && state.is_known() && !state.is_closing;
