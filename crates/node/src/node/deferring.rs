@@ -83,6 +83,7 @@ fn leaves_replicas_alone(message: &Message) -> bool {
         Message::Acknowledged { .. }
         | Message::Forward { .. }
         | Message::Forwarded { .. }
+        | Message::Taken { .. }
         | Message::Primaries(_) => true,
         Message::Gossip(bytes) => matches!(
             ControlMessage::decode(bytes),

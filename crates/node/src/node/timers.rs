@@ -67,6 +67,7 @@ const IN_TRANSACTION: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.hedge_forwards(cx),
     |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
     |Node { coordinator, cx, .. }| coordinator.release_held(cx),
+    |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
 ];
