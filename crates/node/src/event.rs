@@ -55,7 +55,7 @@ pub enum Event {
     LinkUp(NodeId),
     /// The link to a peer is gone; messages in flight may be lost.
     LinkDown(NodeId),
-    /// The process of a peer is gone: its machine refuses connections.
+    /// A peer's port refuses connections: its process is gone, or a firewall pretends so.
     Gone(NodeId),
     /// The time from `Node::next_deadline` has come.
     Woken,

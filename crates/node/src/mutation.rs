@@ -86,6 +86,8 @@ pub enum Mutation {
     GapsCount,
     /// A primary's lease outlasts the election timeout.
     LeaseTooLong,
+    /// A primary whose port refuses connections is replaced before its lease has run out.
+    RefusalEndsLease,
     /// A transaction waits for a primary of all shards, although the members allow none.
     PrimaryOfAllAwaited,
     /// A primary counts as voted out if its successor is heard before its release.

@@ -112,7 +112,7 @@ impl Node<dyn Store> {
             Event::Received { from, message } => self.receive(from, message),
             Event::LinkUp(peer) => self.link_up(peer),
             Event::LinkDown(peer) => self.link_down(peer),
-            Event::Gone(peer) => self.coordinator.primaries.peer_is_gone(now, peer),
+            Event::Gone(peer) => self.coordinator.primaries.peer_is_gone(peer),
             Event::Woken => {}
         }
         self.run_effects();

@@ -11,8 +11,8 @@
 //!                      it runs calls while a majority has confirmed a recent claim <--------+
 //! ```
 //!
-//! Invariants: an owner votes only when the primary that it follows is gone, has given the shard
-//! up, or has sent no claim for [`SILENCE_MS`]; a primary answers nothing when a majority has not
+//! Invariants: an owner votes only when the primary that it follows has given the shard up, or has
+//! sent no claim for longer than a lease; a primary answers nothing when a majority has not
 //! confirmed a claim of the last `LEASE_MS`; an owner counts for a write only when it has
 //! everything that the primary had before.
 //!
@@ -50,6 +50,10 @@ use messages::{PrimaryMessage, Term};
 
 /// After how long without a claim an owner may vote for another node.
 const SILENCE_MS: u64 = 1_000;
+
+/// The same for a primary whose port refuses connections. A firewall can do that to one that lives,
+/// so its lease must run out all the same.
+const GONE_MS: u64 = 650;
 
 /// How long a restarted node neither votes nor counts, unless all owners report their terms.
 const FORGOTTEN_MS: u64 = 1_200;
@@ -91,13 +95,13 @@ struct ShardPrimary {
     acknowledged: Vec<(NodeId, Dot)>,
 }
 
-/// Whether the holder of a term is known to have stopped being primary.
+/// Whether the holder of a term seems to have stopped being primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Vacancy {
     #[default]
     No,
-    /// Its process has been known to be gone since this time.
-    Gone(Instant),
+    /// Its port refuses connections.
+    Gone,
     /// It gave the shard up at this time, perhaps naming a successor.
     Released(Instant, Option<NodeId>),
 }
@@ -182,10 +186,12 @@ pub(crate) struct Primaries {
 
 impl ShardPrimary {
     /// The time from which the term's holder has no lease that rests on this node.
-    fn free_from(&self) -> Instant {
+    fn free_from(&self, cx: &Context) -> Instant {
         match self.vacancy {
             _ if self.term.count == 0 => Instant(0),
-            Vacancy::Gone(since) | Vacancy::Released(since, _) => since,
+            Vacancy::Released(since, _) => since,
+            Vacancy::Gone if cx.is_mutated(Mutation::RefusalEndsLease) => self.heard,
+            Vacancy::Gone => self.heard.plus(GONE_MS),
             Vacancy::No => self.heard.plus(SILENCE_MS),
         }
     }
@@ -198,7 +204,7 @@ impl ShardPrimary {
         // Of its own term this node need not wait for silence: it knows that it has no lease.
         let has_stepped_down = self.term.node == cx.config.me
             && matches!(self.role, Role::Owner | Role::Candidate { .. });
-        let is_vacant = self.free_from() <= cx.now;
+        let is_vacant = self.free_from(cx) <= cx.now;
         is_holder_again || has_stepped_down || is_vacant
     }
 

@@ -345,8 +345,8 @@ impl Peers {
         self.displaced.notified().await;
     }
 
-    /// Probes a peer's port. A refused connection shows that the process is dead, not merely
-    /// unreachable, so failover can start at once.
+    /// Probes a peer's port. A refused connection suggests that the process is dead, not merely
+    /// slow, so failover need only wait for its lease.
     async fn probe(&self, link: &Link) {
         let address =
             self.known.borrow().get(&link.peer).and_then(|one| one.addresses.first().cloned());

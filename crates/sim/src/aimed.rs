@@ -84,7 +84,6 @@ impl World<'_> {
                 self.inject(Fault::Clog { from, to: primary, span_ms: OVERSLEPT_MS + 1 }.into());
             }
         } else if matches!(aim, Aim::Reject) {
-            self.order.excuse_reads_for_a_lease(self.now);
             for other in others {
                 self.break_link(primary, other);
                 self.event(other, Event::Gone(self.machines[primary].id));

@@ -12,8 +12,8 @@ use wire::RequestId;
 use super::messages::{PrimaryMessage, Term};
 use super::route::DOUBT_MS;
 use super::{
-    CatchUpTarget, FORGOTTEN_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy,
-    is_majority, is_sole, near, near_peers, send_message,
+    CatchUpTarget, FORGOTTEN_MS, GONE_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary,
+    Vacancy, is_majority, is_sole, near, near_peers, send_message,
 };
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
@@ -47,7 +47,7 @@ const MINTER_AND_PRIMARY_OF: usize = 3;
 /// The confirmation of a sole owner, which needs none.
 const UNBOUNDED: Instant = Instant(u64::MAX);
 
-const _: () = assert!(LEASE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
+const _: () = assert!(LEASE_MS < GONE_MS && GONE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
 
 /// The terms that are claimed, each with its shards.
 type Terms = Vec<(u64, ShardSet)>;
@@ -297,7 +297,7 @@ impl Primaries {
             Vacancy::Released(..) => true,
             Vacancy::No if cx.is_mutated(Mutation::HandoverTakenForFailover) => false,
             Vacancy::No => cx.now < state.heard.plus(DOUBT_MS),
-            Vacancy::Gone(_) => false,
+            Vacancy::Gone => false,
         };
         (state.heard, state.vacancy) = (cx.now, Vacancy::No);
         self.leave(cx, shard);
@@ -350,7 +350,11 @@ impl Primaries {
         if cx.is_mutated(Mutation::TermsIgnored) {
             return true;
         }
-        let follows_other = state.holder(cx.now).is_some_and(|holder| holder != origin);
+        // A successor that seems gone may have answered calls, and its predecessor not know of it.
+        let follows_other = state.term.count > 0
+            && state.term.node != origin
+            && !matches!(state.vacancy, Vacancy::Released(..))
+            && cx.now < state.heard.plus(SILENCE_MS);
         let knows_own_votes = self.knows_own_votes(cx);
         let has_gap = || {
             let replica = cx.replicas.get(shard);
@@ -436,11 +440,11 @@ impl Primaries {
         self.next_tick = self.next_tick.min(self.next_claim);
     }
 
-    /// Notes that a peer's process is gone: its port refuses connections.
-    pub(crate) fn peer_is_gone(&mut self, now: Instant, peer: NodeId) {
+    /// Notes that a peer's process seems to be gone: its port refuses connections.
+    pub(crate) fn peer_is_gone(&mut self, peer: NodeId) {
         for state in &mut self.shards {
             if state.term.node == peer && state.vacancy == Vacancy::No {
-                state.vacancy = Vacancy::Gone(now);
+                state.vacancy = Vacancy::Gone;
             }
         }
         self.schedule_now();

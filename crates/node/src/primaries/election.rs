@@ -76,7 +76,7 @@ impl Primaries {
             before = if successor == cx.config.me { 0 } else { before + 2 };
         }
         let turn_ms = if state.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
-        let free = state.free_from().max(self.sure_from);
+        let free = state.free_from(cx).max(self.sure_from);
         let free = if state.term.node == cx.config.me { state.heard } else { free };
         free.plus(before * turn_ms) <= cx.now
     }

@@ -7,7 +7,9 @@ use api::streams::StreamOperation;
 use api::{Call, CallOrder, Level, Operation};
 use causality::NodeId;
 
-use super::{Primaries, SILENCE_MS, has_one_primary, is_majority, near, near_peers};
+use super::{
+    Primaries, SILENCE_MS, ShardPrimary, Vacancy, has_one_primary, is_majority, near, near_peers,
+};
 use crate::cluster::levels::Requirement;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
@@ -32,6 +34,15 @@ pub(crate) enum Route {
     ViaProxy(NodeId),
     /// Not decided yet: the call waits.
     Later,
+}
+
+impl ShardPrimary {
+    /// Whether an election should have ended by now: the others may still follow the primary.
+    fn is_overdue(&self, cx: &Context) -> bool {
+        let is_gone = self.vacancy == Vacancy::Gone;
+        let free = if is_gone { self.free_from(cx) } else { self.heard.plus(SILENCE_MS) };
+        free.plus(DOUBT_MS) <= cx.now
+    }
 }
 
 impl Primaries {
@@ -76,7 +87,7 @@ impl Primaries {
         let owners = cx.topology.owners(shard);
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
         let mut others = near(&owners).filter(|node| is_other(node) && is_responsive(cx, *node));
-        let is_late = state.is_some_and(|state| state.heard.plus(DOUBT_MS + SILENCE_MS) <= cx.now);
+        let is_late = state.is_some_and(|state| state.is_overdue(cx));
         // If the primary has just died, that is known soon; a proxy would not have noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
         let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));

@@ -251,10 +251,7 @@ fn run_with_faults(
                 race.net.isolate(one);
                 others.iter().for_each(|node| race.net.event(*node, Event::Gone(one)));
                 race.net.heal();
-                // It may serve stale reads until its lease expires.
-                race.cut_off = Some(one);
                 race.run(&all, 700);
-                race.cut_off = None;
             }
             Fault::Restarted => {
                 race.net.restart_as(one, race.net.incarnation_of(one) + 1);
@@ -295,8 +292,7 @@ fn seeds() -> u64 {
 /// Each mutation runs under the faults that expose it, first with a seed known to catch it.
 #[test]
 fn every_primary_mutation_is_caught() {
-    let rules: [(Mutation, &[Fault], f64, u64); 4] = [
-        (Mutation::TermsIgnored, &[Fault::PresumedDead], 0.0, 7),
+    let rules: [(Mutation, &[Fault], f64, u64); 3] = [
         (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.1, 2),
         (Mutation::VotesForgotten, &[Fault::Forgotten], 0.0, 0),
         (Mutation::LeaseTooLong, &[Fault::Mute], 0.0, 0),
@@ -344,6 +340,32 @@ fn without_exchange() -> Net {
     });
     net.run(3_000);
     net
+}
+
+/// A firewall rejects connections to the primary, which does not notice. Returns what it answers to
+/// a read after another node has acknowledged a write.
+fn read_behind_a_firewall(mutation: Option<Mutation>) -> Outcome {
+    let mut net = Net::start_with(&[3], 1, |config| config.request_timeout_ms = 2_000);
+    net.mutate(mutation);
+    net.run(3_000);
+    let next = || ordered("ids", Operation::Increment { by: 1 });
+    assert_eq!(net.ask(id(1), next()), Outcome::Integer(1));
+    for other in [id(2), id(3)] {
+        net.drop_between(id(1), other);
+        net.event(other, Event::Gone(id(1)));
+    }
+    assert_eq!(net.ask(id(2), next()), Outcome::Integer(2));
+    let read = net.ask_later(id(1), ordered("ids", Operation::Get));
+    net.stop_dropping();
+    net.run(1_000);
+    net.take_replies().into_iter().find(|(request, ..)| *request == read).unwrap().1
+}
+
+#[test]
+fn a_primary_that_only_seems_dead_is_not_replaced_within_its_lease() {
+    assert_eq!(read_behind_a_firewall(None), Outcome::Value(b"2".to_vec()));
+    let stale = read_behind_a_firewall(Some(Mutation::RefusalEndsLease));
+    assert_eq!(stale, Outcome::Value(b"1".to_vec()));
 }
 
 #[test]

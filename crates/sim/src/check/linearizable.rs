@@ -1,8 +1,7 @@
 //! The calls that one datacenter answers on keys of its own have an order in which one server could
 //! have run them, whatever the faults. `histories` searches it; this says what faults excuse.
 //!
-//! - A call that ran without a primary may read stale data, and so may one at a primary that a
-//!   firewall has made look dead.
+//! - A call that ran without a primary may read stale data.
 //! - An acknowledged write is on a majority of the datacenter's owners. It may be gone if as many
 //!   disks are emptied before they are equal again, or if one goes back in time unnoticed.
 
@@ -24,9 +23,6 @@ use crate::world::{START, World};
 /// A forwarded call that has waited so long for a primary may run without one.
 const PRIMARY_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// How long a primary answers reads after its last confirmed claim.
-const LEASE: Duration = Duration::from_millis(600);
-
 /// The applications' calls, and what has happened to their nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
@@ -35,15 +31,6 @@ pub(crate) struct Order {
     unordered: BTreeMap<usize, (u64, Vec<Duration>)>,
     /// The machines that have lost data since all owners were last equal.
     emptied: BTreeSet<usize>,
-    /// When a live primary was taken for dead.
-    rejections: Vec<Duration>,
-}
-
-impl Order {
-    /// Notes that a primary may have a successor before its lease is over.
-    pub(crate) fn excuse_reads_for_a_lease(&mut self, now: Millis) {
-        self.rejections.push(since_start(now));
-    }
 }
 
 /// The time of a history.
@@ -94,8 +81,6 @@ impl World<'_> {
             let ended = call.ended.unwrap_or(call.begun);
             let times = self.order.unordered.get(&(call.node - 1)).map_or(&[][..], |(_, all)| all);
             let next = times.get(times.partition_point(|time| *time < call.begun));
-            let mut rejections = self.order.rejections.iter();
-            call.is_unordered |= rejections.any(|at| *at <= ended && call.begun <= *at + LEASE);
             call.is_unordered |=
                 next.is_some_and(|time| *time <= ended) || ended >= call.begun + PRIMARY_TIMEOUT;
         }

@@ -89,6 +89,7 @@ fn the_search_for_an_order_catches_wrong_rules_of_primaries() {
         (M::PrimaryNotCaughtUp, 2),
         (M::LeaseTooLong, 7),
         (M::VotesForgotten, 14),
+        (M::RefusalEndsLease, 0),
     ] {
         let has_no_order = |seed: &u64| {
             let how = how_caught(draw(*seed), Mutation::Node(mutation));

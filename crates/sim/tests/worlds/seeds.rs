@@ -501,6 +501,13 @@ fn a_dot_that_no_disk_holds_may_be_reused() {
     pass("small", 241);
 }
 
+/// A firewall rejected links to the primary. Its successor acknowledged a write within its lease,
+/// and it answered a read with the old value.
+#[test]
+fn a_rejected_primary_answers_no_stale_read() {
+    pass("connections", 47_000_008);
+}
+
 /// Thirty days without one node, while the others restart: nothing is resurrected, nothing is lost.
 #[test]
 fn a_node_comes_back_after_thirty_days() {
