@@ -181,7 +181,7 @@ pub trait Store: fmt::Debug {
     }
 
     /// Begins a transaction: a crash before [`Store::end_transaction`] takes back all that is
-    /// logged from now on, whoever logs it. No checkpoint begins meanwhile.
+    /// logged from now on, by any caller. No checkpoint begins meanwhile.
     fn begin_transaction(&mut self) {}
 
     /// Ends the transaction, if one is open. It is durable with the turn.

@@ -123,7 +123,7 @@ impl Coordinator {
         let read_at = Some(gathering.level);
         match (gathering.purpose, outcome) {
             (Purpose::Transaction(incoming, _), Outcome::Failed(error)) => {
-                self.fail(incoming.requester, error)
+                self.fail(incoming.requester, error);
             }
             (Purpose::Transaction(incoming, policy), _) => {
                 self.resume(cx, IncomingCall { read_at, ..*incoming }, policy);

@@ -265,8 +265,8 @@ pub(super) fn reads_elsewhere(request: &Request<'_, '_>) -> bool {
     request.session.reads_near || request.session.consistency().staleness.is_some()
 }
 
-/// Whether both the reads and the writes of a session go by what the primary has. A read at a quorum
-/// does not: followers may have a write that the primary has not ordered.
+/// Whether both the reads and the writes of a session go by what the primary has. A read at a
+/// quorum does not: followers may have a write that the primary has not ordered.
 pub(crate) fn needs_only_primary(request: &Request<'_, '_>) -> bool {
     let Consistency { read, write, order, .. } = request.session.consistency();
     let is_met_by_primary = |level| match level {
