@@ -6,10 +6,10 @@ const address = { host: '127.0.0.1', port: Number(process.env.PORT) };
 
 const note = (event, value = '') => fs.appendFileSync('journal', `${event} ${value}\n`);
 
-// Any error other than a lost primary is fatal.
+// Any error other than a lost connection is fatal.
 function survive(error) {
   console.error(error.command?.name ?? '', error.stack);
-  if (!error.message.includes('the owner that was asked did not answer')) process.exit(1);
+  if (!['ECONNRESET', 'EPIPE'].includes(error.code)) process.exit(1);
 }
 
 async function serve(act) {

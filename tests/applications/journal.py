@@ -4,8 +4,9 @@ import os
 import sys
 import time
 
+import redis
+
 URL = f"redis://127.0.0.1:{os.environ['PORT']}/0"
-UNANSWERED = "the owner that was asked did not answer"
 
 
 def note(event, value=""):
@@ -14,15 +15,22 @@ def note(event, value=""):
         file.write(f"{event} {value}\n")
 
 
+def is_disconnect(error):
+    """Whether an error comes from a lost connection; libraries wrap it in their own."""
+    if error is None or isinstance(error, redis.ConnectionError):
+        return error is not None
+    return is_disconnect(error.__cause__ or error.__context__)
+
+
 def serve(act):
-    """Acts once on each number of the input. Any error other than a lost primary is fatal."""
+    """Acts once on each number of the input. Any error other than a lost connection is fatal."""
     note("ready")
     for number in map(int, sys.stdin):
         try:
             act(number)
             note("acknowledged", number)
         except Exception as error:
-            if UNANSWERED not in str(error):
+            if not is_disconnect(error):
                 raise
             note("unanswered", number)
 

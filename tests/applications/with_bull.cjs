@@ -6,12 +6,7 @@ const { address, survive, serve, double, drain } = require('./journal.cjs');
 // A job whose fetch got no reply stalls; detect that in seconds instead of a minute.
 const settings = { lockDuration: 5000, stalledInterval: 1000, retryProcessDelay: 100 };
 const queue = new Queue('jobs', { redis: address, settings });
-queue.on('error', (error) => {
-  // If a completion gets no reply, Bull tries to fail the job. If the completion was applied, the
-  // lock is already gone.
-  if (/^Missing lock for job \d+ failed/.test(error.message)) console.error(error.message);
-  else survive(error);
-});
+queue.on('error', survive);
 
 async function enqueue() {
   const jobs = [];
@@ -22,9 +17,7 @@ async function enqueue() {
   for (const { id, data } of jobs) {
     const job = await queue.getJob(id);
     assert.deepEqual(job.data, data, `the data of id ${id}`);
-    // Bull marks a job as failed if it ran but its completion got an error reply.
-    if (job.failedReason) survive(new Error(job.failedReason));
-    else assert.equal(job.returnvalue, 2 * data.number, `the result of id ${id}`);
+    assert.equal(job.returnvalue, 2 * data.number, `the result of id ${id}`);
   }
   await queue.close();
 }

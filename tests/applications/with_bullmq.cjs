@@ -8,12 +8,7 @@ const { address: connection, survive, serve, double, drain } = require('./journa
 function work() {
   // A job whose fetch got no reply stalls; detect that in seconds instead of a minute.
   const options = { connection, lockDuration: 5000, stalledInterval: 1000, runRetryDelay: 100 };
-  new Worker('jobs', double, options).on('error', (error) => {
-    // If a completion gets no reply, BullMQ tries to fail the job. If the completion was applied,
-    // the lock is already gone.
-    if (/^Missing lock for job \d+\. moveToFinished/.test(error.message)) console.error(error);
-    else survive(error);
-  });
+  new Worker('jobs', double, options).on('error', survive);
 }
 
 async function enqueue() {
@@ -28,10 +23,8 @@ async function enqueue() {
   await drain(queue);
   for (const { id, data } of jobs) {
     while (!heard.has(id)) await sleep(10);
-    const { failedReason, returnvalue } = heard.get(id);
-    // BullMQ marks a job as failed if it ran but its completion got an error reply.
-    if (failedReason) survive(new Error(failedReason));
-    else assert.equal(returnvalue, 2 * data.number, `the result of id ${id}`);
+    const { returnvalue } = heard.get(id);
+    assert.equal(returnvalue, 2 * data.number, `the result of id ${id}`);
   }
   await Promise.all([events.close(), queue.close()]);
 }

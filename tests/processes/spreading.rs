@@ -176,9 +176,10 @@ fn events_of_a_transaction_wait_for_its_level() {
     assert!(!writer.call(&["MSET", "a", "1", "b", "2"]).unwrap().is_error());
     assert_eq!([heard(), heard()], ["a", "b"]);
 
+    assert_eq!(ask(&mut at_primary, "STARLING DOUBT error"), "OK");
     up.order(&["pause", "2"]);
     up.order(&["pause", "3"]);
-    assert!(at_primary.call(&["MSET", "c", "1", "d", "2"]).unwrap().is_error());
+    assert!(ask(&mut at_primary, "MSET c 1 d 2").starts_with("-INDOUBT "));
     assert!(!at_primary.call(&["PUBLISH", "__keyevent@0__:set", "end"]).unwrap().is_error());
     up.order(&["resume", "2"]);
     up.order(&["resume", "3"]);
@@ -249,4 +250,19 @@ fn a_blocked_client_pops_nothing_while_writes_are_paused() {
     assert_eq!(operator.call(&["LLEN", "jobs"]).unwrap(), Reply::Integer(1));
     operator.call(&["CLIENT", "UNPAUSE"]).unwrap();
     assert!(matches!(blocked.receive().unwrap(), Reply::Array(_)));
+}
+
+#[test]
+fn a_write_in_doubt_ends_its_connection_after_the_replies_before_it() {
+    let up = start::up(&["--nodes", "3"]);
+    let mut client = up.client(1);
+    assert!(client.set("k", "before"));
+    up.order(&["pause", "2"]);
+    up.order(&["pause", "3"]);
+    client.send_bytes(b"PING\r\nINCR n\r\nPING\r\n").unwrap();
+    assert_eq!(show(&client.receive().unwrap()), "PONG");
+    assert_eq!(client.receive().unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+    up.order(&["resume", "2"]);
+    up.order(&["resume", "3"]);
+    up.stop();
 }

@@ -88,11 +88,10 @@ pub enum CallError {
     /// The user's receipts have reached their limit. Nothing was written.
     #[error("the answers kept for this user's idempotency keys have reached `receipt_bytes_max`")]
     TooManyReceipts,
-    /// Too few owners answered in time. A write may still spread: the state is unknown, not
-    /// unchanged.
+    /// Too few owners answered in time, or could be reached.
     #[error(
-        "level {level} needs {needed} of {owners}, {answered} answered; a write may still take \
-         effect"
+        "level {level} needs {needed} of {owners}, {answered} answered{}",
+        if *is_written { "; the write may still take effect" } else { "" }
     )]
     NotEnoughReplicas {
         /// The requested level.
@@ -103,6 +102,8 @@ pub enum CallError {
         owners: usize,
         /// How many answered.
         answered: usize,
+        /// Whether a write was made, and may still spread. If not, nothing was written.
+        is_written: bool,
     },
     /// The key is empty; the empty key is reserved to address a keyspace. Nothing was written.
     #[error("the key is empty")]
@@ -155,6 +156,9 @@ pub enum CallError {
     /// The forwarded call got no answer. A write may have been applied.
     #[error("the owner that was asked did not answer; a write may have been applied")]
     Unanswered,
+    /// An earlier call of the session's pipeline got no answer. Nothing was written.
+    #[error("an earlier command of the pipeline got no answer, so this one was not run")]
+    AfterUnanswered,
     /// The forwarded call was refused with this error message.
     #[error("{0}")]
     Elsewhere(String),
@@ -169,7 +173,7 @@ coded_enum!(CallError {
     3 => Busy,
     4 => NoOwner,
     5 => Unanswered,
-    6 => NotEnoughReplicas { level, needed, owners, answered },
+    6 => NotEnoughReplicas { level, needed, owners, answered, is_written },
     7 => Elsewhere(text),
     8 => SessionAhead,
     9 => NotANumber,
@@ -199,7 +203,25 @@ coded_enum!(CallError {
     46 => BoundedUnordered,
     47 => NotForBounded { what },
     53 => Text(error),
+    60 => AfterUnanswered,
 });
+
+impl CallError {
+    /// Whether it is unknown if the call has taken effect, or will.
+    #[must_use]
+    pub const fn is_in_doubt(&self) -> bool {
+        matches!(self, Self::Unanswered | Self::NotEnoughReplicas { is_written: true, .. })
+    }
+
+    /// The same missed level, for a write that has been made.
+    #[must_use]
+    pub const fn after_writing(mut self) -> Self {
+        if let Self::NotEnoughReplicas { is_written, .. } = &mut self {
+            *is_written = true;
+        }
+        self
+    }
+}
 
 impl From<TypeError> for CallError {
     fn from(error: TypeError) -> Self {

@@ -119,6 +119,7 @@ fn every_outcome_round_trips_and_truncation_is_an_error() {
         needed: 2,
         owners: 3,
         answered: 1,
+        is_written: true,
     };
     let outcomes = [
         Outcome::Done,

@@ -11,16 +11,8 @@ use crate::history::Call;
 use crate::jobs::{BALANCE_MIN, RELEASE, SWAP, TRANSFER};
 use crate::model::{ANY, Step};
 
-/// The errors that promise that nothing was written, by how they begin.
-const REFUSALS: [&str; 7] = [
-    "NOREPLICAS the key has no primary",
-    "NOREPLICAS no owner of the key",
-    "BUSY ",
-    "CROSSSLOT ",
-    "NOGROUP ",
-    "OOM ",
-    "TRYAGAIN ",
-];
+/// The only errors after which a write may have taken effect, by how they begin.
+const DOUBTS: [&str; 2] = ["INDOUBT ", "IOERR "];
 
 /// Steps, each with its key.
 pub(crate) type Steps<'a> = Vec<(&'a str, Step<'a>)>;
@@ -166,7 +158,7 @@ fn steps_of<'a>(
 pub(crate) fn is_refusal(reply: &Reply) -> bool {
     let error = text(reply).filter(|_| matches!(reply, Reply::Error(_)));
     error.is_some_and(|error| {
-        REFUSALS.iter().any(|start| error.starts_with(start)) && !error.contains("user_script")
+        !DOUBTS.iter().any(|start| error.starts_with(start)) && !error.contains("user_script")
     })
 }
 

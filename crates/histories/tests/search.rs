@@ -65,7 +65,7 @@ fn histories_that_one_server_could_give() {
     for text in [
         "0 9 SET k a -> OK \n 1 2 GET k -> _ \n 3 4 GET k -> a",
         "0 9 INCR n -> :2 \n 1 8 INCR n -> :1",
-        "0 1 INCR n -> !ERR lost \n 2 3 INCR n -> :1 \n 8 9 INCR n -> :3",
+        "0 1 INCR n -> !INDOUBT lost \n 2 3 INCR n -> :1 \n 8 9 INCR n -> :3",
         // A read may see a write that is then lost.
         "0 - SET k a -> ? \n 1 2 GET k -> a \n 3 4 GET k -> _",
         "0 1 SET k a -> OK \n ~2 3 GET k -> _",
@@ -101,6 +101,7 @@ fn histories_that_nothing_excuses() {
         "0 1 SET k a -> OK \n 2 3 GET k -> _",
         "0 9 SET k a -> OK \n 1 2 GET k -> a \n 3 4 GET k -> _",
         "0 1 GET k -> a \n 2 - SET k a -> ?",
+        "0 1 INCR n -> !ERR lost \n 2 3 INCR n -> :1 \n 8 9 INCR n -> :3",
         "0 1 SET k a -> !NOREPLICAS the key has no primary \n 2 3 GET k -> a",
         "0 1 SET k a -> OK \n 2 9 EVAL swap 1 k a b -> :1 \n 2 9 EVAL swap 1 k a c -> :1",
         "0 - INCR n -> ? \n 1 2 INCR n -> :2 \n ~3 4 INCR n -> :2",

@@ -36,8 +36,8 @@ use crate::error::HostError;
 use crate::mutation::Mutation;
 use crate::platform::{Task, Timer};
 use crate::shared::{Shared, checkpoint};
-use held::Held;
-use inbox::{Arrivals, Source, source_of};
+use held::{Held, answers_size};
+use inbox::{Arrivals, Source, driver_size, source_of};
 use profile::Phase;
 use slice::FEW_COUNT;
 use slice::Slice;
@@ -208,6 +208,7 @@ impl<'a> Turns<'a> {
             self.clients.run_transactions(&mut node, now, Vec::new(), &mut out);
         }
         node.release_changes(&mut out);
+        node.send_receipts(&mut out);
         if node.has_ready_calls() && self.shared.inbox.is_empty() {
             self.shared.inbox.push(Event::Woken);
         }
@@ -480,25 +481,5 @@ impl<'a> Turns<'a> {
             let old = self.clients.view();
             self.clients.set_view(view::of(&self.shared.config, (old.process, old.started), node));
         }
-    }
-}
-
-/// The bytes of a turn's answers, to clients here and at other nodes.
-fn answers_size(out: &Outbox) -> usize {
-    let forwarded = out.sends.iter().map(|(_, message)| match message {
-        Message::Forwarded { bytes, .. } => bytes.len(),
-        _ => 0,
-    });
-    forwarded.chain(out.replies.iter().map(|reply| reply.outcome.size())).sum()
-}
-
-/// The size of a message that is for the driver; `None` for one that is for the node.
-fn driver_size(message: &Message) -> Option<usize> {
-    match message {
-        Message::StatusRequest { bytes, .. } | Message::StatusResponse { bytes, .. } => {
-            Some(bytes.len())
-        }
-        Message::Clients(message) => Some(message.size()),
-        _ => None,
     }
 }

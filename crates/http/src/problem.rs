@@ -245,7 +245,7 @@ impl From<CallError> for Problem {
             CallError::SessionAhead => {
                 Self::new(SESSION_AHEAD, detail).with_header("Retry-After", "1")
             }
-            CallError::NotEnoughReplicas { level, needed, owners, answered } => {
+            CallError::NotEnoughReplicas { level, needed, owners, answered, .. } => {
                 Self::new(NOT_ENOUGH_REPLICAS, detail)
                     .with(|it| it.level = Some(level.name()))
                     .with(|it| it.needed = Some(needed))
@@ -263,6 +263,7 @@ impl From<CallError> for Problem {
             // A refusal by another node is not an internal error of this one.
             CallError::Busy
             | CallError::HeldUp
+            | CallError::AfterUnanswered
             | CallError::Full { .. }
             | CallError::TooManyReceipts
             | CallError::Elsewhere(_) => Self::busy(&detail),

@@ -7,6 +7,7 @@
 mod acknowledgements;
 mod call;
 pub(crate) mod calls;
+mod doubts;
 mod envelope;
 mod fallback_nodes;
 pub(crate) mod fast_path;
@@ -18,6 +19,7 @@ mod owner_choice;
 mod pipelines;
 mod read_plan;
 mod reads;
+mod receipts;
 mod replies;
 mod rerouting;
 mod rights;
@@ -42,9 +44,11 @@ use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 use call::IncomingCall;
 use calls::Calls;
+use doubts::Doubts;
 use forwards::Forwards;
 use gathering::Gathering;
 use pipelines::Pipelines;
+use receipts::Receipts;
 use replies::Queued;
 use rights::Rights;
 use sampling::Sampler;
@@ -57,6 +61,8 @@ use waits::Waits;
 pub(crate) struct Coordinator {
     pub(crate) calls: Calls,
     pub(crate) forwards: Forwards,
+    pub(crate) receipts: Receipts,
+    doubts: Doubts,
     pub(crate) primaries: Primaries,
     pub(crate) sessions: Sessions,
     pub(crate) waits: Waits,
@@ -99,6 +105,7 @@ impl Coordinator {
             self.calls.deadlines.first().map(|(at, _)| at),
             self.pipelines.next_deadline(),
             self.forwards.next_deadline(),
+            self.doubts.next_deadline(),
         ];
         deadlines.into_iter().flatten().fold(self.primaries.next_deadline(), Instant::min)
     }

@@ -16,6 +16,8 @@ pub enum Mutation {
     UnfinishedReplayed,
     /// Peers fetch the writes of a transaction that has not ended.
     ServedInTransaction,
+    /// A write is answered from its receipt, whether or not the next primary began with it.
+    ReceiptTrusted,
     /// A shard is dropped as soon as the view says that others own it.
     DroppedEarly,
     /// While shards move, a write satisfies its level among the old owners alone.

@@ -30,6 +30,7 @@ mod claims;
 mod election;
 mod events;
 mod handover;
+mod inheritance;
 mod messages;
 mod reconciling;
 pub(crate) mod route;
@@ -93,6 +94,8 @@ struct ShardPrimary {
     lease_end: Instant,
     /// The last operation that each other owner has acknowledged with no gap before it.
     acknowledged: Vec<(NodeId, Dot)>,
+    /// What the replica had when this node last became primary.
+    inherited: Clock,
 }
 
 /// Whether the holder of a term seems to have stopped being primary.

@@ -189,6 +189,15 @@ impl fmt::Debug for Blocked {
     }
 }
 
+/// What a connection gets when it is unknown whether its command has taken effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnDoubt {
+    /// The replies before that command, and then its end.
+    Close,
+    /// The error `INDOUBT`.
+    Error,
+}
+
 /// A command, and the session settings that apply to all its calls and to its reply.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
@@ -201,6 +210,7 @@ pub(crate) struct Caller {
     pub(crate) keyspace: Keyspace,
     pub(crate) consistency: Consistency,
     pub(crate) reads_near: bool,
+    pub(crate) on_doubt: OnDoubt,
     pub(crate) session: SessionId,
     /// The memory of a large command.
     pub(crate) charge: Option<Rc<Charge>>,
@@ -345,15 +355,17 @@ impl Pending {
         self.then.is_last()
     }
 
-    /// Returns whether to close the connection instead of replying: a blocking write has lost its
-    /// primary, so its result is unknown. Many queue workers exit on an error reply, but reconnect
-    /// after a closed connection.
+    /// Returns whether to close the connection instead of replying, as when Redis dies: the command
+    /// may have taken effect, and libraries take an error for proof that it has not.
     #[must_use]
     pub fn is_lost(&self, outcomes: &[Outcome]) -> bool {
-        matches!(outcomes, [Outcome::Failed(CallError::Unanswered)])
-            && [Flag::Blocking, Flag::Write]
-                .iter()
-                .all(|flag| self.caller.command.flags.contains(flag))
+        let may_write = || !self.caller.command.flags.contains(&Flag::Readonly);
+        let is_lost = |outcome: &Outcome| match outcome {
+            Outcome::Failed(CallError::AnswerNotKept) => may_write(),
+            Outcome::Failed(error) => error.is_in_doubt(),
+            _ => false,
+        };
+        self.caller.on_doubt == OnDoubt::Close && outcomes.iter().any(is_lost)
     }
 
     /// Returns the command's table row.

@@ -83,9 +83,20 @@ impl From<OverBudget> for Refusal {
     }
 }
 
-/// Writes the error reply of a call that failed.
+/// Writes the error reply of a call that failed. What Redis would have done gets no `ERR`: some
+/// libraries return that as `false`, which applications take for a result.
 pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
     match error {
+        _ if error.is_in_doubt() => writer.error_fmt(format_args!("INDOUBT {error}")),
+        CallError::Storage(_) | CallError::Elsewhere(_) => {
+            writer.error_fmt(format_args!("IOERR {error}"));
+        }
+        CallError::TooManyReads
+        | CallError::TooManyWrites
+        | CallError::TooLarge { .. }
+        | CallError::TooManySiblings { .. }
+        | CallError::PositionTooLong
+        | CallError::AnswerNotKept => writer.error_fmt(format_args!("LIMIT {error}")),
         CallError::WrongType | CallError::NotASketch => {
             writer.error_fmt(format_args!("WRONGTYPE {error}"));
         }
@@ -100,7 +111,9 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         }
         CallError::NoRights => writer.error_fmt(format_args!("NORIGHTS {error}")),
         CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
-        CallError::SessionAhead | CallError::Text(TextError::ContextAhead) => {
+        CallError::SessionAhead
+        | CallError::AfterUnanswered
+        | CallError::Text(TextError::ContextAhead) => {
             writer.error_fmt(format_args!("TRYAGAIN {error}"));
         }
         CallError::Busy | CallError::HeldUp => writer.error_fmt(format_args!("BUSY {error}")),

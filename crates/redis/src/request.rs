@@ -91,6 +91,7 @@ impl<'t> Request<'t, '_> {
             keyspace: self.session.keyspace(),
             consistency: self.session.consistency(),
             reads_near: self.session.reads_near && !self.session.is_caching(),
+            on_doubt: self.session.on_doubt,
             session: self.session.session_id(),
             charge: None,
         }

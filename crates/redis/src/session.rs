@@ -17,6 +17,7 @@ use crate::client_info::{ClientId, ClientInfo, Database};
 use crate::clock::Now;
 use crate::command::Command;
 use crate::command_timer::CommandTimer;
+use crate::continuation::OnDoubt;
 use crate::hub::ClientHub;
 use crate::memory::Account;
 use crate::permissions::{Denials, Permissions};
@@ -62,6 +63,7 @@ pub struct Session {
     pub(crate) caching: Option<Caching>,
     /// `READONLY` is set: reads go to the nearest owner.
     pub(crate) reads_near: bool,
+    pub(crate) on_doubt: OnDoubt,
     pub(crate) reply_mode: ReplyMode,
     pub(crate) transaction: Transaction,
     pub(crate) hub: Rc<ClientHub>,
@@ -98,6 +100,7 @@ impl Session {
             read_keys: None,
             caching: None,
             reads_near: false,
+            on_doubt: OnDoubt::Close,
             reply_mode: ReplyMode::On,
             transaction: Transaction::new(Rc::clone(&info)),
             info,
@@ -258,6 +261,7 @@ impl Session {
         self.set_database(Database::default());
         self.consistency = None;
         self.reads_near = false;
+        self.on_doubt = OnDoubt::Close;
         self.set_name(&[]);
         self.reply_mode = ReplyMode::On;
         self.hub.unsubscribe_all(self.id);

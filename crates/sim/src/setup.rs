@@ -135,8 +135,6 @@ pub enum Workload {
 pub enum Goal {
     /// A write with an unknown end runs at one moment, under its condition, or never.
     NoLateWrite,
-    /// A write that is answered with `ERR` has not taken effect.
-    NoMisleadingError,
     /// Keys without hash tags can still be used together after a node has joined.
     GrowthKeepsAtomicity,
     /// No datacenter sees half of another's transaction.

@@ -73,6 +73,10 @@ pub enum Message {
         /// One for each shard.
         parts: Vec<ShardOps>,
     },
+    /// The answers to forwarded writes that follow, in case their primary is lost; opaque here.
+    Receipts(Box<[u8]>),
+    /// A question about writes whose primary was lost, or its answer; opaque here.
+    Inquiry(Box<[u8]>),
     /// A part of a transaction that is too large for one message; none is applied before all are.
     Piece {
         /// The request of the transaction's first piece.

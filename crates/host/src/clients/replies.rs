@@ -426,19 +426,21 @@ impl Replies {
             self.outcomes_size -= outcomes.size;
             let before = self.output.bytes.len();
             let mut writer = Writer::new(&mut self.output.bytes, Protocol::Resp2);
-            self.is_lost |= pending.is_lost(&outcomes.all) && !pending.is_last_round();
-            let step = if self.is_lost {
-                Step::Close
-            } else {
-                redis::finish(pending, &outcomes.all, &mut writer)
-            };
-            match step {
+            self.is_lost |= pending.is_lost(&outcomes.all);
+            // A lost command still runs to its end: between two rounds it could hold an element.
+            match redis::finish(pending, &outcomes.all, &mut writer) {
                 Step::Calls { calls, pending } => {
                     assert!(self.open.is_empty(), "nothing began behind it");
                     let ticket = self.open_again(pending, calls.len(), timing);
                     // Push messages stay behind the command for its next round.
                     self.open[0].behind = behind;
                     return Some((ticket, calls));
+                }
+                _ if self.is_lost => {
+                    self.slow_log_args.drop_first(timing.args_size);
+                    self.output.bytes.truncate(before);
+                    self.behind_size -= behind.bytes.len();
+                    continue;
                 }
                 Step::Wait(blocked) => {
                     self.slow_log_args.drop_first(timing.args_size);

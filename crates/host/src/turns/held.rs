@@ -5,7 +5,9 @@
 
 use std::collections::VecDeque;
 
+use node::Outbox;
 use storage::Ticket;
+use wire::Message;
 
 /// The output of turns, oldest first.
 #[derive(Debug)]
@@ -68,6 +70,15 @@ impl<T> Held<T> {
     pub(super) const fn is_full(&self) -> bool {
         self.count >= self.count_max || self.size >= self.size_max
     }
+}
+
+/// The bytes of a turn's answers, to clients here and at other nodes.
+pub(super) fn answers_size(out: &Outbox) -> usize {
+    let forwarded = out.sends.iter().map(|(_, message)| match message {
+        Message::Forwarded { bytes, .. } => bytes.len(),
+        _ => 0,
+    });
+    forwarded.chain(out.replies.iter().map(|reply| reply.outcome.size())).sum()
 }
 
 #[cfg(test)]

@@ -47,6 +47,17 @@ pub(crate) const fn source_of(event: &Event) -> Source {
     }
 }
 
+/// The size of a message that is for the driver; `None` for one that is for the node.
+pub(super) fn driver_size(message: &Message) -> Option<usize> {
+    match message {
+        Message::StatusRequest { bytes, .. } | Message::StatusResponse { bytes, .. } => {
+            Some(bytes.len())
+        }
+        Message::Clients(message) => Some(message.size()),
+        _ => None,
+    }
+}
+
 /// A queue of events from many tasks of one thread to its node.
 #[derive(Debug)]
 pub struct Inbox {

@@ -130,8 +130,13 @@ fn writes_take_the_body_as_it_is() {
 
 #[test]
 fn failures_say_what_state_remains() {
-    let missed =
-        CallError::NotEnoughReplicas { level: Level::Quorum, needed: 2, owners: 3, answered: 1 };
+    let missed = CallError::NotEnoughReplicas {
+        level: Level::Quorum,
+        needed: 2,
+        owners: 3,
+        answered: 1,
+        is_written: true,
+    };
     let response = answer("GET /v1/keyspaces/db0/keys/k", Outcome::Failed(missed));
     assert_eq!((response.status, header(&response, "Retry-After")), (503, Some("1")));
     let document = json(&response);

@@ -145,6 +145,7 @@ impl Requirement {
             answered: counted(self.level, set)
                 .filter(|owner| owner.participates(participates))
                 .count(),
+            is_written: false,
         }
     }
 

@@ -117,7 +117,8 @@ impl PendingCall {
                 Some(Staleness(bound_ms)) => CallError::TooStale { bound_ms },
                 None => self.requirement.missed(answers),
             },
-            _ => self.requirement.missed(answers),
+            Phase::Reading { .. } => self.requirement.missed(answers),
+            Phase::Replicating(_) => self.requirement.missed(answers).after_writing(),
         }
     }
 

@@ -141,15 +141,16 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         note_taken(cx, from, request, bytes.len());
-        let Ok(ForwardedAnswer { outcome, seen, written, is_sloppy }) =
-            ForwardedAnswer::from_bytes(bytes)
-        else {
-            return;
-        };
+        let Ok(answer) = ForwardedAnswer::from_bytes(bytes) else { return };
         let request = self.forwards.answered_forward(cx, request);
         // The answer may come after the timeout, or after that of a hedged request.
         let Some(mut forwarded) = self.forwards.remove(request) else { return };
-        if had_no_effect(&outcome) {
+        // A primary that was deposed meanwhile cannot tell either.
+        if answer.outcome == Outcome::Failed(CallError::Unanswered) {
+            return self.doubt(cx, (from, request), forwarded);
+        }
+        if had_no_effect(&answer.outcome) {
+            let outcome = answer.outcome;
             forwarded.attempts.retain(|(to, _)| *to != from);
             forwarded.incoming.is_ahead = outcome == Outcome::Failed(CallError::SessionAhead);
             if forwarded.attempts.is_empty() {
@@ -160,11 +161,17 @@ impl Coordinator {
             return;
         }
         self.forwards.note_latencies(cx, from, &forwarded);
-        let IncomingCall { requester, call, .. } = &forwarded.incoming;
+        self.take_answer(&forwarded.incoming, answer);
+    }
+
+    /// Replies to a call that another node has run, and notes what its session has seen there.
+    pub(super) fn take_answer(&mut self, incoming: &IncomingCall, answer: ForwardedAnswer) {
+        let ForwardedAnswer { outcome, seen, written, is_sloppy } = answer;
+        let IncomingCall { requester, call, .. } = incoming;
         if let Some(session) = call.session {
-            seen.inspect(|seen| self.sessions.saw(session, forwarded.incoming.shard, seen));
+            seen.inspect(|seen| self.sessions.saw(session, incoming.shard, seen));
             if call.operation.is_write() {
-                self.sessions.wrote(call.session, forwarded.incoming.shard);
+                self.sessions.wrote(call.session, incoming.shard);
             }
             for (shard, clock) in &written {
                 self.sessions.saw(session, *shard, clock);
@@ -173,7 +180,7 @@ impl Coordinator {
         } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(requester) {
             (peer_call.seen, peer_call.written) = (seen, written);
         }
-        self.reply(forwarded.incoming.requester, outcome, is_sloppy);
+        self.reply(*requester, outcome, is_sloppy);
     }
 
     /// Fails the calls whose owner has not responded in time. A write may have been done.
@@ -186,7 +193,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles a lost link to an owner. Reads are retried; writes fail, since they may have run.
+    /// Handles a lost link to an owner. Reads are retried; writes are in doubt.
     pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
         let lost = self.forwards.sent_to(owner).collect();
         self.lose(cx, owner, lost);
@@ -218,7 +225,7 @@ impl Coordinator {
             let may_have_run = is_write && !cx.is_mutated(Mutation::LostWriteRetried);
             // A repeated read could see a write that its session sent after it.
             if may_have_run || self.pipelines.is_before_write(forwarded.incoming.requester) {
-                self.reply(forwarded.incoming.requester, outcome, false);
+                self.doubt(cx, (owner, request), forwarded);
             } else {
                 self.forward_to_next(cx, forwarded, outcome);
             }

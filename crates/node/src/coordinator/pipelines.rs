@@ -10,6 +10,7 @@
 //! cannot run one at all, it refuses the rest, and the sender retries those in order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use api::{CallError, Outcome, SessionId};
 use causality::{Instant, NodeId};
@@ -52,6 +53,8 @@ struct Pipeline {
     deadline: Instant,
     /// A primary has refused a call, so the next one pauses before it is sent.
     needs_backoff: bool,
+    /// The position numbers of the calls that were waiting behind one that got no answer.
+    cancelled: Range<u64>,
 }
 
 /// A call that waits for earlier ones of its session.
@@ -216,7 +219,24 @@ impl Pipelines {
         if self.in_flight.is_empty() {
             return None;
         }
+        if *outcome == Outcome::Failed(CallError::Unanswered) {
+            self.cancel_after(requester);
+        }
         self.end(requester, if is_unavailable(outcome) { Instant(0) } else { cx.deadline() })
+    }
+
+    /// Keeps the calls behind one from running: they must not take effect if it has not.
+    fn cancel_after(&mut self, requester: Requester) {
+        let Some((position, _)) = self.in_flight.get(&requester) else { return };
+        let pipeline = self.open.get_mut(&position.sender).expect("it has a call in flight");
+        let first = if pipeline.cancelled.is_empty() { u64::MAX } else { pipeline.cancelled.start };
+        pipeline.cancelled = first.min(position.number)..self.last_number + 1;
+    }
+
+    pub(super) fn is_cancelled(&self, position: Position) -> bool {
+        self.open
+            .get(&position.sender)
+            .is_some_and(|open| open.cancelled.contains(&position.number))
     }
 
     /// Whether a write was sent after this call of a sequence. A retry could then see that write.

@@ -57,6 +57,10 @@ impl Coordinator {
             work_end -= 1;
             let Some((mut held, needs_backoff)) = self.pipelines.release() else { return };
             let Held { position, ref incoming, .. } = held;
+            if self.pipelines.is_cancelled(position) {
+                self.fail(incoming.requester, CallError::AfterUnanswered);
+                continue;
+            }
             let route = if needs_backoff { Route::Later } else { self.route(cx, incoming) };
             let access = match (position.sender, route) {
                 (Sender::Peer(..), _) => Access::ALONE,

@@ -274,6 +274,8 @@ impl Coordinator {
         if written.is_empty() {
             self.reply(requester, outcome, reply_to.is_sloppy);
         } else {
+            let shards = written.keys().map(|(_, shard)| *shard);
+            self.issue_receipt(cx, reply_to, (own, shards), level, &outcome);
             let reply = Queued { requester, outcome, is_sloppy: false };
             self.transactions.committed.insert(id, Committed { parts_left: written.len(), reply });
             for ((_, shard), ops) in written {

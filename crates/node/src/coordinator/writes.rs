@@ -60,6 +60,9 @@ impl Coordinator {
             return false;
         }
         let level = answered_level(cx, call);
+        if is_changed {
+            self.issue_receipt(cx, reply_to, (shard, [shard].into_iter()), level, &done.0);
+        }
         self.replicate(cx, reply_to, shard, level, done);
         true
     }
@@ -147,6 +150,7 @@ impl Coordinator {
             Message::Replicate { shard, ops, .. } => is_own(*shard, ops),
             Message::Transaction { parts } => parts.iter().all(|one| is_own(one.shard, &one.ops)),
             Message::Piece { part, .. } => is_own(part.shard, &part.ops),
+            Message::Receipts(_) => true,
             _ => false,
         }
     }

@@ -43,6 +43,11 @@ impl Node<dyn Store> {
         first.is_some_and(|first| first.actor == dot.actor && first.counter <= dot.counter)
     }
 
+    /// Adds the receipts of forwarded writes to the messages of a turn, once, before they leave.
+    pub fn send_receipts(&mut self, out: &mut Outbox) {
+        self.coordinator.receipts.send(out);
+    }
+
     /// Runs one call of the current transaction on the local replica.
     pub fn run_in_transaction(&mut self, now: Instant, call: &Call) -> Outcome {
         self.cx.now = now;

@@ -1,7 +1,7 @@
 //! What waits while a transaction that has written is suspended.
 //!
 //! Invariant: from its first write to its commit nothing else changes a replica, and nothing reads
-//! one for a peer. So a crash can take back all that follows the log's last mark, and nobody else
+//! one for a peer. So a crash can take back all that follows the log's last mark, and no peer
 //! has seen any of it. Heartbeats, votes, acknowledgements and forwarded calls go on.
 
 use causality::{Instant, NodeId};
@@ -84,6 +84,8 @@ fn leaves_replicas_alone(message: &Message) -> bool {
         | Message::Forward { .. }
         | Message::Forwarded { .. }
         | Message::Taken { .. }
+        | Message::Receipts(_)
+        | Message::Inquiry(_)
         | Message::Primaries(_) => true,
         Message::Gossip(bytes) => matches!(
             ControlMessage::decode(bytes),

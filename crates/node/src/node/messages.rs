@@ -68,6 +68,8 @@ impl Node<dyn Store> {
             Message::Forwarded { request, bytes } => {
                 coordinator.on_forwarded(cx, from, request, &bytes);
             }
+            Message::Receipts(bytes) => coordinator.receipts.keep(cx.now, from, bytes),
+            Message::Inquiry(bytes) => coordinator.on_inquiry(cx, from, &bytes),
             Message::Gossip(bytes) => self.on_control(from, &bytes),
             Message::Primaries(bytes) => primaries.receive(cx, from, &bytes),
             other => anti_entropy.receive(cx, from, other),

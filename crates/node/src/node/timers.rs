@@ -14,6 +14,7 @@ type Task = fn(&mut Node<dyn Store>);
 const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| cx.report_failed_shard(),
     |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
+    |Node { coordinator, cx, .. }| coordinator.receipts.forget_old(cx.now),
     |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
     |Node { anti_entropy, cx, .. }| {
@@ -59,6 +60,7 @@ const BY_DEADLINE: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
+    |Node { coordinator, cx, .. }| coordinator.inquire(cx),
 ];
 
 /// Those of them that go on while a transaction that has written is suspended.
@@ -70,6 +72,7 @@ const IN_TRANSACTION: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
+    |Node { coordinator, cx, .. }| coordinator.inquire(cx),
 ];
 
 impl Node<dyn Store> {

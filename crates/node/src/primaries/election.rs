@@ -252,6 +252,7 @@ impl Primaries {
         let Some(state) = self.state_mut(shard) else { return };
         assert!(!state.is_primary(), "a term is won once");
         state.role = Role::Primary { confirmed: since, first_claim, handing_to: None };
+        state.inherited = cx.replicas.get(shard).map(|one| one.clock().clone()).unwrap_or_default();
         state.heard = cx.now;
         let count = state.term.count;
         self.highest = self.highest.max(count);

@@ -1,7 +1,7 @@
 //! Where a call runs: at the primary of its shard, or at any owner while there is none.
 //!
-//! Calls wait during a failover, and never run twice. A write that the lost primary had begun fails
-//! with an unknown result.
+//! Calls wait during a failover, and never run twice. A write that the lost primary had begun is
+//! answered from its receipt, or has an unknown end.
 
 use api::streams::StreamOperation;
 use api::{Call, CallOrder, Level, Operation};

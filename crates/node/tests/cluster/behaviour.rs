@@ -47,6 +47,7 @@ fn an_isolated_node_accepts_writes_at_one_and_refuses_quorum_writes() {
         needed: 2,
         owners: 3,
         answered: 1,
+        is_written: false,
     };
     assert_eq!(refused, Outcome::Failed(expected));
     let mut at_one = call("k", set("alone"));

@@ -197,7 +197,13 @@ fn in_strict_mode_fallback_nodes_do_not_count() {
     let write = at(Level::Quorum, "k", set("b"));
     let missed = |answered| {
         let (level, needed, owners) = (Level::Quorum, 2, 3);
-        Outcome::Failed(CallError::NotEnoughReplicas { level, needed, owners, answered })
+        Outcome::Failed(CallError::NotEnoughReplicas {
+            level,
+            needed,
+            owners,
+            answered,
+            is_written: false,
+        })
     };
     assert_eq!(net.ask(owners[0], write.clone()), missed(1));
     net.isolate(owners[0]);

@@ -11,6 +11,7 @@ mod clocks;
 mod contexts;
 mod costs;
 mod damage;
+mod doubts;
 mod exchange;
 mod hedges;
 mod hints;

@@ -571,7 +571,8 @@ impl Net {
     }
 
     /// Acts on what a node has put into its outbox.
-    pub fn take_outbox(&mut self, to: NodeId, out: Outbox) {
+    pub fn take_outbox(&mut self, to: NodeId, mut out: Outbox) {
+        self.nodes.get_mut(&to).into_iter().for_each(|node| node.send_receipts(&mut out));
         let size = out.replies.iter().map(|reply| reply.outcome.size()).sum();
         self.answers_size_max = self.answers_size_max.max(size);
         for node::Reply { request, outcome, is_sloppy } in out.replies {

@@ -151,8 +151,9 @@ fn a_read_is_not_retried_after_a_later_write_may_have_run() {
     net.kill(id(1));
     net.run(2_000);
     let outcomes: Vec<_> = net.take_replies().into_iter().map(|(_, outcome, _)| outcome).collect();
-    let lost = Outcome::Failed(CallError::Unanswered);
-    assert_eq!(outcomes, [lost.clone(), lost, Outcome::Value(b"later".into())]);
+    let [lost, cancelled] =
+        [CallError::Unanswered, CallError::AfterUnanswered].map(Outcome::Failed);
+    assert_eq!(outcomes, [lost, Outcome::Done, cancelled]);
 }
 
 #[test]

@@ -180,7 +180,7 @@ fn elements(outcomes: &[Outcome]) -> Result<Vec<Vec<u8>>, Refusal> {
         }
         (KeyType::List, Outcome::Failed(error), ..)
         | (KeyType::Set, _, Outcome::Failed(error), _)
-        | (KeyType::Zset, _, _, Outcome::Failed(error)) => Err(Refusal::generic(error)),
+        | (KeyType::Zset, _, _, Outcome::Failed(error)) => Err(error.clone().into()),
         _ => Err(CallError::WrongType.into()),
     }
 }

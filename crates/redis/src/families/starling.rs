@@ -7,6 +7,7 @@ use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
 use crate::command::Flag;
+use crate::continuation::OnDoubt;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
@@ -28,6 +29,13 @@ pub(crate) const COMMANDS: &[Row] =
         )
         .flags(&[Flag::Loading, Flag::Stale])
         .run(wait),
+        subcommand(
+            "doubt",
+            -2,
+            "Get or set how a command with an unknown result ends: `close` or `error`",
+        )
+        .flags(ANYTIME_FAST)
+        .run(doubt),
         subcommand("keyspace", -2, "Get or set the default consistency settings of a keyspace")
             .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
             .run(keyspace),
@@ -99,6 +107,20 @@ pub(crate) const COMMANDS: &[Row] =
             .run(trace),
         HELP,
     ])];
+
+fn doubt(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    request.session.on_doubt = match request.args_after_name() {
+        [] => {
+            let is_close = request.session.on_doubt == OnDoubt::Close;
+            request.writer.bulk(if is_close { b"close" } else { b"error" });
+            return Ok(Step::Reply);
+        }
+        [word] if word.eq_ignore_ascii_case(b"close") => OnDoubt::Close,
+        [word] if word.eq_ignore_ascii_case(b"error") => OnDoubt::Error,
+        _ => return Err(Refusal::Syntax),
+    };
+    request.ok()
+}
 
 fn level(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args = request.args_after_name();

@@ -86,7 +86,7 @@ fn a_move_retries_putting_its_element_back_and_reports_a_loss() {
             step =
                 redis::finish(pending, &[outcome], &mut Writer::new(&mut reply, Protocol::Resp2));
         }
-        assert!(reply.starts_with(b"-ERR"));
+        assert!(reply.starts_with(b"-INDOUBT "));
         assert_eq!(client.reply_to("LLEN from", &mut node) == b":0\r\n", is_lost);
         assert_eq!(String::from_utf8(reply).unwrap().contains("may be lost"), is_lost);
     }

@@ -111,8 +111,13 @@ fn one_failure_fails_the_command() {
 
 #[test]
 fn errors_have_the_codes_that_clients_know() {
-    let level =
-        CallError::NotEnoughReplicas { level: Level::Quorum, needed: 2, owners: 3, answered: 1 };
+    let level = CallError::NotEnoughReplicas {
+        level: Level::Quorum,
+        needed: 2,
+        owners: 3,
+        answered: 1,
+        is_written: false,
+    };
     for (line, error, expected) in [
         (
             "GET k",
@@ -124,17 +129,18 @@ fn errors_have_the_codes_that_clients_know() {
         ("INCR k", CallError::Overflow, "ERR increment or decrement would overflow"),
         (
             "SET k v",
-            level,
-            "NOREPLICAS level quorum needs 2 of 3, 1 answered; a write may still take effect",
+            level.clone().after_writing(),
+            "INDOUBT level quorum needs 2 of 3, 1 answered; the write may still take effect",
         ),
+        ("SET k v", level, "NOREPLICAS level quorum needs 2 of 3, 1 answered"),
         ("GET k", CallError::NoOwner, "NOREPLICAS no owner of the key can be reached"),
         ("GET k", CallError::Busy, "BUSY the node is busy; try again"),
         (
             "SET k v",
             CallError::TooLarge { what: "value".into() },
-            "ERR value exceeds the maximum allowed size",
+            "LIMIT value exceeds the maximum allowed size",
         ),
-        ("GET k", CallError::Storage("a\r\nb".to_owned()), "ERR storage failed: a  b"),
+        ("GET k", CallError::Storage("a\r\nb".to_owned()), "IOERR storage failed: a  b"),
     ] {
         check_same(line, &[Outcome::Failed(error)], &format!("-{expected}\\r\\n"));
     }

@@ -84,11 +84,6 @@ impl World<'_> {
             call.is_unordered |=
                 next.is_some_and(|time| *time <= ended) || ended >= call.begun + PRIMARY_TIMEOUT;
         }
-        if self.setup.goal == Some(Goal::NoMisleadingError) {
-            let is_error =
-                |reply: &Reply| reply.as_bytes().is_some_and(|it| it.starts_with(b"ERR"));
-            history.calls.retain(|call| !call.replies.last().is_some_and(is_error));
-        }
         history.clock_error = Duration::from_millis(self.setup.clock_error_ms(self.now));
         let verdict = history.judge(match self.setup.goal {
             Some(Goal::NoLateWrite) => OpenCalls::RunWhole,

@@ -89,6 +89,8 @@ messages! {
     33 => Clients(message),
     34 => Taken { request },
     36 => Piece { transaction, count, part },
+    37 => Receipts(bytes),
+    38 => Inquiry(bytes),
 }
 
 fields!(ShardOps { shard, request, ops } at least 3);

@@ -51,6 +51,8 @@ impl Generator {
             }
             Kind::Gossip => Message::Gossip(self.bytes(300)),
             Kind::Primaries => Message::Primaries(self.bytes(300)),
+            Kind::Receipts => Message::Receipts(self.bytes(300)),
+            Kind::Inquiry => Message::Inquiry(self.bytes(300)),
             Kind::Clients => {
                 let change = api::KeyChange { key: self.bytes(30).into(), ..api::KeyChange::ANY };
                 let read = Some((request.0, vec![self.bytes(30).into()]));

@@ -113,6 +113,8 @@ fn sample(kind: Kind) -> Message {
         }
         Kind::Gossip => Message::Gossip(Box::from(*b"gossip")),
         Kind::Primaries => Message::Primaries(Box::from(*b"mine")),
+        Kind::Receipts => Message::Receipts(Box::from(*b"mine")),
+        Kind::Inquiry => Message::Inquiry(Box::from(*b"mine")),
         Kind::Clients => {
             let (kind, origin) = (api::ChangeKind::Set, Some((NodeId(2), 9)));
             let changes =

@@ -37,7 +37,8 @@ fn assert_round_trips(message: &Message, note: &str) {
 
 fn is_opaque(kind: Kind) -> bool {
     let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
-    matches!(kind, Kind::Gossip | Kind::Primaries) || of_surfaces.contains(&kind)
+    matches!(kind, Kind::Gossip | Kind::Primaries | Kind::Receipts | Kind::Inquiry)
+        || of_surfaces.contains(&kind)
 }
 
 #[test]

@@ -63,6 +63,7 @@ fn storm(
     let (asked, done) = (AtomicU64::new(0), AtomicU64::new(0));
     let ask = |address: SocketAddr| -> anyhow::Result<()> {
         let mut client = Client::with_timeout(address, seconds(30))?;
+        client.call(&["STARLING", "DOUBT", "error"])?;
         while !is_over.load(Ordering::Relaxed) {
             let first = asked.fetch_add(PIPELINE as u64, Ordering::Relaxed);
             let replies = client.pipeline((first..first + PIPELINE as u64).map(&command))?;

@@ -111,7 +111,7 @@ fn costly_patterns_take_several_turns(target: &mut Target) {
 
 fn a_scan_of_large_elements_is_bounded(target: &mut Target) {
     (0..30).for_each(|_| _ = target.send(&command("RPUSH k", ["a".repeat(MB)])));
-    check(target, &command("LRANGE k 0 -1", []), "-ERR");
+    check(target, &command("LRANGE k 0 -1", []), "-LIMIT");
     check(target, &command("LRANGE k 0 3", []), "*4");
 }
 

@@ -213,7 +213,7 @@ impl Move {
                 Ok(self.put_back(value, error, tries_left - 1))
             }
             [Outcome::Failed(_)] => Err(Refusal::owned(format!(
-                "ERR the element could not be put back and may be lost: {error}"
+                "INDOUBT the element could not be put back and may be lost: {error}"
             ))),
             _ => Err(error.into()),
         });

@@ -1,0 +1,221 @@
+//! Forwarded writes whose primary was lost before it answered.
+//!
+//! ```text
+//! wait for a primary -> ask the owners for the receipt -> ask the primary whether it is true
+//! ```
+//!
+//! Invariants: such a write never runs again. It gets the outcome of its receipt only if the next
+//! primary began with the write, and enough owners have it; otherwise its end is unknown.
+
+use std::collections::BTreeMap;
+
+use api::CallError;
+use causality::{Instant, NodeId};
+use codec::{Coded, coded_enum};
+use wire::{Message, RequestId};
+
+use super::Coordinator;
+use super::envelope::{ForwardedAnswer, Role};
+use super::forwards::Forwarded;
+use super::receipts::{Basis, Receipt};
+use crate::cluster::levels::Nodes;
+use crate::context::Context;
+use crate::event::Requester;
+use crate::mutation::Mutation;
+
+/// How long a write stays in doubt: a little longer than a silent primary takes to be replaced.
+const TIMEOUT_MS: u64 = 1_250;
+
+/// How often questions are repeated.
+const ASK_EVERY_MS: u64 = 20;
+
+/// The questions about writes that ran at a `former` primary, and their answers. Each write is
+/// named by the asking node's request.
+#[derive(Debug)]
+enum Inquiry {
+    /// Which receipts does the receiver have?
+    Wanted {
+        former: NodeId,
+        requests: Vec<u64>,
+    },
+    Found {
+        requests: Vec<u64>,
+        receipts: Vec<(u64, Receipt)>,
+    },
+    /// Has the receiver, as primary, inherited these writes? It answers those that it can tell.
+    Inherited {
+        former: NodeId,
+        writes: Vec<(u64, Basis)>,
+    },
+    Verdicts {
+        verdicts: Vec<(u64, bool)>,
+    },
+}
+coded_enum!(Inquiry {
+    0 => Wanted { former, requests },
+    1 => Found { requests, receipts },
+    2 => Inherited { former, writes },
+    3 => Verdicts { verdicts },
+});
+
+/// The writes in doubt, by request.
+#[derive(Debug, Default)]
+pub(crate) struct Doubts {
+    open: BTreeMap<u64, Doubt>,
+    next_ask: Instant,
+}
+
+#[derive(Debug)]
+struct Doubt {
+    forwarded: Box<Forwarded>,
+    former: NodeId,
+    deadline: Instant,
+    receipt: Option<Receipt>,
+    /// The owners that have no receipt.
+    without: Nodes,
+}
+
+impl Doubts {
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        (!self.open.is_empty()).then_some(self.next_ask)
+    }
+}
+
+impl Doubt {
+    /// The owners that may still have the receipt.
+    fn unasked(&self, cx: &Context) -> Nodes {
+        let owners = cx.topology.owners(self.forwarded.incoming.shard);
+        let near = owners.iter().filter(|owner| owner.is_local).map(|owner| owner.node);
+        let may_know = |node: &NodeId| *node != self.former && !self.without.contains(node);
+        near.filter(|node| may_know(node) && cx.is_reachable(*node)).collect()
+    }
+}
+
+impl Coordinator {
+    /// Takes a call that may have run at a node which will not tell. Only primaries leave receipts.
+    pub(super) fn doubt(
+        &mut self,
+        cx: &Context,
+        (former, request): (NodeId, RequestId),
+        forwarded: Box<Forwarded>,
+    ) {
+        let (requester, operation) =
+            (forwarded.incoming.requester, &forwarded.incoming.call.operation);
+        let has_receipt = matches!(forwarded.role, Role::Primary(_)) && operation.is_write();
+        if !has_receipt || matches!(requester, Requester::Mover(_)) {
+            return self.fail(requester, CallError::Unanswered);
+        }
+        let (deadline, without) = (cx.now.plus(TIMEOUT_MS), Nodes::new());
+        let doubt = Doubt { forwarded, former, deadline, receipt: None, without };
+        self.doubts.open.insert(request.0, doubt);
+    }
+
+    /// Asks the next question about each write in doubt, and gives up those that have none left.
+    pub(crate) fn inquire(&mut self, cx: &mut Context) {
+        if self.doubts.next_deadline().is_none_or(|due| cx.now < due) {
+            return;
+        }
+        self.doubts.next_ask = cx.now.plus(ASK_EVERY_MS);
+        let (mut wanted, mut writes) = (BTreeMap::new(), BTreeMap::new());
+        let mut unknown = Vec::new();
+        for (request, doubt) in &self.doubts.open {
+            let primary = self.primaries.primary_of(cx.now, doubt.forwarded.incoming.shard);
+            match (primary.filter(|node| cx.is_reachable(*node)), &doubt.receipt) {
+                _ if doubt.deadline <= cx.now => unknown.push(*request),
+                // The last receipts may still be on their way to the other owners.
+                (None, _) => {}
+                (Some(primary), Some(receipt)) => {
+                    let asked: &mut Vec<_> = writes.entry((primary, doubt.former)).or_default();
+                    asked.push((*request, receipt.basis.clone()));
+                }
+                (Some(_), None) => {
+                    let owners = doubt.unasked(cx);
+                    unknown.extend(owners.is_empty().then_some(*request));
+                    for owner in owners {
+                        wanted.entry((owner, doubt.former)).or_insert_with(Vec::new).push(*request);
+                    }
+                }
+            }
+        }
+        unknown.into_iter().for_each(|request| self.end_doubt(request, |_| false));
+        for ((to, former), requests) in wanted {
+            self.send_inquiry(cx, to, Inquiry::Wanted { former, requests });
+        }
+        for ((to, former), writes) in writes {
+            self.send_inquiry(cx, to, Inquiry::Inherited { former, writes });
+        }
+    }
+
+    /// Handles a peer's question or answer. Malformed ones are dropped: questions are repeated.
+    pub(crate) fn on_inquiry(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
+        if let Ok(inquiry) = Inquiry::from_bytes(bytes) {
+            self.handle_inquiry(cx, from, inquiry);
+        }
+    }
+
+    fn send_inquiry(&mut self, cx: &mut Context, to: NodeId, inquiry: Inquiry) {
+        if to == cx.config.me {
+            self.handle_inquiry(cx, to, inquiry);
+        } else {
+            cx.send(to, Message::Inquiry(inquiry.to_bytes().into()));
+        }
+    }
+
+    fn handle_inquiry(&mut self, cx: &mut Context, from: NodeId, inquiry: Inquiry) {
+        match inquiry {
+            Inquiry::Wanted { former, requests } => {
+                let receipts = self.receipts.find((former, from), &requests);
+                self.send_inquiry(cx, from, Inquiry::Found { requests, receipts });
+            }
+            Inquiry::Found { requests, receipts } => {
+                let mut receipts = BTreeMap::from_iter(receipts);
+                for request in requests {
+                    let Some(doubt) = self.doubts.open.get_mut(&request) else { continue };
+                    match receipts.remove(&request) {
+                        None if doubt.without.contains(&from) => {}
+                        None => doubt.without.push(from),
+                        found => doubt.receipt = found,
+                    }
+                }
+            }
+            Inquiry::Inherited { former, writes } => {
+                let verdict = |(request, basis)| Some((request, self.verdict(cx, former, &basis)?));
+                let verdicts = writes.into_iter().filter_map(verdict).collect();
+                self.send_inquiry(cx, from, Inquiry::Verdicts { verdicts });
+            }
+            Inquiry::Verdicts { verdicts } => {
+                for (request, is_inherited) in verdicts {
+                    self.end_doubt(request, |_| is_inherited);
+                }
+            }
+        }
+    }
+
+    /// Whether a receipt is true; `None` if this node cannot tell yet.
+    fn verdict(&self, cx: &Context, former: NodeId, basis: &Basis) -> Option<bool> {
+        if cx.is_mutated(Mutation::ReceiptTrusted) {
+            return Some(true);
+        }
+        for (shard, clock) in &basis.written {
+            if !self.primaries.has_inherited(cx, *shard, (former, basis.term), clock)? {
+                return Some(false);
+            }
+        }
+        let is_met = |(shard, _): &(u16, _)| self.primaries.is_passed_on(cx, *shard, basis.level);
+        basis.written.iter().all(is_met).then_some(true)
+    }
+
+    /// Answers a write from its receipt, if it has one that is true.
+    fn end_doubt(&mut self, request: u64, is_true: impl FnOnce(&Receipt) -> bool) {
+        let Some(Doubt { forwarded, receipt, .. }) = self.doubts.open.remove(&request) else {
+            return;
+        };
+        match receipt.filter(is_true) {
+            Some(Receipt { basis: Basis { written, .. }, outcome }) => {
+                let answer = ForwardedAnswer { outcome, seen: None, written, is_sloppy: false };
+                self.take_answer(&forwarded.incoming, answer);
+            }
+            None => self.fail(forwarded.incoming.requester, CallError::Unanswered),
+        }
+    }
+}

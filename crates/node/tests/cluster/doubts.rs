@@ -1,0 +1,87 @@
+//! Forwarded writes whose primary dies before it answers.
+
+use api::{Call, CallError, CallOrder, Level, Operation, Outcome, SessionId};
+use causality::NodeId;
+use node::{Event, Mutation};
+use wire::Message;
+
+use crate::net::{Net, call, id};
+
+const UNKNOWN: Outcome = Outcome::Failed(CallError::Unanswered);
+
+fn ordered(operation: Operation) -> Call {
+    let (read, write, order) = (Level::LocalQuorum, Level::LocalQuorum, CallOrder::Primary);
+    Call { read, write, order, session: Some(SessionId(1)), ..call("a", operation) }
+}
+
+fn increment() -> Call {
+    ordered(Operation::Increment { by: 1 })
+}
+
+fn start() -> Net {
+    let mut net = Net::start(&[3], 1);
+    net.run(3_000);
+    assert_eq!(net.ask(id(2), increment()), Outcome::Integer(1));
+    net.run(100);
+    net
+}
+
+/// Lets the primary run an increment of `asker`; what it then sends reaches only `reached`.
+fn run_unanswered(net: &mut Net, asker: NodeId, reached: &[NodeId]) {
+    net.ask_later(asker, increment());
+    let is_forward = |(.., message): &&(_, _, Message)| matches!(message, Message::Forward { .. });
+    let message = net.in_flight().find(is_forward).unwrap().2.clone();
+    let (now, mut out) = (net.instant(), node::Outbox::default());
+    let mut primary = net.nodes.remove(&id(1)).unwrap();
+    primary.handle(now, Event::Received { from: asker, message }, &mut out);
+    primary.send_receipts(&mut out);
+    out.sends.retain(|(to, _)| reached.contains(to));
+    for (to, message) in out.sends {
+        net.event(to, Event::Received { from: id(1), message });
+    }
+}
+
+/// Kills the primary, and returns the outcomes after the failover.
+fn fail_over(net: &mut Net) -> Vec<Outcome> {
+    net.kill(id(1));
+    [id(2), id(3)].into_iter().for_each(|node| net.event(node, Event::Gone(id(1))));
+    net.run(1_000);
+    net.take_replies().into_iter().map(|(_, outcome, _)| outcome).collect()
+}
+
+#[test]
+fn a_write_that_any_follower_has_gets_its_true_reply() {
+    for asker in [id(2), id(3)] {
+        for reached in [&[id(2)][..], &[id(3)], &[id(2), id(3)]] {
+            let mut net = start();
+            run_unanswered(&mut net, asker, reached);
+            net.ask_later(asker, ordered(Operation::Get));
+            let expected = [Outcome::Integer(2), Outcome::Value(b"2".into())];
+            assert_eq!(fail_over(&mut net), expected, "{asker:?}, {reached:?}");
+        }
+    }
+}
+
+#[test]
+fn a_write_that_nobody_has_is_unknown_and_the_rest_of_its_pipeline_does_not_run() {
+    let mut net = start();
+    run_unanswered(&mut net, id(3), &[]);
+    net.kill(id(1));
+    net.ask_later(id(3), increment());
+    assert_eq!(fail_over(&mut net), [UNKNOWN, Outcome::Failed(CallError::AfterUnanswered)]);
+    assert_eq!(net.ask(id(3), increment()), Outcome::Integer(2));
+}
+
+#[test]
+fn a_receipt_without_its_write_is_not_believed() {
+    for (mutation, expected) in
+        [(None, UNKNOWN), (Some(Mutation::ReceiptTrusted), Outcome::Integer(2))]
+    {
+        let mut net = start();
+        net.mutate(mutation);
+        net.drop_replication(1.0);
+        net.ask_later(id(3), increment());
+        net.run(50);
+        assert_eq!(fail_over(&mut net), [expected]);
+    }
+}
