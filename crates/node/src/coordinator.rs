@@ -142,7 +142,7 @@ impl Coordinator {
     }
 
     /// Whether a transaction spans several turns, so that other calls must wait.
-    fn is_in_transaction(&self) -> bool {
+    pub(crate) fn is_in_transaction(&self) -> bool {
         self.transactions.run_time != RunTime::Short
     }
 }

@@ -97,7 +97,7 @@ impl Node<dyn Store> {
 
     fn route(&mut self, event: Event) {
         let (now, is_woken) = (self.cx.now, matches!(event, Event::Woken));
-        if !self.cx.has_unfinished_writes() {
+        if !self.holds_view() {
             apply_ordered_change(&mut self.cx);
             self.run_effects();
             drop_checkpointed(&mut self.cx);

@@ -42,13 +42,20 @@ impl Deferred {
 }
 
 impl Node<dyn Store> {
+    /// Whether a transaction has been admitted in this event, or is suspended. Even before it has
+    /// written, a new view could take away the shards that it was admitted for.
+    pub(super) fn holds_view(&self) -> bool {
+        self.coordinator.is_in_transaction() || !self.cx.out.commands.is_empty()
+    }
+
     /// Keeps a message for the end of the transaction; returns it if it need not wait.
     pub(super) fn defer(&mut self, from: NodeId, message: Message) -> Option<Message> {
+        let must_wait = match self.cx.has_unfinished_writes() {
+            true => !leaves_replicas_alone(&message),
+            false => self.holds_view() && may_change_view(&message),
+        };
         let Self { deferred, cx, .. } = self;
-        if !cx.has_unfinished_writes()
-            || leaves_replicas_alone(&message)
-            || cx.is_mutated(Mutation::ServedInTransaction)
-        {
+        if !must_wait || cx.is_mutated(Mutation::ServedInTransaction) {
             return Some(message);
         }
         if deferred.size < SIZE_MAX {
@@ -96,6 +103,17 @@ fn leaves_replicas_alone(message: &Message) -> bool {
         ),
         _ => false,
     }
+}
+
+fn may_change_view(message: &Message) -> bool {
+    let Message::Gossip(bytes) = message else { return false };
+    matches!(
+        ControlMessage::decode(bytes),
+        Ok(ControlMessage::Views { .. }
+            | ControlMessage::Roster(_)
+            | ControlMessage::ReportsResponse { .. }
+            | ControlMessage::Relayed { .. })
+    )
 }
 
 fn size_of_message(message: &Message) -> usize {

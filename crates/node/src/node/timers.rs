@@ -110,7 +110,7 @@ impl Node<dyn Store> {
     }
 
     pub(super) fn run_round(&mut self) {
-        self.deferred.has_round = self.cx.has_unfinished_writes();
+        self.deferred.has_round = self.holds_view();
         if !self.deferred.has_round {
             self.run_tasks(EACH_ROUND);
         }
