@@ -29,6 +29,7 @@ TIMEOUT_SECONDS = 40
 # The rate limit, out of 300 requests. It is reached after the last change of primary, so a lost
 # increment is detected.
 LIMIT = 275
+KILLS = int(os.environ.get("KILLS", 2))
 
 
 class Failure(Exception):
@@ -202,6 +203,24 @@ def node_queue(run, source):
     return judge_jobs(run)
 
 
+def laravel(run):
+    """Kills the primary again and again under load. A job may run twice, as with Redis."""
+    source = SOURCES / "with_laravel.php"
+    run.begin(["php", source], ["php", source, "worker"])
+    for kill in range(KILLS):
+        run.wait_for_first_node()
+        run.feed(600)
+        run.wait("work is under way", lambda: run.answered_count() >= run.fed_count - 590)
+        # What a paused primary has not read is lost; other writes may have reached a follower.
+        if kill % 2 == 0:
+            run.control("pause")
+        run.control("kill")
+        run.wait_for_answers()
+        run.control("start")
+    run.wait_for_jobs()
+    return f"{len(set(run.noted('ran')))} jobs ran, through {KILLS} kills"
+
+
 def lock(run):
     run.begin(["python", SOURCES / "with_lock.py"])
     run.kill_primary()
@@ -240,6 +259,7 @@ PROGRAMS = {
     "limiter": limiter,
     "rq": lambda run: python_queue(run, "with_rq.py", ["rq", "worker"]),
     "bullmq": lambda run: node_queue(run, "with_bullmq.cjs"),
+    "laravel": laravel,
 }
 
 
