@@ -11,6 +11,7 @@ mod disks;
 mod durability;
 mod encryption;
 mod eviction;
+mod growth;
 mod hostile;
 mod large_keys;
 mod local_cluster;

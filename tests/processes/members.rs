@@ -15,7 +15,7 @@ use crate::ordering::race;
 use crate::start::{self, starling};
 
 /// Rounds of gossip ten times as fast as usual: what takes half a minute takes three seconds.
-const LINES: &str = "gossip_interval_ms = 100\nflush = \"periodic\"";
+pub(crate) const LINES: &str = "gossip_interval_ms = 100\nflush = \"periodic\"";
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -86,14 +86,14 @@ fn connect(address: SocketAddr) -> Option<Client> {
 }
 
 /// Starts a node that lists only itself and joins through node 1; returns its id.
-fn join(cluster: &mut Cluster, args: &[&str]) -> usize {
+pub(crate) fn join(cluster: &mut Cluster, args: &[&str]) -> usize {
     let id = cluster.add(Member::in_rack(cluster.nodes_count() + 1));
     cluster.configure(id, &format!("{LINES}\n{}", start::SETTINGS), id..=id);
     cluster.start_node_with(id, &[&["--join", &cluster.redis(1).to_string()], args].concat());
     id
 }
 
-fn node_command(address: SocketAddr, words: &[&str]) -> (bool, String) {
+pub(crate) fn node_command(address: SocketAddr, words: &[&str]) -> (bool, String) {
     let ended = starling().arg("node").args(words).args(["--node", &address.to_string()]).output();
     let ended = ended.unwrap();
     let text = String::from_utf8(ended.stdout).unwrap() + &String::from_utf8_lossy(&ended.stderr);
@@ -101,7 +101,7 @@ fn node_command(address: SocketAddr, words: &[&str]) -> (bool, String) {
 }
 
 /// The members as node 1 sees them.
-fn list(address: SocketAddr) -> Value {
+pub(crate) fn list(address: SocketAddr) -> Value {
     let (_, text) = node_command(address, &["list", "--all", "--json"]);
     serde_json::from_str(&text).unwrap_or_default()
 }
@@ -113,7 +113,7 @@ fn state_of(list: &Value, node: usize) -> Option<String> {
 }
 
 /// Waits until no member is joining or leaving and a node is in a state.
-fn wait_for(address: SocketAddr, node: usize, state: &str) {
+pub(crate) fn wait_for(address: SocketAddr, node: usize, state: &str) {
     until(&format!("node {node} is {state}"), TIMEOUT, || {
         let list = list(address);
         let is_there = state_of(&list, node).as_deref() == Some(state);
@@ -169,8 +169,8 @@ fn check(cluster: &Cluster, nodes: &[usize], written: &[Written]) {
 }
 
 #[test]
-fn membership_changes_lose_no_acknowledged_write() {
-    let mut cluster = start::cluster_with(LINES);
+fn moving_shards_lose_no_acknowledged_write() {
+    let mut cluster = start::cluster_with(&format!("{LINES}\nprimaries = \"spread\""));
     let writer = Writer {
         addresses: Mutex::new(cluster.addresses()),
         is_told_to_stop: AtomicBool::new(false),
@@ -194,11 +194,25 @@ fn membership_changes_lose_no_acknowledged_write() {
 fn an_application_is_correct_while_a_member_joins_and_leaves() {
     let mut cluster = start::cluster_with(LINES);
     let addresses = cluster.addresses();
-    // With more nodes than copies, only keys of one shard are updated atomically.
-    race(&addresses, histories::Slots::One, || {
+    race(&addresses, histories::Slots::Many, || {
         let joined = join(&mut cluster, &[]);
         wait_for(addresses[0], joined, "active");
         let (is_done, text) = node_command(addresses[0], &["leave", "4", "--yes", "--wait"]);
         assert!(is_done, "{text}");
+    });
+}
+
+#[test]
+fn an_application_with_hash_tags_is_correct_while_the_cluster_is_sharded_and_united() {
+    let mut cluster = start::cluster_with(LINES);
+    let addresses = cluster.addresses();
+    let joined = join(&mut cluster, &[]);
+    wait_for(addresses[0], joined, "active");
+    race(&addresses, histories::Slots::One, || {
+        for kind in ["spread", "one"] {
+            let (is_done, text) =
+                node_command(addresses[0], &["set", "primaries", kind, "--yes", "--wait"]);
+            assert!(is_done, "{text}");
+        }
     });
 }

@@ -44,13 +44,24 @@ pub struct Consistency {
     pub order: CallOrder,
     /// Which entries a stream read may return.
     pub streams: StreamReads,
+    /// What becomes of a transaction whose keys have several primaries. Only keyspaces set it.
+    pub atomicity: Atomicity,
+}
+
+/// What becomes of a transaction or an atomic command on several shards of a sharded cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Atomicity {
+    /// It is refused, since it would not be atomic as a whole.
+    Whole,
+    /// It runs, and only its part in each shard is atomic.
+    Shard,
 }
 
 /// Why a consistency option was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConsistencyError {
     /// No such option.
-    #[error("expected READ, WRITE, STALENESS, ORDER or STREAMS, and a value after each")]
+    #[error("expected READ, WRITE, STALENESS, ORDER, STREAMS or ATOMICITY, and a value after each")]
     Unknown,
     /// No such level.
     #[error("{0}")]
@@ -67,6 +78,9 @@ pub enum ConsistencyError {
     /// No such stream read mode.
     #[error("'{0}' is not a stream read mode: expected complete or fast")]
     Streams(String),
+    /// No such atomicity.
+    #[error("'{0}' is not an atomicity: expected whole or shard")]
+    Atomicity(String),
 }
 
 impl Default for Consistency {
@@ -78,12 +92,13 @@ impl Default for Consistency {
             staleness: None,
             order: CallOrder::Primary,
             streams: StreamReads::Complete,
+            atomicity: Atomicity::Whole,
         }
     }
 }
 
 impl Consistency {
-    /// Sets one option: `read`, `write`, `staleness`, `order` or `streams`, ignoring case.
+    /// Sets one of the options that [`Self::describe`] names, ignoring case.
     ///
     /// # Errors
     /// The option or its value is invalid; nothing was changed.
@@ -109,6 +124,9 @@ impl Consistency {
                 let wrong = || ConsistencyError::Streams(value.to_owned());
                 self.streams = StreamReads::named(value).ok_or_else(wrong)?;
             }
+            "atomicity" if value.eq_ignore_ascii_case("whole") => self.atomicity = Atomicity::Whole,
+            "atomicity" if value.eq_ignore_ascii_case("shard") => self.atomicity = Atomicity::Shard,
+            "atomicity" => return Err(ConsistencyError::Atomicity(value.to_owned())),
             _ => return Err(ConsistencyError::Unknown),
         }
         Ok(())
@@ -116,7 +134,7 @@ impl Consistency {
 
     /// Returns every option with its value, in the form that [`Self::set`] accepts.
     #[must_use]
-    pub fn describe(&self) -> [(&'static str, String); 5] {
+    pub fn describe(&self) -> [(&'static str, String); 6] {
         let staleness = self.staleness.map_or("off".to_owned(), |Staleness(ms)| ms.to_string());
         [
             ("read", self.read.name().to_owned()),
@@ -124,6 +142,10 @@ impl Consistency {
             ("staleness", staleness),
             ("order", self.order.name().to_owned()),
             ("streams", self.streams.name().to_owned()),
+            (
+                "atomicity",
+                if self.atomicity == Atomicity::Whole { "whole" } else { "shard" }.into(),
+            ),
         ]
     }
 }
@@ -180,6 +202,7 @@ mod tests {
             ("Staleness", "500"),
             ("order", "NEAR"),
             ("streams", "complete"),
+            ("atomicity", "Shard"),
         ] {
             consistency.set(what, value).unwrap();
         }
@@ -189,6 +212,7 @@ mod tests {
             ("staleness", "500"),
             ("order", "near"),
             ("streams", "complete"),
+            ("atomicity", "shard"),
         ];
         let shown = consistency.describe();
         assert_eq!(shown.each_ref().map(|(what, value)| (*what, value.as_str())), expected);
@@ -202,6 +226,7 @@ mod tests {
             ("staleness", "-1"),
             ("staleness", ""),
             ("order", "far"),
+            ("atomicity", "some"),
             ("ttl", "5"),
         ] {
             assert!(other.set(what, value).is_err(), "{what} {value}");

@@ -36,8 +36,8 @@ pub use error::CallError;
 pub use eviction::EvictionPolicy;
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
 pub use keyspace::{
-    Consistency, ConsistencyError, KEYSPACE_COUNT, KeyspaceConsistency, PARAMETERS_KEY, keyspaces,
-    parse_keyspace,
+    Atomicity, Consistency, ConsistencyError, KEYSPACE_COUNT, KeyspaceConsistency, PARAMETERS_KEY,
+    keyspaces, parse_keyspace,
 };
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};

@@ -4,6 +4,7 @@ mod convergence;
 pub(crate) mod members;
 pub(crate) mod peer_queries;
 pub(crate) mod prediction;
+mod settings;
 pub(crate) mod status;
 pub(crate) mod trace;
 pub(crate) mod wait_converged;

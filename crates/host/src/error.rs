@@ -2,6 +2,7 @@
 
 use std::io;
 
+use node::SettingsRefused;
 use replica::ReplicaError;
 use storage::StoreError;
 use thiserror::Error;
@@ -18,6 +19,9 @@ pub enum HostError {
     /// The states of the shards were not saved; acknowledged writes are in the log.
     #[error("the states of the shards were not saved, so the node stopped: {0}")]
     Save(#[from] ReplicaError),
+    /// The node's settings contradict those of its peers.
+    #[error(transparent)]
+    Settings(#[from] SettingsRefused),
     /// A new incarnation was not saved. Nothing was minted in it.
     #[error(transparent)]
     Incarnation(io::Error),

@@ -43,11 +43,12 @@ pub struct Host {
 impl Host {
     /// Connects a node with the world. `links` gets the inbox for what peers send, and the users.
     pub fn open(
-        config: Config,
+        mut config: Config,
         node: Node<DurableStore>,
         (platform, directory): (Rc<dyn Platform>, Rc<dyn Directory>),
         links: impl FnOnce(Rc<Inbox>, Rc<Guard>) -> Box<dyn Links>,
     ) -> Self {
+        config.node.shard_count = node.settings().now.shard_count;
         let view = view::of(&config, (platform.process().0, platform.now()), &node);
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));

@@ -282,6 +282,7 @@ impl<'a> Turns<'a> {
         if let Some(shard) = out.failed_shard {
             return Err(HostError::Shard(shard));
         }
+        out.refused.take().map_or(Ok(()), Err)?;
         if let Some(incarnation) = out.incarnation {
             self.shared.directory.save_incarnation(incarnation).map_err(HostError::Incarnation)?;
             self.shared.peers.set_incarnation(incarnation);

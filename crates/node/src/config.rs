@@ -2,6 +2,7 @@
 //! a test of the server checks that its default settings give the same.
 
 use causality::{ContextKey, Incarnation, NodeId};
+use placement::{ClusterSettings, PrimaryMode, QuorumMode, Setting};
 
 /// One node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,17 +45,6 @@ impl Default for GossipConfig {
     }
 }
 
-/// Which nodes may take part in a write while owners are down.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum QuorumMode {
-    /// Only owners count; a write stored by a fallback node counts only at the level `any`.
-    #[default]
-    Strict,
-    /// The next healthy nodes in placement order substitute for owners that are down, and count
-    /// towards the level. Reads and writes are then not guaranteed to overlap.
-    Sloppy,
-}
-
 /// What an owner does when a read of several owners finds it stale.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReadRepair {
@@ -70,7 +60,7 @@ pub enum ReadRepair {
 /// How calls are coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CoordinationConfig {
-    /// Which nodes may take part in a write.
+    /// Which nodes may take part in a write, in a cluster that this node founds.
     pub quorum: QuorumMode,
     /// For how long a hint is kept for an absent owner when other owners have the write.
     pub hint_ttl_ms: u64,
@@ -95,7 +85,7 @@ pub struct CoordinationConfig {
     pub read_repair: ReadRepair,
     /// How many single-owner reads per thousand start a background read repair.
     pub read_repair_per_mille: u32,
-    /// Whether primaries are spread by shard, even where one node could lead all shards.
+    /// Whether a cluster that this node founds is sharded, even if it has few nodes.
     pub spreads_primaries: bool,
 }
 
@@ -137,8 +127,11 @@ pub struct Config {
     pub secret: ContextKey,
     /// A power of two, the same on all nodes for the life of the cluster.
     pub shard_count: u16,
-    /// Copies of each shard in each datacenter.
+    /// Copies of each shard in each datacenter, in a sharded cluster that this node founds.
     pub replication: u8,
+    /// The cluster's settings that the operator has stated. The node does not start if the cluster
+    /// has other values; for the rest it takes the cluster's.
+    pub stated: Vec<Setting>,
     /// After how long a request that lacks answers fails.
     pub request_timeout_ms: u64,
     /// How often clocks are compared with each peer.
@@ -153,9 +146,9 @@ pub struct Config {
 
 impl Config {
     /// The default number of shards.
-    pub const SHARD_COUNT: u16 = 64;
+    pub const SHARD_COUNT: u16 = ClusterSettings::DEFAULT.shard_count;
     /// The default number of copies in each datacenter.
-    pub const REPLICATION: u8 = 3;
+    pub const REPLICATION: u8 = ClusterSettings::DEFAULT.replication;
     /// The default timeout of requests.
     pub const REQUEST_TIMEOUT_MS: u64 = 2_000;
     /// The default interval of the exchange.
@@ -173,12 +166,36 @@ impl Config {
             secret,
             shard_count: Self::SHARD_COUNT,
             replication: Self::REPLICATION,
+            stated: Vec::new(),
             request_timeout_ms: Self::REQUEST_TIMEOUT_MS,
             exchange_interval_ms: Self::EXCHANGE_INTERVAL_MS,
             gossip: GossipConfig::default(),
             coordination: CoordinationConfig::default(),
             verification: VerificationConfig::default(),
         }
+    }
+
+    /// Returns the settings of a cluster that this node founds.
+    #[must_use]
+    pub fn settings(&self) -> ClusterSettings {
+        self.settings_among(self.members.iter().map(|member| member.datacenter.as_str()))
+    }
+
+    /// The same for members in the given datacenters. Unless the kind of primaries is stated, a
+    /// datacenter with more members than copies makes the cluster sharded.
+    pub(crate) fn settings_among<'a>(
+        &self,
+        datacenters: impl Iterator<Item = &'a str>,
+    ) -> ClusterSettings {
+        let Self { shard_count, replication, coordination, .. } = *self;
+        let mut datacenters: Vec<&str> = datacenters.collect();
+        datacenters.sort_unstable();
+        let has_spares =
+            datacenters.chunk_by(PartialEq::eq).any(|one| one.len() > replication.into());
+        let is_sharded = coordination.spreads_primaries
+            || has_spares && !self.stated.contains(&Setting::Primaries);
+        let primaries = if is_sharded { PrimaryMode::Spread } else { PrimaryMode::One };
+        ClusterSettings { shard_count, replication, primaries, quorum: coordination.quorum }
     }
 }
 

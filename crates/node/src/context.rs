@@ -7,6 +7,7 @@ pub(crate) mod shard_state;
 use std::collections::BTreeMap;
 
 use causality::{Clock, Counters, Dot, Instant, Millis, NodeId};
+use placement::QuorumMode;
 use replica::Replica;
 use storage::{ByShard, Store};
 use wire::Message;
@@ -16,7 +17,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
-use crate::config::{Config, QuorumMode};
+use crate::config::Config;
 use crate::effect::Effect;
 use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
@@ -186,7 +187,7 @@ impl Context {
     }
 
     pub(crate) fn is_sloppy(&self) -> bool {
-        self.config.coordination.quorum == QuorumMode::Sloppy
+        self.membership.roster.view.settings().now.quorum == QuorumMode::Sloppy
     }
 
     /// The duration of `rounds` gossip rounds.

@@ -1,5 +1,7 @@
 //! Why a node did not start.
 
+use causality::NodeId;
+use placement::{Disagreement, Setting};
 use replica::ReplicaError;
 use storage::StoreError;
 use thiserror::Error;
@@ -11,6 +13,9 @@ pub enum OpenError {
     /// The configuration contradicts itself.
     #[error("{0}")]
     Config(String),
+    /// The configuration contradicts the cluster's settings.
+    #[error(transparent)]
+    Settings(#[from] SettingsRefused),
     /// A shard could not be opened from what the store holds.
     #[error("shard {shard} cannot be opened: {source}")]
     Shard {
@@ -22,4 +27,25 @@ pub enum OpenError {
     /// The log since the last checkpoint could not be read.
     #[error("{0}")]
     Log(#[from] StoreError),
+}
+
+/// Why a node may not run with its configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SettingsRefused {
+    /// The cluster has another value.
+    #[error("{} in the cluster: {}", .0, advice(.0.setting))]
+    Cluster(Disagreement),
+    /// Too many of the other founders, among them this one, have another value.
+    #[error(
+        "{} at node {}: the nodes that found a cluster need the same value; if this one has data \
+         already, empty its data directory as well", .0, .1.0
+    )]
+    Founders(Disagreement, NodeId),
+}
+
+const fn advice(setting: Setting) -> &'static str {
+    match setting {
+        Setting::ShardCount => "set the cluster's value, which never changes",
+        _ => "leave the setting out to take the cluster's value, which `starling node set` changes",
+    }
 }

@@ -6,6 +6,7 @@ use cells::Keyspace;
 use wire::Message;
 
 use crate::cluster::levels::AckPolicy;
+use crate::error::SettingsRefused;
 use crate::notice::Notice;
 use crate::time::cluster_clock::SavedTime;
 
@@ -107,6 +108,8 @@ pub struct Outbox {
     pub saved_time: Option<SavedTime>,
     /// The store failed while this shard applied an operation: the driver must stop the node.
     pub failed_shard: Option<u16>,
+    /// The node's settings contradict those of its peers: the driver must stop it.
+    pub refused: Option<SettingsRefused>,
 }
 
 impl Outbox {
@@ -123,6 +126,7 @@ impl Outbox {
             is_checkpoint_due,
             saved_time,
             failed_shard,
+            refused,
         } = self;
         commands.clear();
         sends.clear();
@@ -133,6 +137,7 @@ impl Outbox {
         changes.clear();
         changes.shrink_to(count_max);
         notices.clear();
+        *refused = None;
         (*incarnation, *is_checkpoint_due, *saved_time, *failed_shard) = (None, false, None, None);
     }
 }

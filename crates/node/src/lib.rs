@@ -41,16 +41,16 @@ pub use anti_entropy::verification::report::{VerificationCounts, VerificationSta
 pub use cluster::changes::{Admission, ChangeError, Copies, Forecast, Loss, MemberChange};
 pub use cluster::incarnations::{incarnation_after, incarnation_at};
 pub use cluster::liveness::Liveness;
+pub use cluster::notice::ClusterNotice;
 pub use cluster::transfers::Progress;
 pub use config::{
-    Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, QuorumMode, ReadRepair,
-    VerificationConfig,
+    Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, ReadRepair, VerificationConfig,
 };
 pub use context::shard_state::ReplicaHealth;
 pub use context::{Delivered, LeftoverCounts};
 pub use coordinator::forwards::HedgeCounts;
 pub use coordinator::transactions::RunTime;
-pub use error::OpenError;
+pub use error::{OpenError, SettingsRefused};
 pub use event::{AtomicCommand, Event, KeyOf, Outbox, Reply, RequestId, WaitProgress};
 pub use fallbacks::actor::is_fallback_actor;
 pub use fallbacks::late::is_late_actor;
@@ -62,6 +62,7 @@ pub use mutation::Mutation;
 pub use node::Node;
 pub use node::eviction::DataSize;
 pub use notice::Notice;
+pub use placement::QuorumMode;
 pub use primaries::PrimaryCounts;
 pub use replication::hints::HintCounts;
 pub use replication::relays::RelayCounts;

@@ -20,6 +20,8 @@ pub enum Mutation {
     ReceiptTrusted,
     /// A shard is dropped as soon as the view says that others own it.
     DroppedEarly,
+    /// A shard loses copies before those that stay have caught up.
+    ShrunkWithoutCatchingUp,
     /// While shards move, a write satisfies its level among the old owners alone.
     LevelInOldOwnersOnly,
     /// A new owner counts as bootstrapped before it has fetched anything.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use causality::{Incarnation, NodeId};
 
+use crate::cluster::notice::ClusterNotice;
 use crate::time::notice::ClockNotice;
 
 /// An event that an operator should know of.
@@ -89,13 +90,8 @@ pub enum Notice {
         /// The later incarnation.
         reported: Incarnation,
     },
-    /// This node started alone, but peers know it as a member of their cluster: its disk was lost.
-    MembershipLost {
-        /// The number of other members, including former ones.
-        count: usize,
-    },
-    /// This node is no longer a member.
-    Removed,
+    /// A notice about this node's place in the cluster.
+    Cluster(ClusterNotice),
     /// A notice about clocks.
     Clock(ClockNotice),
 }
@@ -162,15 +158,7 @@ impl fmt::Display for Notice {
                 "the members know incarnation {} of this node, which it does not: {OLD}. {REFETCH}",
                 reported.0
             ),
-            Self::MembershipLost { count } => write!(
-                f,
-                "this node belongs to a cluster with {count} others, which know an earlier \
-                 incarnation of it: its disk was lost. Every shard is fetched before use"
-            ),
-            Self::Removed => f.write_str(
-                "this node was removed from the cluster: once `starling node list` shows that it \
-                 has given up its shards, stop it and delete its data",
-            ),
+            Self::Cluster(notice) => notice.fmt(f),
             Self::Clock(notice) => notice.fmt(f),
         }
     }

@@ -1,7 +1,8 @@
 //! Slots, shards and which nodes own them: a pure, versioned function of the members.
 //!
 //! A key hashes to a [`Slot`], slots run in [shards](ShardId), and a [`Placement`] names the
-//! owners of each shard in each datacenter. The members are a [`View`]; views merge in any order.
+//! owners of each shard in each datacenter. The members and the [`ClusterSettings`] are a [`View`];
+//! views merge in any order.
 //! During joins and leaves, a [`Transition`] holds both the current and the future owners, so that
 //! a request can satisfy its level in both; a [`Plan`] shows what would move.
 //!
@@ -17,6 +18,7 @@ mod member;
 mod placement;
 mod plan;
 mod score;
+mod settings;
 mod shard;
 mod share;
 mod slot;
@@ -27,6 +29,10 @@ pub use member::{Member, MemberState, Weight};
 pub use placement::{Placement, PlacementError};
 pub use plan::{Move, Plan, Tally};
 pub use score::PlacementVersion;
+pub use settings::{
+    COPIES_MAX, ClusterSettings, Disagreement, PrimaryMode, QuorumMode, Setting, SettingError,
+    SettingsRecord,
+};
 pub use shard::{ShardCount, ShardCountError, ShardId};
 pub use slot::{SLOT_COUNT, Slot};
 pub use transition::Transition;

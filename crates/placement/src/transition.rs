@@ -1,4 +1,4 @@
-//! A transition: the old and new owners while members join and leave.
+//! A transition: the old and new owners while members join and leave, or settings change.
 //!
 //! A write must meet its level among the old owners and again among the new. Just requiring one
 //! more acknowledgement would not do: a write that only a leaving owner stores would be lost with
@@ -23,17 +23,18 @@ pub struct Transition {
 }
 
 impl Transition {
-    /// Computes the placements before and after the view's joins and leaves.
+    /// Computes the placements before and after the view's changes.
     ///
     /// # Errors
     ///
     /// This build does not have the view's placement version.
-    pub fn compute(view: &View, copies: u8, shards: ShardCount) -> Result<Self, PlacementError> {
-        let old = Arc::new(Placement::compute(view, copies, shards)?);
+    pub fn compute(view: &View, shards: ShardCount) -> Result<Self, PlacementError> {
+        let place = |view: &View| Placement::compute(view, view.settings().now.copies(), shards);
+        let old = Arc::new(place(view)?);
         if view.is_at_rest() {
             return Ok(Self { new: Arc::clone(&old), old });
         }
-        Ok(Self { old, new: Arc::new(Placement::compute(&view.settled(), copies, shards)?) })
+        Ok(Self { old, new: Arc::new(place(&view.settled())?) })
     }
 
     /// Returns what moves.

@@ -1,4 +1,4 @@
-//! The view: the membership, as a replicated set that can be merged in any order.
+//! The view: the members and the cluster's settings, which can be merged in any order.
 //!
 //! Per member the report that takes precedence is kept, for ever: a removed member stays as the
 //! proof that its id was used. Merging is commutative, associative and idempotent; two nodes with
@@ -15,7 +15,7 @@ use codec::{Coded, DecodeError, Reader, coded_fixed};
 use thiserror::Error;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::{Member, MemberState, PlacementVersion};
+use crate::{Member, MemberState, PlacementVersion, SettingsRecord};
 
 /// The hash of everything in a view but its epoch; the same on every machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -74,28 +74,43 @@ pub enum ViewError {
     },
 }
 
-/// The members, and which function places shards on them.
+/// The members, the cluster's settings, and which function places shards on the members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     members: BTreeMap<NodeId, Member>,
     placement_version: PlacementVersion,
     epoch: Epoch,
+    settings: SettingsRecord,
 }
 
 impl View {
-    /// Restores a view from its parts; duplicate reports of a member are merged.
+    /// Restores a view with the default settings; duplicate reports of a member are merged.
     #[must_use]
     pub fn restore(
         members: impl IntoIterator<Item = Member>,
         placement_version: PlacementVersion,
         epoch: Epoch,
     ) -> Self {
-        let mut view = Self { members: BTreeMap::new(), placement_version, epoch };
+        let mut view = Self { placement_version, epoch, ..Self::default() };
         for member in members {
             // Whether a report was kept does not matter here: the view is new.
             let _ = view.keep(member);
         }
         view
+    }
+
+    /// Returns the same view with other settings.
+    #[must_use]
+    pub fn with_settings(self, settings: SettingsRecord) -> Self {
+        Self { settings, ..self }
+    }
+
+    /// Merges a record of the settings, unless the known one takes precedence.
+    pub fn merge_settings(&mut self, settings: SettingsRecord) -> Change {
+        let change = if self.settings < settings { Change::Changed } else { Change::Nothing };
+        self.settings = self.settings.max(settings);
+        self.epoch = self.epoch.after(change);
+        change
     }
 
     /// Merges the reports of `other` that take precedence.
@@ -108,6 +123,10 @@ impl View {
         }
         if self.placement_version < other.placement_version {
             self.placement_version = other.placement_version;
+            mine = Change::Changed;
+        }
+        if self.settings < other.settings {
+            self.settings = other.settings;
             mine = Change::Changed;
         }
         let theirs = if self.is_same_as(other) { Change::Nothing } else { Change::Changed };
@@ -159,10 +178,17 @@ impl View {
         self.members.values()
     }
 
-    /// Returns whether no member is joining or leaving.
+    /// Returns the cluster's settings.
+    #[must_use]
+    pub const fn settings(&self) -> &SettingsRecord {
+        &self.settings
+    }
+
+    /// Returns whether no member is joining or leaving, and no setting is changing.
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
-        !self.members.values().any(|member| member.state.is_joining_or_leaving())
+        !self.settings.is_changing()
+            && !self.members.values().any(|member| member.state.is_joining_or_leaving())
     }
 
     /// Returns whether any member owns shards after all joins and leaves.
@@ -189,6 +215,7 @@ impl View {
         let mut hasher = Xxh3::new();
         hasher.update(b"view 1");
         hasher.update(&self.placement_version.0.to_le_bytes());
+        hasher.update(&self.settings.to_bytes());
         for member in self.members.values() {
             hasher.update(&member.id.0.to_le_bytes());
             hasher.update(&member.incarnation.0.to_le_bytes());
@@ -203,11 +230,12 @@ impl View {
         ViewHash(hasher.digest())
     }
 
-    /// Returns the view after all joins and leaves: joining members are active, leaving members
-    /// removed.
+    /// Returns the view after all changes: joining members are active, leaving members removed, and
+    /// the next settings in force.
     #[must_use]
     pub fn settled(&self) -> Self {
         let mut settled = self.clone();
+        let _ = settled.merge_settings(self.settings.settled());
         for member in self.members.values() {
             let state = match member.state {
                 MemberState::Joining => MemberState::Active,
@@ -235,7 +263,8 @@ impl View {
 
     /// Whether only the epochs may differ.
     fn is_same_as(&self, other: &Self) -> bool {
-        self.placement_version == other.placement_version && self.members == other.members
+        (self.placement_version, self.settings) == (other.placement_version, other.settings)
+            && self.members == other.members
     }
 }
 
@@ -244,6 +273,7 @@ impl Coded for View {
         self.members().cloned().collect::<Vec<_>>().put(out);
         self.placement_version.0.put(out);
         self.epoch.0.put(out);
+        self.settings.put(out);
     }
 
     /// Members ascend, so that a view has one form only.
@@ -252,7 +282,8 @@ impl Coded for View {
         if !members.is_sorted_by(|one, next| one.id < next.id) {
             return Err(DecodeError::Inconsistent("members"));
         }
-        Ok(Self::restore(members, PlacementVersion(u16::read(reader)?), Epoch(reader.varint()?)))
+        let (version, epoch) = (PlacementVersion(u16::read(reader)?), Epoch(reader.varint()?));
+        Ok(Self::restore(members, version, epoch).with_settings(SettingsRecord::read(reader)?))
     }
 }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use resp::Writer;
 
 use crate::args::is_keyword;
+use crate::atomic::crossing::check_command;
 use crate::atomic::script_forwarding::send_script;
 use crate::atomic::transaction::exec;
 use crate::atomic::units::{send_if_many_calls, send_if_many_keys};
@@ -144,7 +145,7 @@ pub(crate) fn run(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let (command, args) = (request.command, request.args);
     let handler = handler(command, args.len()).ok_or(Refusal::Arity)?;
     let run = |request: &mut Request<'_, '_>| match handler {
-        Handler::Run(run) => match send_if_many_keys(request) {
+        Handler::Run(run) => match check_command(request).map(|()| send_if_many_keys(request))? {
             Some(step) => Ok(step),
             None => run(request).map(|step| send_if_many_calls(step, request)),
         },

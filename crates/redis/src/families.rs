@@ -13,7 +13,7 @@ mod collection_scans;
 mod command_info;
 mod config;
 mod connection;
-mod copies;
+pub(crate) mod copies;
 mod debug;
 mod dumps;
 mod field_expiry;

@@ -8,6 +8,7 @@ mod blocking;
 pub(crate) mod channels;
 pub(crate) mod client_list;
 pub(crate) mod command_stats;
+pub(crate) mod crossings;
 mod cursors;
 mod delivery;
 mod events;
@@ -111,6 +112,7 @@ pub struct ClientHub {
     pub(crate) connections_count: Cell<u64>,
     seeds_count: Cell<u64>,
     pub(crate) statistics: RefCell<Statistics>,
+    pub(crate) crossings: RefCell<crossings::Crossings>,
     pause: Cell<Option<Pause>>,
     pub(crate) usage: Usage,
     pub(crate) scripts: RefCell<Scripts>,
@@ -143,6 +145,11 @@ impl ClientHub {
     pub(crate) fn next_seed(&self) -> u64 {
         self.seeds_count.set(self.seeds_count.get().wrapping_add(1));
         self.seeds_count.get() ^ self.commands_count.get() << 32
+    }
+
+    /// Returns the commands of the last day that a sharded cluster would have refused.
+    pub fn crossings(&self, now: Instant) -> Vec<crossings::Crossing> {
+        self.crossings.borrow().recent(now)
     }
 
     /// Takes the queued actions.

@@ -58,6 +58,7 @@ pub use cluster_view::{ClusterNode, ClusterView, Liveness, SlotRange};
 pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
 pub use continuation::{AcksWanted, Blocked, Pending, finish};
 pub use dispatch::begin;
+pub use hub::crossings::Crossing;
 pub use hub::tracking::Origin;
 pub use hub::{
     ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Message, Push, UnblockReason,

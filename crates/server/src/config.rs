@@ -18,12 +18,14 @@ use std::path::PathBuf;
 
 use causality::{ContextKey, Incarnation, NodeId};
 use node::{CoordinationConfig, Origin, VerificationConfig};
+use placement::{ClusterSettings, Setting};
 use redis::{MemoryLimits, Secret};
 use storage::{FlushPolicy, Millis, Options};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use error::ConfigError;
 pub use explain::explain;
+pub(crate) use explain::sharding;
 pub use host::{Address, Member};
 pub use settings::Settings;
 
@@ -55,10 +57,12 @@ pub struct Config {
     pub members: Vec<Member>,
     /// The listen addresses, which may differ from the advertised ones.
     pub listen: Listen,
-    /// How many shards the keys are spread over.
+    /// How many shards the keys are spread over, in a cluster that this node founds.
     pub shard_count: u16,
-    /// Copies of each shard in each datacenter.
+    /// Copies of each shard in each datacenter, in a sharded cluster that this node founds.
     pub replication: u8,
+    /// The cluster's settings that are stated; the others are taken from the cluster.
+    pub stated: Vec<Setting>,
     /// When bytes are made durable.
     pub flush: Flush,
     /// The interval of anti-entropy exchanges.
@@ -172,6 +176,11 @@ impl Config {
         self.tls.as_ref().map_or(ClientsTls::Off, |tls| tls.clients)
     }
 
+    /// Returns the settings of a cluster that this node founds.
+    pub(crate) fn founding(&self) -> ClusterSettings {
+        self.of_node(Incarnation(0), Origin::Founder).settings()
+    }
+
     /// Returns the settings of the node.
     pub(crate) fn of_node(&self, incarnation: Incarnation, origin: Origin) -> node::Config {
         let members = self.members.iter().map(|member| node::MemberConfig {
@@ -192,6 +201,7 @@ impl Config {
             secret: self.context_key(),
             shard_count: self.shard_count,
             replication: self.replication,
+            stated: self.stated.clone(),
             request_timeout_ms: self.request_timeout_ms,
             exchange_interval_ms: self.exchange_interval_ms,
             gossip: node::GossipConfig {

@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use tokio::time::sleep;
 
-use crate::config::Config;
+use crate::config::{Config, sharding};
 use crate::disk::identity::{DirectoryError, Identity};
 use crate::disk::{DataDirectory, saved_time, store};
 use crate::net::client;
@@ -159,6 +159,7 @@ async fn run_until_stopped(
         host.keep_history();
         accepting.push(listen(port, Host::accept_http));
     }
+    config.log.info(format_args!("the cluster is {}", sharding(host.node().settings().now)));
     let members = host.node().members();
     ready(&ready_line(config, members.iter().filter(|member| !member.state.is_out()).count()));
     let stopped = async {

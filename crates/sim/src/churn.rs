@@ -37,7 +37,6 @@ impl World<'_> {
     }
 
     fn is_changing(&self) -> bool {
-        let mut members = self.processes().flat_map(|process| process.members());
-        members.any(|member| member.state.is_joining_or_leaving())
+        self.processes().any(|process| !process.roster().view.is_at_rest())
     }
 }

@@ -131,8 +131,8 @@ impl Fault {
             }
             "flush" => Self::Flush { node: node(rng), span_ms: span(rng) },
             "members" => {
-                use Change::{Join, Leave, Remove, Replace};
-                let change = [Join, Join, Leave, Replace, Remove][rng.usize(0..5)];
+                use Change::{Join, Leave, Remove, Replace, Reshard};
+                let change = [Join, Join, Leave, Leave, Replace, Remove, Reshard][rng.usize(0..7)];
                 Self::Members { change, seed: rng.u64(..) }
             }
             "primary" => Self::Aimed { aim: Aim::draw(rng), seed: rng.u64(..), span_ms: 0 },

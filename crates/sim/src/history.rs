@@ -88,8 +88,12 @@ impl Record {
 
     /// Returns whether owners, not fallback nodes, had this write at time `asked`.
     pub(crate) fn is_at_owners(&self, asked: Millis) -> bool {
-        let is_by_now = self.settled.first().is_some_and(|(since, _)| *since <= asked);
-        is_by_now || !self.is_sloppy && self.levels.1 != Level::Any
+        self.is_settled_at(asked) || !self.is_sloppy && self.levels.1 != Level::Any
+    }
+
+    /// Returns whether all owners had this write before time `asked`.
+    pub(crate) fn is_settled_at(&self, asked: Millis) -> bool {
+        self.settled.first().is_some_and(|(since, _)| *since <= asked)
     }
 
     /// Returns whether a sloppy write's hints may have expired, which leaves only one sure copy.

@@ -381,6 +381,7 @@ impl Machine {
             secret: ContextKey::new([1; 16]),
             shard_count: setup.shards,
             replication: setup.replication,
+            stated: Vec::new(),
             request_timeout_ms: setup.request_timeout_ms,
             exchange_interval_ms: setup.exchange_interval_ms,
             gossip: GossipConfig {

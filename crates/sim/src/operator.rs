@@ -1,4 +1,5 @@
-//! The simulated operator: it sends joins, leaves, replacements and removals to a random member.
+//! The simulated operator: it sends joins, leaves, replacements and removals to a random member,
+//! and shards the cluster or unites it.
 //!
 //! Rules: a datacenter keeps at least as many members as copies, so that levels keep their meaning;
 //! at most one machine is lost and not yet removed; a refused removal or replacement is retried.
@@ -13,12 +14,13 @@ use std::collections::BTreeSet;
 use causality::{Clock as Known, Incarnation, NodeId};
 use fastrand::Rng;
 use node::{Admission, Event, Loss, MemberChange, ReplicaHealth};
-use placement::MemberState;
+use placement::{ClusterSettings, MemberState, PrimaryMode};
 use storage::Crash;
 use wire::Roster;
 
 use crate::clock::Clock;
 use crate::machine::{Machine, SimStore, address};
+use crate::setup::Workload;
 use crate::world::{Due, START, World};
 
 /// The delay before a refused change is retried.
@@ -38,6 +40,8 @@ pub enum Change {
     Replace,
     /// A machine is lost, and its member is removed.
     Remove,
+    /// The cluster is sharded, or gets one primary again.
+    Reshard,
 }
 
 /// The operator's state: the members that it has taken out, and the change still pending.
@@ -49,6 +53,8 @@ pub(crate) struct Orders {
     pub(crate) accepted: Vec<Change>,
     /// The lost machine whose member is not removed yet, and whether it is to be replaced.
     lost: Option<(usize, bool)>,
+    /// Whether a node was asked to make every member an owner of everything.
+    has_united: bool,
 }
 
 impl World<'_> {
@@ -73,8 +79,41 @@ impl World<'_> {
                 self.orders.lost = Some((at, is_replaced));
                 self.remove_lost_member();
             }
+            // Applications that began with one primary use no hash tags.
+            Change::Reshard
+                if self.setup.workload == Workload::Calls || !self.setup.has_one_primary() =>
+            {
+                self.reshard(at);
+            }
             _ => {}
         }
+    }
+
+    fn reshard(&mut self, by: usize) {
+        let Some(now) = self.machines[by].node().map(|node| node.settings().now) else { return };
+        let is_sharded = now.primaries == PrimaryMode::Spread;
+        self.orders.has_united |= is_sharded;
+        let primaries = if is_sharded { PrimaryMode::One } else { PrimaryMode::Spread };
+        self.order(by, &MemberChange::Set(ClusterSettings { primaries, ..now }));
+    }
+
+    /// Whether something holds for every number of owners, by datacenter, that a shard can have had
+    /// besides the first. Beyond two more, only the greatest makes a difference to levels.
+    pub(crate) fn holds_as_copies_grow(&self, holds: impl Fn(&[u32]) -> bool) -> bool {
+        if !self.setup.has_changes() || !self.setup.has_one_primary() && !self.orders.has_united {
+            return true;
+        }
+        let mut all = vec![Vec::new()];
+        for (datacenter, first) in self.setup.owner_counts().enumerate() {
+            let machines = self.machines.iter().filter(|one| one.datacenter == datacenter);
+            let most = machines.map(|_| 1).sum();
+            let counts = || (first..=most).filter(|count| *count <= first + 2 || *count == most);
+            let longer = |known: &Vec<u32>| {
+                counts().map(|count| [known, &[count][..]].concat()).collect::<Vec<_>>()
+            };
+            all = all.iter().flat_map(longer).collect();
+        }
+        all.iter().all(|counts| holds(counts))
     }
 
     /// Removes or replaces the lost machine's member, retrying until a node accepts the change.
@@ -180,6 +219,9 @@ impl World<'_> {
                 process.members().iter().find(|one| one.state.is_joining_or_leaving())
             {
                 return Some(format!("n{} is {:?} to n{id}", member.id.0, member.state));
+            }
+            if process.settings().is_changing() {
+                return Some(format!("the settings are changing at n{id}"));
             }
             if progress.shards_done < progress.shards_total || progress.shards_to_drop > 0 {
                 return Some(format!("n{id} still moves shards: {progress:?}"));
@@ -307,6 +349,7 @@ impl World<'_> {
             MemberChange::Admit(_) => Change::Replace,
             MemberChange::Leave(_) => Change::Leave,
             MemberChange::Remove(..) => Change::Remove,
+            MemberChange::Set(_) => Change::Reshard,
         });
         Some(roster)
     }
@@ -334,5 +377,6 @@ fn describe(change: &MemberChange) -> String {
         }
         MemberChange::Leave(id) => format!("decommission n{}", id.0),
         MemberChange::Remove(id, _) => format!("remove n{}", id.0),
+        MemberChange::Set(settings) => format!("set the primaries to {:?}", settings.primaries),
     }
 }

@@ -135,8 +135,6 @@ pub enum Workload {
 pub enum Goal {
     /// A write with an unknown end runs at one moment, under its condition, or never.
     NoLateWrite,
-    /// Keys without hash tags can still be used together after a node has joined.
-    GrowthKeepsAtomicity,
     /// No datacenter sees half of another's transaction.
     WholeInEveryDatacenter,
 }
@@ -188,7 +186,7 @@ impl Setup {
         self.fault_every_ms.is_some()
     }
 
-    /// Whether one node of each datacenter is primary of everything.
+    /// Whether the cluster is founded with one primary of everything in each datacenter.
     pub(crate) fn has_one_primary(&self) -> bool {
         !self.coordination.spreads_primaries && self.owner_count() as usize == self.node_count()
     }
@@ -199,7 +197,7 @@ impl Setup {
         self.datacenters.iter().map(|count| *count as usize).sum()
     }
 
-    /// How many owners a shard has.
+    /// How many owners a shard has at first.
     #[must_use]
     pub fn owner_count(&self) -> u32 {
         self.owner_counts().sum()
@@ -222,17 +220,7 @@ impl Setup {
 
     /// The minimum number of owners that have a write acknowledged at a level.
     pub(crate) fn copies(&self, level: Level) -> u32 {
-        let majority = |owners: u32| owners / 2 + 1;
-        let majorities = self.owner_counts().map(majority);
-        match level {
-            Level::Any | Level::One | Level::LocalOne => 1,
-            Level::Two => 2,
-            Level::Three => 3,
-            Level::Quorum => majority(self.owner_count()),
-            Level::LocalQuorum => majorities.min().unwrap_or(1),
-            Level::EachQuorum => majorities.sum(),
-            Level::All => self.owner_count(),
-        }
+        copies_among(level, self.owner_counts())
     }
 
     /// The founding nodes, each with its datacenter.
@@ -270,6 +258,20 @@ impl Setup {
         let jump = if self.faults.contains(&"jump") { JUMP_MS_MAX } else { 0 };
         let date = if self.faults.contains(&"date") { AGREED_WITHIN_MS } else { 0 };
         self.skew_ms + drift + jump + date + 1
+    }
+}
+
+/// The same for any numbers of owners in the datacenters.
+pub(crate) fn copies_among(level: Level, owner_counts: impl Iterator<Item = u32>) -> u32 {
+    let majority = |owners: u32| owners / 2 + 1;
+    match level {
+        Level::Any | Level::One | Level::LocalOne => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Quorum => majority(owner_counts.sum()),
+        Level::LocalQuorum => owner_counts.map(majority).min().unwrap_or(1),
+        Level::EachQuorum => owner_counts.map(majority).sum(),
+        Level::All => owner_counts.sum(),
     }
 }
 

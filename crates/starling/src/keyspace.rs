@@ -35,6 +35,10 @@ pub(crate) struct Keyspace {
     /// How stale answers may be, in milliseconds; `off` for no bound
     #[arg(long, value_name = "MS", requires = "name")]
     staleness: Option<String>,
+    /// What a sharded cluster does with a transaction on several shards: `whole` refuses it,
+    /// `shard` runs it, atomically only within each shard
+    #[arg(long, value_name = "KIND", requires = "name")]
+    atomicity: Option<String>,
     #[command(flatten)]
     address: NodeAddress,
     /// Print JSON
@@ -66,7 +70,8 @@ impl Keyspace {
         let read = self.read.map(|level| ("read", level.name().to_owned()));
         let write = self.write.map(|level| ("write", level.name().to_owned()));
         let staleness = self.staleness.clone().map(|bound| ("staleness", bound));
-        [read, write, staleness].into_iter().flatten().collect()
+        let atomicity = self.atomicity.clone().map(|kind| ("atomicity", kind));
+        [read, write, staleness, atomicity].into_iter().flatten().collect()
     }
 }
 
@@ -87,12 +92,12 @@ fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
 }
 
 fn table(all: &Map<String, Value>) -> Table {
-    let mut table = Table::new(&["keyspace", "read", "write", "staleness"]);
+    let mut table = Table::new(&["keyspace", "read", "write", "staleness", "atomicity"]);
     let number = |name: &str| name.trim_start_matches("db").parse::<u32>().unwrap_or_default();
     let mut names: Vec<&String> = all.keys().collect();
     names.sort_by_key(|name| number(name));
     for name in names {
-        let settings = ["read", "write", "staleness"].map(|key| &all[name][key]);
+        let settings = ["read", "write", "staleness", "atomicity"].map(|key| &all[name][key]);
         table.row([&json!(name)].into_iter().chain(settings));
     }
     table
@@ -106,16 +111,16 @@ mod tests {
     fn keyspaces_are_shown_in_the_order_of_their_numbers() {
         let bulk = |text: &str| Reply::Bulk(text.into());
         let consistency = |read| {
-            let words = ["read", read, "write", "all", "staleness", "off"];
+            let words = ["read", read, "write", "all", "staleness", "off", "atomicity", "whole"];
             Reply::Array(words.map(bulk).to_vec())
         };
         let all = [bulk("db10"), consistency("one"), bulk("db2"), consistency("quorum")];
         let all = read_map(&Reply::Array(all.to_vec())).unwrap();
         assert_eq!(
             table(&all).text(),
-            "keyspace  read    write  staleness\n\
-             db2       quorum  all    off\n\
-             db10      one     all    off"
+            "keyspace  read    write  staleness  atomicity\n\
+             db2       quorum  all    off        whole\n\
+             db10      one     all    off        whole"
         );
         assert!(read_map(&Reply::Null).is_err());
     }

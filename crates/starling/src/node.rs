@@ -1,9 +1,10 @@
-//! `starling node`: lists and changes the members of a cluster.
+//! `starling node`: lists and changes the members of a cluster, and the settings that they share.
 //!
 //! Nothing is changed without `--yes`: the command shows what a change would do, and stops.
 
 mod list;
 mod plan;
+pub(crate) mod settings;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// For how long `--wait` repeats a change that is refused for now.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 
-/// List or change the members of a cluster
+/// List or change the members of a cluster, or its settings
 ///
 /// A change shows first what it would do: which shards move, how many bytes, how long it takes
 /// about, and what is at risk. With --yes it is made.
@@ -43,6 +44,7 @@ enum Action {
     Leave(Leave),
     Remove(Remove),
     Replace(Replace),
+    Set(Set),
 }
 
 /// How a change is shown and made.
@@ -118,6 +120,21 @@ struct Replace {
     options: ChangeOptions,
 }
 
+/// Change settings of the whole cluster: shard it, or change its copies or quorums
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  starling node set primaries spread    # shows what sharding \
+                        would do\n  starling node set replication 5 --yes --wait")]
+struct Set {
+    /// primaries (one, spread), replication (1 to 15) or quorum (strict, sloppy), and its value
+    #[arg(value_name = "SETTING VALUE", required = true)]
+    words: Vec<String>,
+    /// Wait until the new values are in force
+    #[arg(long, requires = "yes")]
+    wait: bool,
+    #[command(flatten)]
+    options: ChangeOptions,
+}
+
 impl Node {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
@@ -138,6 +155,12 @@ impl Node {
                 let exit = options.change(arguments, &format!("node {id} is removed"), wait)?;
                 options.finish(wait, exit, id)
             }
+            Action::Set(Set { words, wait, options }) => {
+                let arguments: Vec<&str> =
+                    ["SET"].into_iter().chain(words.iter().map(String::as_str)).collect();
+                let exit = options.change(&arguments, &format!("set {}", words.join(" ")), wait)?;
+                if wait { options.wait_for_settings() } else { Ok(exit) }
+            }
         }
     }
 }
@@ -157,6 +180,21 @@ impl ChangeOptions {
                     sleep(POLL_INTERVAL);
                 }
                 forecast => return plan::show(&forecast?, title, self.yes, self.json),
+            }
+        }
+    }
+
+    /// Waits until no change is under way, and every member that is up knows that.
+    fn wait_for_settings(&self) -> anyhow::Result<Exit> {
+        let node = self.address.endpoint()?;
+        loop {
+            sleep(POLL_INTERVAL);
+            let seen = ask(&node, &["LIST"])?;
+            let mut members = seen["members"].as_array().into_iter().flatten();
+            let knows = |one: &Value| one["agrees"] == true || one["liveness"] != "up";
+            if seen["at_rest"] == true && members.all(knows) {
+                let summary = format!("the cluster is {}", settings::summary(&seen["settings"]));
+                return if self.json { Ok(Exit::Done) } else { output::line(summary) };
             }
         }
     }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::client::Client;
+use crate::node::settings::summary;
 use crate::table::Table;
 use crate::{Exit, output};
 
@@ -40,12 +41,14 @@ impl Status {
             answer.unwrap_or_else(|| json!({ "node": peer["node"], "redis": peer["redis"] }))
         });
         let mut nodes: Vec<Value> = others.collect();
+        let settings = summary(&first["settings"]);
         nodes.push(first);
         nodes.sort_by_key(|node| node["node"].as_u64());
         match self.json {
             true => _ = output::line(json!({ "nodes": nodes }).to_string())?,
             false => {
                 output::line(table(&nodes).text())?;
+                output::line(settings)?;
                 for (warning, seen_by) in warnings(&nodes) {
                     output::line(format!("! {warning} (seen by node {})", seen_by.join(", ")))?;
                 }
@@ -124,6 +127,7 @@ fn table(nodes: &[Value]) -> Table {
         "redis",
         "links down",
         "shards",
+        "primary of",
         "elements",
         "clients",
         "open writes",
@@ -134,7 +138,8 @@ fn table(nodes: &[Value]) -> Table {
         let state = json!(if is_answering { "up" } else { "does not answer" });
         let links_down = json!(is_answering.then(|| links_down_count(node)));
         let keys = ["datacenter", "redis"].map(|key| &node[key]);
-        let counts = ["shards", "elements", "clients"].map(|key| &node[key]);
+        let counts =
+            [&node["shards"], &node["primaries"]["shards"], &node["elements"], &node["clients"]];
         let (open, p99) = convergence(node);
         let state = [&node["node"], &state].into_iter().chain(keys).chain([&links_down]);
         table.row(state.chain(counts).chain([&open, &p99]));

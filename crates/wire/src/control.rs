@@ -8,7 +8,7 @@ mod views;
 
 use causality::{Incarnation, NodeId};
 use codec::{Coded, DecodeError, coded_enum};
-use placement::ViewHash;
+use placement::{SettingsRecord, ViewHash};
 
 use crate::ids::ShardId;
 use crate::message::Message;
@@ -97,6 +97,13 @@ pub enum ControlMessage {
         /// The position up to which the sender's log is durable.
         synced: u64,
     },
+    /// The cluster's settings as the sender has them: the first message on a link.
+    Settings {
+        /// The settings.
+        settings: SettingsRecord,
+        /// Whether the sender has no data, and its view has never changed.
+        is_blank: bool,
+    },
 }
 
 coded_enum!(ControlMessage {
@@ -112,6 +119,7 @@ coded_enum!(ControlMessage {
     10 => Relayed { from, to, control },
     11 => AppliedRequest { request, clocks },
     12 => AppliedResponse { request, shards, end, synced },
+    21 => Settings { settings, is_blank },
 });
 
 impl ControlMessage {

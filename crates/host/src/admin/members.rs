@@ -2,22 +2,27 @@
 //!
 //! ```text
 //! LIST                                  the members, and this node's transfer progress
-//! PLAN LEAVE | REMOVE | ADMIT ...       a dry run
+//! PLAN LEAVE | REMOVE | SET | ADMIT ... a dry run
 //! LEAVE id     REMOVE id [FORCE]        begins
+//! SET name value [name value ...]       begins to change the cluster's settings
 //! ADMIT json proof                      a node asks to join; it knows the cluster's secret
 //! ```
 //!
 //! Answers are JSON. Nothing is decided here: the node checks, forecasts and refuses.
 
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 
 use api::hexadecimal;
 use causality::{ContextKey, Incarnation, Instant, NodeId};
 use codec::Coded;
 use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, Progress};
+use placement::PrimaryMode;
+use redis::ClientHub;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::settings;
 use crate::shared::Shared;
 
 /// The assumed transfer rate for estimates.
@@ -44,6 +49,9 @@ struct Request {
     redis: String,
     peers: String,
     replaces: Option<u32>,
+    /// The cluster's settings that its configuration states.
+    #[serde(default)]
+    settings: BTreeMap<String, String>,
 }
 
 /// The cluster's name as it appears in a join request.
@@ -60,14 +68,29 @@ pub fn proof(key: &ContextKey, request: &str) -> String {
 
 impl Shared {
     /// Runs a subcommand of `STARLING NODE`. An error starts with its code.
-    pub(crate) async fn members(&self, from: IpAddr, args: &[String]) -> Result<Value, String> {
+    pub(crate) async fn members(
+        &self,
+        from: IpAddr,
+        args: &[String],
+        hub: &ClientHub,
+    ) -> Result<Value, String> {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let (verb, rest) = args.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE")?;
-        match verb.to_ascii_uppercase().as_str() {
-            "LIST" if rest.is_empty() => Ok(self.list()),
-            "PLAN" => self.plan(&self.change(from, rest).await?),
-            _ => self.begin(&self.change(from, &args).await?),
+        let (verb, rest) =
+            args.split_first().ok_or("ERR say what: LIST, PLAN, LEAVE, REMOVE, SET")?;
+        if verb.eq_ignore_ascii_case("list") && rest.is_empty() {
+            return Ok(self.list());
         }
+        let is_plan = verb.eq_ignore_ascii_case("plan");
+        let change = self.change(from, if is_plan { rest } else { &args }).await?;
+        let before = self.node.borrow().settings().now;
+        let after = if let MemberChange::Set(after) = change { after } else { before };
+        let mut answer = if is_plan { self.plan(&change) } else { self.begin(&change) }?;
+        answer["settings_before"] = settings::describe(&before);
+        answer["settings_after"] = settings::describe(&after);
+        if (before.primaries, after.primaries) == (PrimaryMode::One, PrimaryMode::Spread) {
+            answer["refused"] = self.crossings(hub).await;
+        }
+        Ok(answer)
     }
 
     async fn change(&self, from: IpAddr, args: &[&str]) -> Result<MemberChange, String> {
@@ -78,11 +101,11 @@ impl Shared {
             ("REMOVE", [id, force]) if force.eq_ignore_ascii_case("force") => {
                 Ok(MemberChange::Remove(node_id(id)?, Loss::Accepted))
             }
+            ("SET", words) => self.settings_with(words).map(MemberChange::Set),
             ("ADMIT", [request, proof]) => self.admission(from, request, proof).await,
-            _ => Err(
-                "ERR unknown subcommand: expected LIST, PLAN, LEAVE id, REMOVE id [FORCE] or ADMIT"
-                    .into(),
-            ),
+            _ => Err("ERR unknown subcommand: expected LIST, PLAN, LEAVE id, REMOVE id [FORCE], \
+                 SET name value or ADMIT"
+                .into()),
         }
     }
 
@@ -105,6 +128,7 @@ impl Shared {
         {
             return Err("ERR its `cluster_id` does not match".into());
         }
+        self.check_stated(&request.settings)?;
         Ok(MemberChange::Admit(Admission {
             id: NodeId(request.id),
             incarnation: Incarnation(request.incarnation),
@@ -130,8 +154,6 @@ impl Shared {
         let mut answer = self.describe_forecast(&forecast);
         if matches!(change, MemberChange::Admit(_)) {
             answer["roster"] = json!(hexadecimal::encode(&roster.to_bytes()));
-            answer["shards"] = json!(self.config.node.shard_count);
-            answer["replication"] = json!(self.config.node.replication);
         }
         Ok(answer)
     }
@@ -141,14 +163,16 @@ impl Shared {
         let members = node.members();
         let owners = node.owners();
         let shard_count = |id| owners.iter().filter(|owners| owners.contains(&id)).count();
-        let is_at_rest = !members.iter().any(|one| one.state.is_joining_or_leaving());
         let members = members.iter().map(|one| member(one, shard_count(one.id)));
         json!({
             "node": self.config.node.me.0,
             "state": node.own_state().to_string(),
             "view": node.view_hash().to_string(),
             "epoch": node.view_epoch().0,
-            "at_rest": is_at_rest,
+            "at_rest": node.roster().view.is_at_rest(),
+            "settings": settings::describe(&node.settings().now),
+            "next_settings": settings::describe(&node.settings().next),
+            "primary_of": node.status().primary_count,
             "view_acknowledged": node.is_view_acknowledged(),
             "members": members.collect::<Vec<_>>(),
             "progress": progress(&node.progress(), self.platform.now()),

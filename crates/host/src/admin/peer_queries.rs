@@ -244,13 +244,18 @@ impl Shared {
                 report,
             }
         };
-        let nodes = self.active_members().iter().map(node).collect();
+        let members = self.active_members();
+        let nodes = members.iter().map(node).collect();
+        let beside = |one: &MemberStatus| {
+            members.iter().filter(|it| it.datacenter == one.datacenter).count()
+        };
+        let largest = members.iter().map(beside).max().and_then(|count| u8::try_from(count).ok());
         let config = &self.config;
         Cluster {
             now_ms: self.platform.wall().0,
             node: me.0,
             shard_count: config.node.shard_count,
-            replication: config.node.replication,
+            replication: self.node.borrow().settings().now.copies().min(largest.unwrap_or(u8::MAX)),
             nodes,
             history: None,
         }

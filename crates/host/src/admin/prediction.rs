@@ -23,8 +23,9 @@ pub(crate) fn describe(
     config: &Config,
     members: &[MemberStatus],
     seen: &Introspection,
+    copies: u8,
 ) -> Prediction {
-    let sites = sites(config, members, seen);
+    let sites = sites(config, members, seen, copies);
     let reads = &seen.ledger.reads;
     Prediction {
         node: config.node.me.0,
@@ -46,6 +47,7 @@ fn sites<'a>(
     config: &'a Config,
     members: &'a [MemberStatus],
     seen: &Introspection,
+    copies: u8,
 ) -> Vec<Site<'a>> {
     let own = config.own().datacenter.as_str();
     let mut names: Vec<&str> = members.iter().map(|member| member.datacenter.as_str()).collect();
@@ -57,7 +59,7 @@ fn sites<'a>(
         let arrivals = seen.ledger.arrivals.get(name);
         Site {
             name,
-            copies: members.count().min(usize::from(config.node.replication)),
+            copies: members.count().min(usize::from(copies)),
             trips: arrivals.map(|arrivals| arrivals.heard.clone()).unwrap_or_default(),
         }
     };

@@ -8,7 +8,7 @@ use node::{
 };
 use serde_json::{Value, json};
 
-use crate::admin::convergence;
+use crate::admin::{convergence, settings};
 use crate::platform::LinkState;
 use crate::shared::Shared;
 
@@ -92,6 +92,7 @@ impl Shared {
             basics: self.describe_basics(&seen.status),
             requests: describe_requests(&seen.status),
             primaries: describe_primaries(&seen.status),
+            settings: settings::describe(&self.node.borrow().settings().now),
             convergence: convergence::describe(&seen),
             peers: self.peer_reports().into_iter().map(describe_peer).collect(),
         }

@@ -70,7 +70,9 @@ pub(super) async fn answer_later(
             let connection = (from, last_login);
             Ok(Answer::Login(accounts.log_in(connection, &user, password.bytes()).await))
         }
-        Query::Members(words) => Ok(Answer::Text(shared.members(from, &words).await?.to_string())),
+        Query::Members(words) => {
+            Ok(Answer::Text(shared.members(from, &words, &clients.hub).await?.to_string()))
+        }
         Query::Password { digits } => {
             Ok(Answer::Text(passwords::random_digits(&*shared.platform, digits)))
         }
@@ -110,6 +112,9 @@ pub(super) fn write_answer(
 impl Clients {
     /// Answers a JSON query from a peer, or from this node.
     pub(crate) fn answer_query(&self, query: &Value) -> Value {
+        if query["what"] == "crossings" {
+            return self.shared.crossings_here(&self.hub);
+        }
         if query["what"] != "end_script" {
             return self.shared.answer_query(query);
         }

@@ -113,7 +113,11 @@ impl Http {
             Query::Predict => {
                 let seen = self.shared.introspect();
                 let members = self.shared.active_members();
-                Response::json(200, &prediction::describe(&self.shared.config, &members, &seen))
+                let copies = self.shared.node.borrow().settings().now.copies();
+                Response::json(
+                    200,
+                    &prediction::describe(&self.shared.config, &members, &seen, copies),
+                )
             }
             Query::Keys(scan) => self.scan(scan, user).await,
             Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
@@ -138,7 +142,7 @@ impl Http {
     /// The default consistency of each keyspace.
     fn keyspaces(&self) -> Keyspaces {
         let describe = |(keyspace, name): (Keyspace, String)| {
-            let Consistency { read, write, staleness, order, streams } =
+            let Consistency { read, write, staleness, order, streams, .. } =
                 self.shared.metadata.default_consistency().of(keyspace);
             let staleness = staleness.map(|Staleness(ms)| ms);
             KeyspaceDefaults {

@@ -19,6 +19,7 @@ pub struct Node {
     pub basics: Basics,
     pub requests: Value,
     pub primaries: Value,
+    pub settings: Value,
     pub convergence: Value,
     pub peers: Vec<Peer>,
 }
@@ -66,6 +67,7 @@ pub struct Cluster {
     /// The node that answers.
     pub node: u32,
     pub shard_count: u16,
+    /// The most copies of a shard in one datacenter.
     pub replication: u8,
     pub nodes: Vec<Member>,
     #[serde(skip_serializing_if = "Option::is_none")]

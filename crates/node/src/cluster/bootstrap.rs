@@ -4,6 +4,7 @@
 //! - A replica is bootstrapped once it has everything that the previous owners had after adopting
 //!   the current view. Only then does it serve reads and count towards completing a change. An
 //!   owner that is down may be skipped if a majority has reported.
+//! - Where a shard loses copies, those that stay catch up in the same way, while they serve.
 //! - A replica that is no longer owned is dropped once the view is settled and every owner is
 //!   bootstrapped and durably has all its operations. Until then it keeps comparing clocks, and
 //!   mints again what the owners refuse under a sealed actor ([`super::retired`]).
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
 use replica::{Replica, Settings};
 
-use super::transfers::{Bootstrap, Progress};
+use super::transfers::{Bootstrap, Progress, Transfers};
 use crate::config::Origin;
 use crate::context::Context;
 use crate::effect::Effect;
@@ -52,6 +53,17 @@ pub(crate) fn resume_transfers(cx: &mut Context, bootstrapping: Option<Vec<u16>>
     begin_bootstrap(cx, bootstrapping.into_iter().filter(|shard| owned.contains(shard)));
     let left = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = left.map(|shard| (shard, BTreeMap::new())).collect();
+    begin_catching_up(cx);
+}
+
+/// Marks the shards that this node keeps while they lose copies.
+fn begin_catching_up(cx: &mut Context) {
+    let is_kept = |shard: &u16| {
+        cx.topology.keepers(*shard).any(|node| node == cx.config.me)
+            && !cx.is_mutated(Mutation::ShrunkWithoutCatchingUp)
+    };
+    let kept = cx.replicas.shards().filter(is_kept);
+    cx.transfers.catching_up = kept.map(|shard| (shard, Bootstrap::default())).collect();
 }
 
 /// Marks shards as bootstrapping.
@@ -114,6 +126,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
     }
     let kept = cx.replicas.shards().filter(|shard| !owned.contains(shard));
     cx.transfers.leaving = kept.map(|shard| (shard, BTreeMap::new())).collect();
+    begin_catching_up(cx);
     cx.unstable.extend(cx.replicas.shards());
     cx.emit(Effect::OwnersChanged);
     // The bootstrap state is saved together with the view.
@@ -125,7 +138,8 @@ pub(super) fn forget_old_answers(cx: &mut Context) {
     let incarnations: BTreeMap<NodeId, Incarnation> =
         cx.peers.keys().map(|node| (*node, cx.incarnation_of(*node))).collect();
     let oldest = cx.now.minus(cx.rounds_ms(ABSENCE_ROUNDS));
-    for bootstrapping in cx.transfers.bootstrapping.values_mut() {
+    let Transfers { bootstrapping, catching_up, .. } = &mut cx.transfers;
+    for bootstrapping in bootstrapping.values_mut().chain(catching_up.values_mut()) {
         bootstrapping.reports.retain(|node, heard| {
             heard.at >= oldest
                 && incarnations
@@ -144,6 +158,24 @@ pub(super) fn finish_bootstrap(cx: &mut Context) {
     }
     // Save it, or the next incarnation must prove it again, perhaps after the sources are lost.
     cx.membership.is_unsaved |= !complete.is_empty() && cx.transfers.bootstrapping.is_empty();
+    let mut catching_up = std::mem::take(&mut cx.transfers.catching_up);
+    catching_up.retain(|shard, state| !has_caught_up(cx, *shard, state));
+    cx.transfers.catching_up = catching_up;
+}
+
+/// Whether a replica that stays has everything that the owners reported under the current view.
+/// Half of them have every write of a majority.
+fn has_caught_up(cx: &Context, shard: u16, Bootstrap { reports, .. }: &Bootstrap) -> bool {
+    let mut owners = sources(cx, shard);
+    owners.push(cx.config.me);
+    let is_heard = |node: &NodeId| *node == cx.config.me || reports.contains_key(node);
+    let is_half = |some: &[NodeId]| 2 * some.iter().filter(|it| is_heard(it)).count() >= some.len();
+    let local: Vec<_> = owners.iter().copied().filter(|it| is_in_my_datacenter(cx, *it)).collect();
+    let mut reported = reports.values().filter_map(|heard| heard.clock.as_ref());
+    owners.iter().all(|node| is_heard(node) || is_long_absent(cx, *node))
+        && is_half(&owners)
+        && is_half(&local)
+        && cx.replicas.get(shard).is_none_or(|it| reported.all(|one| it.covers_except_retired(one)))
 }
 
 /// Whether the replica has everything that the previous owners reported under the current view.

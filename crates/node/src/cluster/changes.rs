@@ -8,7 +8,10 @@
 use std::collections::BTreeMap;
 
 use causality::{Incarnation, Instant, NodeId};
-use placement::{Member, MemberState, Placement, Tally, Transition, View, ViewError, Weight};
+use placement::{
+    COPIES_MAX, ClusterSettings, Member, MemberState, Placement, Tally, Transition, View,
+    ViewError, Weight,
+};
 use thiserror::Error;
 use wire::{Contact, Roster};
 
@@ -49,7 +52,7 @@ pub enum Loss {
     Accepted,
 }
 
-/// A change of members.
+/// A change of members, or of what they agree on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// A node joins, possibly replacing another.
@@ -58,6 +61,8 @@ pub enum MemberChange {
     Leave(NodeId),
     /// A member that is permanently down is removed once others have its shards.
     Remove(NodeId, Loss),
+    /// The cluster's settings change, once the owners under the new ones have their shards.
+    Set(ClusterSettings),
 }
 
 /// Why a change was refused. Nothing was changed.
@@ -69,7 +74,7 @@ pub enum ChangeError {
     View(#[from] ViewError),
     /// Another change is not complete.
     #[error(
-        "another change of members is under way: wait until `starling node list` shows it has \
+        "another change is under way: wait until `starling node list` shows it has \
          finished"
     )]
     UnderWay,
@@ -94,6 +99,21 @@ pub enum ChangeError {
          nodes back, or accept the loss"
     )]
     Endangered(usize),
+    /// The number of shards is fixed.
+    #[error(
+        "`shard_count` cannot change: every log, clock and stored row is kept by shard, and so are \
+         the contexts and tokens that clients hold. Copy the data to a new cluster instead"
+    )]
+    ShardCount,
+    /// The settings have these values already.
+    #[error("the cluster has these settings already")]
+    NoChange,
+    /// Every node of a datacenter would be a copy, and they are too many.
+    #[error(
+        "a datacenter would keep {0} copies of every key, and {COPIES_MAX} are the most: more \
+         nodes need a sharded cluster (`starling node set primaries spread`)"
+    )]
+    TooManyCopies(usize),
     /// No owner would be left.
     #[error("no node would be left to own the shards")]
     NoOwnerLeft,
@@ -136,7 +156,12 @@ pub(crate) fn forecast(
 ) -> Result<Forecast, ChangeError> {
     let after = roster_after(cx, now, change)?;
     let transition = cx.topology.change_to(&after.view).map_err(ChangeError::Placement)?;
-    Ok(forecast_of(cx, &transition))
+    let forecast = forecast_of(cx, &transition);
+    let grows = |copies: &&Copies| copies.after > copies.before.max(COPIES_MAX.into());
+    match forecast.copies_in.values().find(grows) {
+        Some(copies) => Err(ChangeError::TooManyCopies(copies.after)),
+        None => Ok(forecast),
+    }
 }
 
 /// Schedules a membership change for the next turn; returns its forecast and the new roster.
@@ -190,6 +215,17 @@ fn roster_after(cx: &Context, now: Instant, change: &MemberChange) -> Result<Ros
             leave(&mut roster.view, *node)?;
         }
         MemberChange::Remove(node, loss) => remove(cx, now, &mut roster.view, *node, *loss)?,
+        MemberChange::Set(next) => {
+            let settings = *roster.view.settings();
+            if next.shard_count != settings.now.shard_count {
+                return Err(ChangeError::ShardCount);
+            }
+            check_may_begin(cx, now, None)?;
+            if *next == settings.now {
+                return Err(ChangeError::NoChange);
+            }
+            let _ = roster.view.merge_settings(settings.changing_to(*next));
+        }
     }
     match roster.view.has_future_owners() {
         true => Ok(roster),
@@ -223,7 +259,7 @@ fn admit(cx: &Context, roster: &mut Roster, admission: &Admission) -> Result<(),
         let others = roster.view.members().filter(|one| one.id != id).cloned();
         let members: Vec<Member> = others.chain([member]).collect();
         let (version, epoch) = (roster.view.placement_version(), roster.view.epoch());
-        roster.view = View::restore(members, version, epoch);
+        roster.view = View::restore(members, version, epoch).with_settings(*roster.view.settings());
     } else {
         roster.view.admit(member)?;
     }
@@ -286,7 +322,7 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
         elements: plan.fetch_count() * elements_per_shard(cx),
         ..Forecast::default()
     };
-    for moved in plan.moves().iter().filter(|moved| !moved.gains.is_empty()) {
+    for moved in plan.moves() {
         let shard = moved.shard.0;
         let old = &transition.old;
         let up_count = |owners: &[NodeId]| {
@@ -298,7 +334,14 @@ fn forecast_of(cx: &Context, transition: &Transition) -> Forecast {
         let homes = moved.gains.iter().filter_map(|id| transition.new.datacenter_of(*id));
         let local = homes.map(|home| old.owners_in(moved.shard, home));
         let mut groups = local.chain([all.as_slice()]).filter(|group| !group.is_empty());
-        if groups.any(|group| up_count(group) * 2 <= group.len()) {
+        // Where copies only go, those that stay catch up with half of the owners.
+        let homes = moved.losses.iter().filter_map(|id| old.datacenter_of(*id));
+        let mut shrinking =
+            homes.filter(|home| !transition.new.owners_in(moved.shard, home).is_empty());
+        let is_short = |group: &[NodeId]| up_count(group) * 2 < group.len();
+        if !moved.gains.is_empty() && groups.any(|group| up_count(group) * 2 <= group.len())
+            || shrinking.any(|home| is_short(old.owners_in(moved.shard, home)) || is_short(&all))
+        {
             forecast.endangered.push(shard);
         }
         if up_count(&all) == 0 {

@@ -18,6 +18,8 @@ impl Peer {
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
     pub(crate) is_linked: bool,
+    /// Whether it has other settings that cannot be merged; its link then counts as down.
+    pub(crate) is_incompatible: bool,
     /// When the link last came up.
     pub(crate) linked_since: Instant,
     pub(crate) last_heard: Instant,

@@ -5,7 +5,9 @@
 
 use causality::{Incarnation, Millis, NodeId};
 use codec::{Coded, DecodeError};
-use placement::{Change, Member, MemberState, PlacementVersion, SLOT_COUNT, View, Weight};
+use placement::{
+    Change, Epoch, Member, MemberState, PlacementVersion, SLOT_COUNT, SettingsRecord, View, Weight,
+};
 use storage::{Store, StoreError};
 use wire::{Contact, Roster, RosterHash};
 
@@ -15,6 +17,10 @@ use crate::config::{Config, Origin};
 const fn place(shards: u16) -> u16 {
     2 * shards
 }
+
+/// The first byte of a saved state. One from before views had settings begins with a length, which
+/// is not zero.
+const WITH_SETTINGS: u8 = 0;
 
 /// The membership state that a node saves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,11 +33,17 @@ pub(crate) struct SavedMembership {
 }
 
 impl SavedMembership {
-    /// Reads the saved state, if any.
-    pub(crate) fn read(store: &mut dyn Store, shards: u16) -> Result<Option<Self>, String> {
-        let bytes = store.state(place(shards)).map_err(|error| error.to_string())?;
-        let decoded = bytes.map(|bytes| Self::decode(&bytes)).transpose();
-        decoded.map_err(|error| format!("the stored membership is damaged: {error}"))
+    /// Reads the saved state, if any. Its place tells the number of shards: no later one is used.
+    pub(crate) fn read(store: &mut dyn Store, config: &Config) -> Result<Option<Self>, String> {
+        for shard_count in (0..=SLOT_COUNT.ilog2()).rev().map(|bits| 1 << bits) {
+            let bytes = store.state(place(shard_count)).map_err(|error| error.to_string())?;
+            let Some(bytes) = bytes else { continue };
+            let decoded = Self::decode(&bytes, &Config { shard_count, ..config.clone() });
+            return decoded
+                .map(Some)
+                .map_err(|error| format!("the stored membership is damaged: {error}"));
+        }
+        Ok(None)
     }
 
     /// Saves the state; the next checkpoint makes it durable.
@@ -39,21 +51,51 @@ impl SavedMembership {
         store.set_state(place(shards), &self.encode())
     }
 
+    /// Removes all states of a node that has no data.
+    pub(crate) fn erase(store: &mut dyn Store, shards: u16) -> Result<(), StoreError> {
+        for shard in 0..=place(shards) {
+            if store.state(shard)?.is_some() {
+                store.drop_shard(shard)?;
+            }
+        }
+        Ok(())
+    }
+
     fn encode(&self) -> Vec<u8> {
         let base = Roster { view: self.base.clone(), ..Roster::default() };
-        let mut out = (self.roster.to_bytes(), base.to_bytes()).to_bytes();
+        let mut out = vec![WITH_SETTINGS];
+        (self.roster.to_bytes(), base.to_bytes()).put(&mut out);
         self.bootstrapping.put(&mut out);
         out
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let ((roster, base), bootstrapping) = <((Vec<u8>, Vec<u8>), Vec<u16>)>::from_bytes(bytes)?;
+    fn decode(bytes: &[u8], config: &Config) -> Result<Self, DecodeError> {
+        let marked = bytes.strip_prefix(&[WITH_SETTINGS]);
+        let ((roster, base), bootstrapping) =
+            <((Vec<u8>, Vec<u8>), Vec<u16>)>::from_bytes(marked.unwrap_or(bytes))?;
         if bootstrapping.len() > usize::from(SLOT_COUNT) {
             return Err(DecodeError::Limit("shards"));
         }
-        let (roster, base) = (Roster::from_bytes(&roster)?, Roster::from_bytes(&base)?.view);
-        Ok(Self { roster, base, bootstrapping })
+        if marked.is_some() {
+            let (roster, base) = (Roster::from_bytes(&roster)?, Roster::from_bytes(&base)?.view);
+            return Ok(Self { roster, base, bootstrapping });
+        }
+        let (mut roster, base) = (without_settings(&roster)?, without_settings(&base)?.view);
+        // Such a cluster was sharded by the number of its members, whatever the files said.
+        let members = roster.view.members().filter(|member| !member.state.is_out());
+        let unstated = Config { stated: Vec::new(), ..config.clone() };
+        let settings = unstated.settings_among(members.map(|member| member.datacenter.as_str()));
+        let settings = SettingsRecord::founding(settings);
+        roster.view = roster.view.with_settings(settings);
+        Ok(Self { roster, base: base.with_settings(settings), bootstrapping })
     }
+}
+
+/// Decodes a roster that was saved before views had settings.
+fn without_settings(bytes: &[u8]) -> Result<Roster, DecodeError> {
+    let ((members, version), (epoch, contacts)) =
+        <((Vec<Member>, u16), (u64, _))>::from_bytes(bytes)?;
+    Ok(Roster { view: View::restore(members, PlacementVersion(version), Epoch(epoch)), contacts })
 }
 
 /// The initial roster of a node without saved state.
@@ -78,8 +120,11 @@ fn founding(config: &Config) -> Roster {
         rack: member.rack.clone(),
         weight: Weight::default(),
     });
-    let view = View::restore(members, PlacementVersion::V1, placement::Epoch(1));
-    Roster { view, ..Roster::default() }
+    let view = View::restore(members, PlacementVersion::V1, Epoch(1));
+    Roster {
+        view: view.with_settings(SettingsRecord::founding(config.settings())),
+        ..Roster::default()
+    }
 }
 
 /// Merges the newer entries of `other`.
@@ -138,7 +183,8 @@ pub(super) fn put_configured(roster: &mut Roster, now: Millis, config: &Config) 
 /// Hashes a roster without its epoch, in which equal rosters may differ.
 pub(super) fn hash(roster: &Roster) -> RosterHash {
     let members = roster.view.members().cloned();
-    let view = View::restore(members, roster.view.placement_version(), placement::Epoch(0));
+    let view = View::restore(members, roster.view.placement_version(), Epoch(0));
+    let view = view.with_settings(*roster.view.settings());
     let bytes = Roster { view, contacts: roster.contacts.clone() }.to_bytes();
     RosterHash(xxhash_rust::xxh3::xxh3_64(&bytes))
 }
@@ -197,12 +243,34 @@ mod tests {
         let mut rng = fastrand::Rng::with_seed(3);
         let (roster, base) = (random_roster(&mut rng), random_roster(&mut rng).view);
         let kept = SavedMembership { roster, base, bootstrapping: vec![0, 7, 1023] };
-        let mut store = MemoryStore::new();
-        assert_eq!(SavedMembership::read(&mut store, 1024), Ok(None));
+        let (mut store, config) = (MemoryStore::new(), config());
+        assert_eq!(SavedMembership::read(&mut store, &config), Ok(None));
         kept.write(&mut store, 1024).unwrap();
-        assert_eq!(SavedMembership::read(&mut store, 1024), Ok(Some(kept.clone())));
+        assert_eq!(SavedMembership::read(&mut store, &config), Ok(Some(kept.clone())));
         let bytes = kept.encode();
         store.set_state(place(1024), &bytes[..bytes.len() - 1]).unwrap();
-        assert!(SavedMembership::read(&mut store, 1024).is_err());
+        assert!(SavedMembership::read(&mut store, &config).is_err());
+    }
+
+    #[test]
+    fn a_roster_that_was_saved_without_settings_keeps_its_placement() {
+        for (count, primaries) in [(3, "one"), (4, "spread")] {
+            let members: Vec<_> = (1..=count).map(|id| member(id, MemberState::Active)).collect();
+            let roster = [members.to_bytes(), vec![1, 1, 0]].concat();
+            let bytes = ((roster.clone(), roster), Vec::<u16>::new()).to_bytes();
+            let mut store = MemoryStore::new();
+            store.set_state(3, b"a shard").unwrap();
+            store.set_state(place(8), &bytes).unwrap();
+            let saved = SavedMembership::read(&mut store, &config()).unwrap().unwrap();
+            let settings = placement::Setting::ALL.map(|one| saved.base.settings().now.get(one));
+            assert_eq!(settings, ["8", "3", primaries, "strict"]);
+            assert_eq!(saved.roster.view, saved.base);
+            assert!(saved.base.members().eq(&members));
+        }
+    }
+
+    fn config() -> Config {
+        let me = crate::MemberConfig { id: NodeId(1), datacenter: "a".into(), rack: "r".into() };
+        Config::new(&me, causality::ContextKey::new([0; 16]))
     }
 }

@@ -11,7 +11,7 @@ use super::bootstrap::{
     drop_handed_off, finish_bootstrap, forget_old_answers, note_absences, sources,
 };
 use super::gossiping::{is_view_settled, send_control};
-use super::transfers::SourceReport;
+use super::transfers::{SourceReport, Transfers};
 use crate::context::Context;
 use crate::context::shard_state::ReplicaHealth;
 use crate::ledger::tracking::note_held_by;
@@ -82,7 +82,10 @@ pub(crate) fn on_reports(cx: &mut Context, from: NodeId, reports: Vec<ShardRepor
         }
 
         let incarnation = cx.incarnation_of(from);
-        if let Some(bootstrapping) = cx.transfers.bootstrapping.get_mut(&shard.0) {
+        let Transfers { bootstrapping, catching_up, .. } = &mut cx.transfers;
+        if let Some(bootstrapping) =
+            bootstrapping.get_mut(&shard.0).or(catching_up.get_mut(&shard.0))
+        {
             bootstrapping.element_count = bootstrapping.element_count.max(element_count);
             let clock = (status != ReplicaStatus::Absent).then_some(clock);
             // Keep the first report, or continuing writes would keep moving the target.
@@ -113,7 +116,8 @@ pub(crate) fn move_shards(cx: &mut Context) {
         drop_handed_off(cx);
     }
     let mut questions: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
-    for (shard, bootstrapping) in &cx.transfers.bootstrapping {
+    let serving = cx.transfers.catching_up.iter().filter(|(shard, _)| !cx.transfers.lacks(**shard));
+    for (shard, bootstrapping) in cx.transfers.bootstrapping.iter().chain(serving) {
         let sources = sources(cx, *shard).into_iter();
         for node in sources.filter(|node| !bootstrapping.reports.contains_key(node)) {
             questions.entry(node).or_default().push(ShardId(*shard));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use causality::NodeId;
 use cells::types::History;
-use placement::{Change, Placement, ShardCount, ShardId, Transition, View};
+use placement::{Change, Placement, PrimaryMode, ShardCount, ShardId, Transition, View};
 
 use super::levels::{Owner, OwnerStatus, Owners};
 use crate::config::Config;
@@ -25,7 +25,6 @@ const EARLIER_COUNT_MAX: usize = 16;
 pub(crate) struct Topology {
     me: NodeId,
     shards: ShardCount,
-    copies: u8,
     present: Transition,
     /// Earlier views that other nodes may still use.
     earlier: Vec<Earlier>,
@@ -33,11 +32,11 @@ pub(crate) struct Topology {
     long_absent: BTreeSet<NodeId>,
     /// The placement under which every owner was last bootstrapped.
     base: Arc<Placement>,
+    /// The nodes that must fetch something before the current change is complete.
     gainers: BTreeSet<NodeId>,
     datacenters: BTreeMap<NodeId, String>,
     /// Whether this node has always been the only member.
     history: History,
-    spreads_primaries: bool,
     rows: Vec<Row>,
     has_same_candidates: bool,
     /// The empty row for invalid shard numbers, which peers may send.
@@ -64,23 +63,20 @@ struct Row {
 impl Topology {
     /// Computes the owners under a view.
     pub(crate) fn new(config: &Config, view: &View) -> Result<Self, String> {
-        let Config { me, shard_count, replication: copies, coordination, .. } = *config;
+        let Config { me, shard_count, .. } = *config;
         let shards = ShardCount::new(u32::from(shard_count)).map_err(|error| error.to_string())?;
-        let present =
-            Transition::compute(view, copies, shards).map_err(|error| error.to_string())?;
+        let present = Transition::compute(view, shards).map_err(|error| error.to_string())?;
         let base = Arc::clone(&present.old);
         let mut topology = Self {
             base,
             me,
             shards,
-            copies,
             present,
             earlier: Vec::new(),
             long_absent: BTreeSet::new(),
             gainers: BTreeSet::new(),
             datacenters: BTreeMap::new(),
             history: History::Shared,
-            spreads_primaries: coordination.spreads_primaries,
             rows: Vec::new(),
             has_same_candidates: false,
             nowhere: Row::default(),
@@ -159,14 +155,31 @@ impl Topology {
         Ok(Transition { old: Arc::clone(&self.present.old), new: self.transition(view)?.new })
     }
 
+    /// The shards that this node serves, but is only about to own under a later view.
+    pub(crate) fn regained_in(&self, view: &View) -> Vec<u16> {
+        let Ok(Transition { old, .. }) = self.transition(view) else { return Vec::new() };
+        let served = (0..self.shards.get()).filter(|shard| self.is_reader(*shard, self.me));
+        served.filter(|shard| !old.is_owner(ShardId(*shard), self.me)).collect()
+    }
+
     /// Whether other nodes can ever have written to this node's data.
     pub(crate) const fn history(&self) -> History {
         self.history
     }
 
-    /// The nodes that gain shards in the current view.
+    /// The nodes that gain shards in the current view, or keep one that loses copies.
     pub(crate) const fn gainers(&self) -> &BTreeSet<NodeId> {
         &self.gainers
+    }
+
+    /// The owners that keep a shard of which their datacenter will have fewer copies. A write that
+    /// a majority has now may be at a minority of them.
+    pub(crate) fn keepers(&self, shard: u16) -> impl Iterator<Item = NodeId> {
+        let (Transition { old, new }, shard) = (&self.present, ShardId(shard));
+        let owners =
+            new.datacenters().map(move |name| [old, new].map(|it| it.owners_in(shard, name)));
+        let shrinking = owners.filter(|[before, after]| after.len() < before.len());
+        shrinking.flat_map(|[before, after]| after.iter().copied().filter(|id| before.contains(id)))
     }
 
     /// The shard of a key.
@@ -278,7 +291,7 @@ impl Topology {
     }
 
     fn transition(&self, view: &View) -> Result<Transition, String> {
-        Transition::compute(view, self.copies, self.shards).map_err(|error| error.to_string())
+        Transition::compute(view, self.shards).map_err(|error| error.to_string())
     }
 
     fn row(&self, shard: u16) -> &Row {
@@ -295,7 +308,8 @@ impl Topology {
     fn fill(&mut self, view: &View) {
         let plan = self.present.plan();
         let tallies = plan.tallies().iter().filter(|(_, tally)| tally.gains > 0);
-        self.gainers = tallies.map(|(id, _)| *id).collect();
+        let keepers = plan.moves().iter().flat_map(|moved| self.keepers(moved.shard.0));
+        self.gainers = tallies.map(|(id, _)| *id).chain(keepers).collect();
         let datacenters = view.members().map(|one| (one.id, one.datacenter.clone()));
         self.datacenters = datacenters.collect();
         // A view also lists former members.
@@ -319,21 +333,19 @@ impl Topology {
         let mut are_needed = vec![false; self.earlier.len()];
         let rows = (0..self.shards.get()).map(|shard| self.fill_row(shard, owner, &mut are_needed));
         self.rows = rows.collect();
-        self.rank_candidates();
+        self.rank_candidates(view.settings().now.primaries);
         let mut are_needed = are_needed.into_iter();
         self.earlier.retain(|_| are_needed.next() == Some(true));
     }
 
-    /// Orders the owners of each shard by preference as primary. Where all shards have the same
-    /// owners, the same node comes first, so that all keys of any command have one primary.
-    fn rank_candidates(&mut self) {
+    /// Orders the owners of each shard by preference as primary. Unless the cluster is sharded,
+    /// the same node comes first, so that all keys of any command have one primary.
+    fn rank_candidates(&mut self, primaries: PrimaryMode) {
         for row in &mut self.rows {
             let near = row.readers.iter().filter(|owner| owner.is_local);
             row.candidates = near.map(|owner| owner.node).collect();
         }
-        let sorted = |row: &Row| -> BTreeSet<NodeId> { row.candidates.iter().copied().collect() };
-        let first = self.rows.first().map(sorted).unwrap_or_default();
-        if !self.spreads_primaries && self.rows.iter().all(|row| sorted(row) == first) {
+        if primaries == PrimaryMode::One {
             self.rows.iter_mut().for_each(|row| row.candidates.sort_unstable());
         }
         self.has_same_candidates =

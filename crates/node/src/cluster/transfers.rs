@@ -10,6 +10,9 @@ pub(crate) struct Transfers {
     /// Peers have not yet confirmed that the store holds this node's latest state.
     pub(super) is_unconfirmed: bool,
     pub(super) bootstrapping: BTreeMap<u16, Bootstrap>,
+    /// Shards that lose copies and stay here. They are served, but the change waits until they have
+    /// what the other owners had.
+    pub(super) catching_up: BTreeMap<u16, Bootstrap>,
     /// Shards being handed off, with the clocks that their owners reported under the current view.
     pub(super) leaving: BTreeMap<u16, BTreeMap<NodeId, Clock>>,
     /// The leaving shards that were complete when their handoff began.
@@ -31,9 +34,9 @@ impl Transfers {
         }
     }
 
-    /// Whether every owned shard is bootstrapped, and startup is confirmed.
+    /// Whether every owned shard is bootstrapped and has caught up, and startup is confirmed.
     pub(crate) fn is_bootstrapped(&self) -> bool {
-        self.bootstrapping.is_empty() && !self.is_unconfirmed
+        self.bootstrapping.is_empty() && self.catching_up.is_empty() && !self.is_unconfirmed
     }
 
     /// Whether the node has just started, and peers have not yet confirmed its stored state.

@@ -10,13 +10,15 @@
 //! removed, when every new owner has bootstrapped. A node that seems down stays a member.
 
 use causality::{Actor, Incarnation, NodeId};
-use placement::{Change, Member, MemberState, View, ViewHash};
+use placement::{Change, Member, MemberState, SettingsRecord, View, ViewHash};
 use wire::{ControlMessage, Roster, RosterHash};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
 use super::incarnations::detect_newer_incarnation;
+use super::notice::ClusterNotice;
 use super::roster;
+use super::settings::{is_blank, note_outdated_file};
 use super::topology::Topology;
 use super::topology::earlier::ViewAcks;
 use crate::context::Context;
@@ -73,6 +75,9 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
         // The rosters are of unrelated clusters.
         return;
     }
+    if cx.membership.roster.view.settings().conflict_with(theirs.view.settings()).is_some() {
+        return;
+    }
     let was_lost = is_forgotten_member_of(cx, theirs);
     let mut merged = cx.membership.roster.clone();
     let change = roster::merge(&mut merged, theirs);
@@ -113,7 +118,19 @@ fn rejoin(cx: &mut Context, roster: &Roster) {
     let topology = Topology::new(&cx.config, &roster.view);
     cx.topology = topology.expect("the view was found to be usable");
     cx.membership.base = roster.view.clone();
-    cx.out.notices.push(Notice::MembershipLost { count: roster.view.members().len() - 1 });
+    let count = roster.view.members().len() - 1;
+    cx.out.notices.push(Notice::Cluster(ClusterNotice::MembershipLost { count }));
+}
+
+/// Replaces the settings of a blank node, as if it had been founded with them.
+pub(super) fn found_again(cx: &mut Context, settings: SettingsRecord) {
+    let mut roster = cx.membership.roster.clone();
+    roster.view = roster.view.with_settings(settings);
+    cx.topology = Topology::new(&cx.config, &roster.view).expect("only the copies differ");
+    cx.membership.base = roster.view.clone();
+    adopt_roster(cx, roster);
+    let owned = cx.topology.shards_of(cx.config.me);
+    begin_bootstrap(cx, owned);
 }
 
 fn has_few_peers(cx: &Context) -> bool {
@@ -140,13 +157,17 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let is_same_view = roster.view.hash() == cx.membership.view_hash;
     let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };
     let was_out = cx.own_state().is_out();
+    let are_settings_new = cx.membership.roster.view.settings() != roster.view.settings();
     cx.membership.view_hash = roster.view.hash();
     cx.membership.roster_hash = roster::hash(&roster);
     cx.membership.roster = roster;
     cx.membership.version += 1;
     if !is_same_view {
         if cx.own_state().is_out() && !was_out {
-            cx.out.notices.push(Notice::Removed);
+            cx.out.notices.push(Notice::Cluster(ClusterNotice::Removed));
+        }
+        if are_settings_new {
+            note_outdated_file(cx);
         }
         cx.membership.since = cx.now;
         apply_view(cx);
@@ -164,7 +185,11 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
 /// The shards that this node may have lost and regained in views that it missed: a member that was
 /// unknown or joining is now leaving or removed. Writes from that period are missing here.
 fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
-    let me = cx.config.me;
+    let (me, view) = (cx.config.me, &cx.membership.roster.view);
+    // It has found shards complete under settings that the cluster had left behind.
+    if view.settings().now != next.settings().now && is_blank(view, &cx.replicas) {
+        return cx.topology.shards_of(me);
+    }
     let known = |member: &Member| Some(cx.membership.roster.view.get(member.id)?.state);
     let gone = next.members().filter(|member| !member.state.owns_in_future());
     let mut owned = cx.topology.shards_of(me);
@@ -175,6 +200,9 @@ fn shards_missed(cx: &Context, next: &View) -> Vec<u16> {
             owned.retain(|shard| !cx.topology.final_owners(*shard).contains(&me));
         }
         _ => owned.clear(),
+    }
+    if view.settings() != next.settings() {
+        owned.extend(cx.topology.regained_in(next));
     }
     owned
 }

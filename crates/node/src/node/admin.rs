@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use causality::{Instant, Millis, NodeId};
-use placement::{MemberState, ViewHash};
+use placement::{MemberState, PrimaryMode, SettingsRecord, ViewHash};
 use storage::Store;
 use wire::Roster;
 
@@ -134,11 +134,17 @@ impl Node<dyn Store> {
         self.coordinator.primaries.primaries_version()
     }
 
-    /// Whether all shards have the same preferred primary in this datacenter, regardless of the
-    /// current primaries.
+    /// Whether commands may use any keys together. Not in a sharded cluster, even while it is so
+    /// small that one node is primary of all shards: the next node must change nothing.
     #[must_use]
     pub fn has_one_primary(&self) -> bool {
-        has_one_primary(&self.cx)
+        self.settings().now.primaries == PrimaryMode::One && has_one_primary(&self.cx)
+    }
+
+    /// Returns the cluster's settings.
+    #[must_use]
+    pub const fn settings(&self) -> &SettingsRecord {
+        self.cx.membership.roster.view.settings()
     }
 
     /// Begins to hand the primary role of every shard over, because this node is about to stop.

@@ -10,6 +10,7 @@ use super::Node;
 use crate::anti_entropy::exchange::send_digest;
 use crate::cluster::clock_sync::{PeerClock, on_time_request, on_time_response, request_time};
 use crate::cluster::gossiping::gossip_event;
+use crate::cluster::settings::{Verdict, on_blank_peer, on_settled_peer, send_settings};
 use crate::cluster::shard_reports::{on_reports, on_reports_request, request_reports_from};
 use crate::cluster::views::{on_roster, on_views, send_view};
 use crate::coordinator::waits::on_applied_request;
@@ -22,7 +23,9 @@ use crate::startup::on_history_request;
 impl Node<dyn Store> {
     /// Routes a peer's message. Stale responses are ignored.
     pub(super) fn receive(&mut self, from: NodeId, message: Message) {
-        let Some(peer) = self.cx.peers.get_mut(&from) else { return };
+        let Some(peer) = self.cx.peers.get_mut(&from).filter(|peer| !peer.is_incompatible) else {
+            return;
+        };
         peer.last_heard = self.cx.now;
         let Some(message) = self.defer(from, message) else { return };
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
@@ -136,6 +139,13 @@ impl Node<dyn Store> {
                     gossip_event(cx, gossip::Event::Received(message));
                 }
             }
+            ControlMessage::Settings { settings, is_blank } => {
+                let compare = if is_blank { on_blank_peer } else { on_settled_peer };
+                if compare(cx, from, &settings) == Verdict::Incompatible {
+                    cx.peers.entry(from).or_default().is_incompatible = true;
+                    self.link_down(from);
+                }
+            }
             ControlMessage::Views { view, roster } => on_views(cx, from, view, roster),
             ControlMessage::Roster(roster) => on_roster(cx, from, &roster),
             ControlMessage::ReportsRequest { view, shards } => {
@@ -189,8 +199,9 @@ impl Node<dyn Store> {
         // The peer may be unknown. It has the cluster's secret, or there would be no link, and the
         // two nodes will exchange rosters.
         let link = cx.peers.entry(peer).or_default();
-        link.is_linked = true;
+        (link.is_linked, link.is_incompatible) = (true, false);
         (link.linked_since, link.last_heard) = (cx.now, cx.now);
+        send_settings(cx, peer);
         request_time(cx, peer);
         startup.request_history(cx, peer);
         send_view(cx, peer);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Instant, Millis, NodeId};
+use placement::View;
 use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, Settings, prefetch_entries};
 use storage::{ByShard, Entry, Store};
 
@@ -15,12 +16,13 @@ use crate::cluster::gossiping::saved_membership;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
 use crate::cluster::roster::SavedMembership;
+use crate::cluster::settings::is_blank;
 use crate::cluster::topology::Topology;
 use crate::cluster::transfers::Transfers;
-use crate::config::Config;
+use crate::config::{Config, Origin};
 use crate::context::{Context, Counts};
 use crate::coordinator::Coordinator;
-use crate::error::OpenError;
+use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
 use crate::ledger::Ledger;
@@ -37,12 +39,13 @@ impl<S: Store + 'static> Node<S> {
     ///
     /// # Errors
     /// [`OpenError`] names the setting or shard at fault.
-    pub fn open(config: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
+    pub fn open(configured: Config, mut store: S, clocks: Clocks) -> Result<Self, OpenError> {
         let (now, started) = (clocks.now, clocks.started());
-        let saved =
-            SavedMembership::read(&mut store, config.shard_count).map_err(OpenError::Config)?;
-        let membership =
-            Membership::new(now, started, &config, saved.as_ref()).map_err(OpenError::Config)?;
+        let saved = SavedMembership::read(&mut store, &configured).map_err(OpenError::Config)?;
+        let membership = Membership::new(now, started, &configured, saved.as_ref())
+            .map_err(OpenError::Config)?;
+        let view = &membership.roster.view;
+        let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
         let me = Actor::new(config.me, config.incarnation);
         let mut replicas = ByShard::default();
@@ -51,6 +54,14 @@ impl<S: Store + 'static> Node<S> {
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
         let fallback = replay(&mut replicas, &mut store, me, config.shard_count, at)?;
+        let is_founder = configured.gossip.origin == Origin::Founder;
+        let is_unused = is_founder && fallback.is_empty() && is_blank(view, &replicas);
+        if is_unused && view.settings().now != configured.settings() {
+            // The operator may have corrected the file of a founder that was refused.
+            SavedMembership::erase(&mut store, config.shard_count)?;
+            return Self::open(configured, store, clocks);
+        }
+        check_stated(&configured, view)?;
         let clock = ClusterClock::new(&clocks, latest(&replicas), config.exchange_interval_ms);
         let owners = |shard| topology.owners(shard).iter().map(|owner| owner.node).collect();
         let (fallbacks, left_over) = Fallbacks::open(&config, owners, &mut store, &fallback, at)?;
@@ -82,17 +93,7 @@ impl<S: Store + 'static> Node<S> {
             config,
             store,
         };
-        let mut node = Self {
-            coordinator: Coordinator::new(&cx),
-            replication: Replication::default(),
-            anti_entropy: AntiEntropy::default(),
-            maintenance: Maintenance::default(),
-            startup: Startup::new(now),
-            deferred: Deferred::default(),
-            expiries_due: Instant(0),
-            timers_ran: Instant(0),
-            cx,
-        };
+        let mut node = Self::around(cx);
         let cx = &mut node.cx;
         resume_transfers(cx, saved.map(|saved| saved.bootstrapping));
         for (owner, op_ref) in left_over {
@@ -102,6 +103,20 @@ impl<S: Store + 'static> Node<S> {
         node.anti_entropy.verification.scrub_quarantined(cx);
         node.coordinator.primaries.on_view_changed(cx);
         Ok(node)
+    }
+
+    fn around(cx: Context<S>) -> Self {
+        Self {
+            coordinator: Coordinator::new(&cx),
+            replication: Replication::default(),
+            anti_entropy: AntiEntropy::default(),
+            maintenance: Maintenance::default(),
+            startup: Startup::new(cx.now),
+            deferred: Deferred::default(),
+            expiries_due: Instant(0),
+            timers_ran: Instant(0),
+            cx,
+        }
     }
 }
 
@@ -120,6 +135,18 @@ impl Node<dyn Store> {
         }
         self.cx.fallbacks.save(&mut self.cx.store)
     }
+}
+
+/// Refuses a configuration that states other settings than the cluster's latest known ones.
+fn check_stated(config: &Config, view: &View) -> Result<(), SettingsRefused> {
+    let settings = match &config.gossip.origin {
+        Origin::Admitted(roster) if roster.view.settings() > view.settings() => {
+            roster.view.settings()
+        }
+        _ => view.settings(),
+    };
+    let disagreement = settings.disagreement(&config.settings(), &config.stated);
+    disagreement.map(SettingsRefused::Cluster).map_or(Ok(()), Err)
 }
 
 fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, OpenError> {

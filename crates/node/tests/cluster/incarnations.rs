@@ -125,6 +125,8 @@ fn restore_repeatedly(seed: u64, mutation: Option<Mutation>) -> CheckResult {
 fn restore_unreplicated_writes(seed: u64, mutation: Option<Mutation>) -> CheckResult {
     let (mut net, mut acknowledged) = (start(seed, mutation), Acknowledged::new());
     write(&mut net, 2, 40, &mut acknowledged)?;
+    // An incarnation is retired only in the shards that it has written to.
+    check(net.ask(id(2), call("alone", set(6))) == Outcome::Done, || "not written".into())?;
     let without = net.backup(id(2));
     net.isolate(id(2));
     for (key, value) in [("alone", 7), ("k1", 8)] {

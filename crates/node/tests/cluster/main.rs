@@ -32,6 +32,7 @@ mod relays;
 mod repairs;
 mod scenarios;
 mod sessions;
+mod settings;
 mod shards;
 mod staleness;
 mod transactions;

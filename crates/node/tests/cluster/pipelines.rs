@@ -144,7 +144,9 @@ fn a_read_is_not_retried_after_a_later_write_may_have_run() {
     let mut net = start(&[3], 1);
     net.mute(id(2));
     for operation in [Operation::Get, set("later"), Operation::Get] {
-        net.ask_later(id(2), pipelined("k", Level::LocalQuorum, operation));
+        // A read of two owners could wait for the muted one, and the write would never run.
+        let call = pipelined("k", Level::LocalQuorum, operation);
+        net.ask_later(id(2), Call { read: Level::LocalOne, ..call });
     }
     net.run(50);
     net.unmute_all();

@@ -63,7 +63,7 @@ fn hash(tables: &[(&str, Placement)]) -> u64 {
 #[test]
 fn version_1_matches_its_golden_table() {
     let view = fixed_view();
-    assert_eq!(view.hash(), ViewHash(0x8413_153d_0db0_abb0));
+    assert_eq!(view.hash(), ViewHash(0xb8ca_194e_fa02_11ed));
     let tables = |shards| {
         let table = |copies| Placement::compute(&view, copies, ShardCount::new(shards).unwrap());
         [("north", table(3).unwrap()), ("south", table(2).unwrap())]

@@ -4,12 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use causality::NodeId;
-use placement::{Member, MemberState, Placement, Plan, ShardCount, Transition, View};
+use placement::{
+    ClusterSettings, Member, MemberState, Placement, Plan, PrimaryMode, SettingsRecord, ShardCount,
+    Transition, View,
+};
 
 use crate::cluster::{self, place};
 
 fn transition(view: &View) -> Transition {
-    Transition::compute(view, 3, ShardCount::default()).unwrap()
+    let sharded = ClusterSettings { primaries: PrimaryMode::Spread, ..ClusterSettings::DEFAULT };
+    let view = view.clone().with_settings(SettingsRecord::founding(sharded));
+    Transition::compute(&view, ShardCount::default()).unwrap()
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn keep_if_same(known: &Libraries, library: Library) -> Rc<Library> {
 }
 
 /// The index of a function in a library.
-pub(super) fn position(library: &Library, name: &[u8]) -> Option<usize> {
+fn position(library: &Library, name: &[u8]) -> Option<usize> {
     library.functions.iter().position(|one| one.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
@@ -145,4 +145,15 @@ pub(super) fn decode(name: &[u8], bytes: &[u8]) -> Option<Library> {
     });
     let name = String::from_utf8_lossy(name).into_owned();
     Some(Library { name, code, functions: functions.collect::<Option<_>>()? })
+}
+
+/// Finds the stored library that has a function.
+pub(super) fn library_of<'a>(
+    libraries: &'a [(Vec<u8>, Vec<u8>)],
+    function: &[u8],
+) -> Result<&'a (Vec<u8>, Vec<u8>), Refusal> {
+    let found = libraries.iter().find(|(library, bytes)| {
+        decode(library, bytes).is_some_and(|library| position(&library, function).is_some())
+    });
+    found.ok_or(NO_FUNCTION)
 }

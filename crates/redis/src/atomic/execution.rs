@@ -257,6 +257,9 @@ impl Execution {
         match handler(command, args.len()) {
             Some(Handler::Script(script) | Handler::ScriptUnlessBusy(script, _)) => {
                 self.script = script.start(session, (args, &self.brought), world, writer)?;
+                if let Some(script) = &mut self.script {
+                    script.note_keys(session, (command, args), now, view);
+                }
             }
             _ => {
                 let request =

@@ -8,8 +8,9 @@ use resp::{Protocol, Writer};
 use smallvec::SmallVec;
 
 use super::command::RunningCommand;
+use super::crossing::Span;
 use super::loading::{Loader, Loading, Sequel};
-use super::script_store::ScriptStore;
+use super::script_store::{SCRIPTS, ScriptStore};
 use super::scripts::{RunOptions, ScriptRef};
 use super::world::World;
 use crate::args::is_keyword;
@@ -19,6 +20,7 @@ use crate::cluster_view::ClusterView;
 use crate::command::{Command, Flag};
 use crate::dispatch::run_executed;
 use crate::families::table;
+use crate::hub::crossings::example;
 use crate::keyspec::stream_options;
 use crate::monitors;
 use crate::permissions::Permissions;
@@ -62,6 +64,8 @@ pub struct RunningScript {
     calls_count: u32,
     /// The caller's database: a script may select another for itself.
     database: Database,
+    /// The shards of its keys so far, while it may use any.
+    span: Span,
 }
 
 impl RunningScript {
@@ -75,12 +79,35 @@ impl RunningScript {
             has_written: false,
             calls_count: 0,
             database: session.database(),
+            span: Span::Empty,
         }
     }
 
     /// Sets the job that starts at the next resumption.
     pub(super) fn begin(&mut self, job: Job, loading: Option<Loading>) {
         (self.resume, self.loading) = (Resume::Begin(job), loading);
+    }
+
+    /// Notes the keys of the script's own command, or of one that it calls, and counts the script
+    /// once a sharded cluster would refuse it. There, one without keys runs where scripts are kept.
+    pub(super) fn note_keys(
+        &mut self,
+        session: &Session,
+        (command, args): (&Command, &[&[u8]]),
+        now: Now,
+        view: &ClusterView,
+    ) {
+        if session.only_shard.is_some() || self.span == Span::Several {
+            return;
+        }
+        self.span = self.span.with(command.keys_in(args), view.shard_count);
+        if self.span == Span::Empty {
+            self.span = Span::One(shard_of(SCRIPTS, view.shard_count));
+        } else if self.span == Span::Several {
+            let shown =
+                || format!("{}: {}", self.name, example(command.name, command.keys_in(args)));
+            session.hub.crossings.borrow_mut().count("eval", now.instant, shown);
+        }
     }
 
     /// Resumes the script. Returns the reply when done, or `None` when it yields.
@@ -171,7 +198,7 @@ impl RunningScript {
 
     /// Checks and starts a command that the script calls. Also returns whether it is a write.
     fn start_command(
-        &self,
+        &mut self,
         session: &mut Session,
         words: &[Vec<u8>],
         now: Now,
@@ -186,6 +213,7 @@ impl RunningScript {
                 return (crate::step::Step::Reply, false);
             }
         };
+        self.note_keys(session, (command, args), now, view);
         monitors::note_script_command(session, args, now);
         let client_protocol = session.protocol();
         session.set_protocol(writer.protocol());

@@ -76,8 +76,7 @@ pub fn script_operation(
 /// Looks up the source of a script or function, then sends it with the command.
 fn send_with_text(request: &Request<'_, '_>, by: ScriptRef, mut unit: Unit) -> Step {
     let (name, relay) = (request.args[1].to_vec(), unit.relay(request));
-    let storing = (by == ScriptRef::Text)
-        .then(|| Unit::new(request, Some(shard_of(SCRIPTS, request.view.shard_count))));
+    let storing = (by == ScriptRef::Text).then(|| Unit::storing(request, &name));
     let sha = if by == ScriptRef::Text { Some(Sha::of(&name)) } else { Sha::parse(&name) };
     let field = sha.map_or_else(Vec::new, |sha| sha.as_str().as_bytes().to_vec());
     let lookup = match by {
@@ -88,11 +87,7 @@ fn send_with_text(request: &Request<'_, '_>, by: ScriptRef, mut unit: Unit) -> S
         let mut store = None;
         match (by, outcomes) {
             (ScriptRef::Function, [Outcome::Pairs(libraries)]) => {
-                let found = libraries.iter().find(|(library, bytes)| {
-                    let library = catalog::decode(library, bytes);
-                    library.is_some_and(|library| catalog::position(&library, &name).is_some())
-                });
-                let (library, bytes) = found.ok_or(NO_FUNCTION)?.clone();
+                let (library, bytes) = catalog::library_of(libraries, &name)?.clone();
                 unit.header.brought = Brought::Library(library, bytes);
             }
             (ScriptRef::Function, _) => return Err(NO_FUNCTION),
@@ -101,11 +96,7 @@ fn send_with_text(request: &Request<'_, '_>, by: ScriptRef, mut unit: Unit) -> S
                 unit.header.brought = Brought::Script(text);
             }
             (ScriptRef::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
-                store = storing.map(|mut storing| {
-                    (storing.header.brought, storing.is_write) = (Brought::Evaluated(name), true);
-                    storing.read_own_shard();
-                    storing.into_call()
-                });
+                store = storing.map(Unit::into_call);
             }
             (ScriptRef::Text, _) => {}
             _ => return Err(NO_SCRIPT),

@@ -60,7 +60,7 @@ pub(crate) enum ScriptCommand {
 }
 
 /// What comes with a script's command, if the node that runs it cannot read the stored scripts.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Brought {
     Nothing,
     /// The text of the script that is called.
@@ -69,12 +69,15 @@ pub(super) enum Brought {
     Library(Vec<u8>, Vec<u8>),
     /// A script that `EVAL` runs on another shard, for the receiver to store.
     Evaluated(Vec<u8>),
+    /// For a transaction: scripts by their hashes, and libraries by their names.
+    Several(Vec<(Vec<u8>, Vec<u8>)>, Vec<(Vec<u8>, Vec<u8>)>),
 }
 codec::coded_enum!(Brought {
     0 => Nothing,
     1 => Script(text),
     2 => Library(name, stored),
     3 => Evaluated(text),
+    4 => Several(scripts, libraries),
 });
 
 impl ScriptCommand {

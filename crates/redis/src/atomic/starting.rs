@@ -5,7 +5,7 @@ use std::rc::Rc;
 use lua::{Callee, Flags, Job, Run, Script, Sha};
 use resp::Writer;
 
-use super::catalog::{Catalog, NO_FUNCTION};
+use super::catalog::{Catalog, NO_FUNCTION, library_of};
 use super::loading::{Loader, Loading, Sequel};
 use super::running_script::RunningScript;
 use super::script_store::{FUNCTIONS, ScriptStore};
@@ -84,6 +84,10 @@ fn find_function(
         (None, Brought::Library(library, bytes)) => {
             catalog.find_forwarded(name, (library, bytes))?
         }
+        (None, Brought::Several(_, libraries)) => {
+            let (library, bytes) = library_of(libraries, name)?;
+            catalog.find_forwarded(name, (library, bytes))?
+        }
         (None, _) => return Err(NO_FUNCTION),
     };
     let (name, flags) = (library.functions[index].name.clone(), library.functions[index].flags);
@@ -101,6 +105,10 @@ fn find_script(
     let is_new = stored == Some(None);
     let body = stored.flatten().or_else(|| match brought {
         Brought::Script(text) => Some(text.clone()),
+        Brought::Several(scripts, _) => {
+            let found = scripts.iter().find(|(hash, _)| hash == sha.as_str().as_bytes());
+            found.map(|(_, text)| text.clone())
+        }
         _ => (by == ScriptRef::Text).then(|| name.to_vec()),
     });
     let script = Script::new(sha, body.ok_or(NO_SCRIPT)?).map_err(Refusal::generic)?;

@@ -1,8 +1,9 @@
 //! `EXEC`: sends the queued commands to where their keys are, and puts the replies together.
 //!
 //! Commands about the connection or the server run here, when `EXEC` arrives. All others are one
-//! unit, or one for each shard where no node is primary of all. There, a command that takes several
-//! rounds on several shards runs alone, between the units of the commands before and after it.
+//! unit. Where no node is primary of all shards and the client accepts atomicity per shard, they
+//! are one for each shard, and a command that takes several rounds on several shards runs alone,
+//! between the units of the commands before and after it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -11,10 +12,13 @@ use api::{Call, CallError, Check, Operation, Outcome};
 use codec::Coded;
 use resp::Writer;
 
+use super::crossing::{check_transaction, is_of_data, runs_script};
 use super::format::{Answer, Form};
+use super::script_lookup::ScriptLookup;
+use super::scripts::Brought;
 use super::units::{Place, Unit, open_answer, reads_elsewhere, shard_of_command, spans_all};
 use crate::client_info::ClientInfo;
-use crate::command::{Command, Group};
+use crate::command::Command;
 use crate::continuation::{Next, Pending, Then, finish};
 use crate::dispatch::begin;
 use crate::hub::ClientHub;
@@ -23,7 +27,7 @@ use crate::refusal::{Refusal, write_failure};
 use crate::reply::{bound_reply, check_failures};
 use crate::request::Request;
 use crate::session::transaction::Queue;
-use crate::slot::shard_of;
+use crate::slot::{common_shard, shard_of};
 use crate::step::Step;
 
 /// Commands that touch no data and may run on any node, in their place among the others.
@@ -59,6 +63,9 @@ struct Planner<'r, 't, 'w> {
     replies_size: usize,
     /// A command has run here that no refusal can undo.
     has_run: bool,
+    /// The shard of all keys, if they have one: what names no key runs there too.
+    home: Option<u16>,
+    scripts: ScriptLookup,
 }
 
 /// Runs `EXEC`.
@@ -67,11 +74,8 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut queue = request.session.transaction.take_queue()?;
     let (client, caching) = (Rc::clone(&request.session.info), request.session.caching);
     let (database, checks, count) = (client.database.get(), watched.take(), queue.count());
-    let Queue { may_write, needs_room, .. } = queue;
-    let (pieces, units) = (VecDeque::with_capacity(count + 1), Units::new());
-    let (first, replies_size, has_run) = (0, 0, false);
-    let mut planner =
-        Planner { request, pieces, units, first, may_write, needs_room, replies_size, has_run };
+    let home = check_transaction(request, &queue, &checks)?;
+    let mut planner = Planner::new(request, &queue, home);
     let mut charge = std::mem::take(&mut queue.charge);
     let has_data = !checks.is_empty() || queue.commands().any(|(command, _)| is_of_data(command));
     for (command, args) in queue.commands() {
@@ -87,9 +91,11 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
             }
         }
     }
+    let scripts = std::mem::take(&mut planner.scripts);
     let mut pieces = planner.end(checks);
     if let Some(Piece::Decide(units)) = pieces.front()
         && units.len() == 1
+        && scripts.is_empty()
         && pieces.iter().skip(1).all(|piece| matches!(piece, Piece::Sent(_)))
         && let Some(Piece::Decide(mut units)) = pieces.pop_front()
         && let Some((_, mut unit)) = units.pop_first()
@@ -101,15 +107,29 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.permissions = None;
     let (hub, answers) = (Rc::clone(&request.session.hub), BTreeMap::new());
     let progress = Progress { pieces, count, answers, replies: Vec::new(), hub, client, database };
-    let next = progress.next(request.writer);
+    let next = match scripts.is_empty() {
+        true => progress.next(request.writer),
+        false => scripts.run(|brought, writer| progress.bringing(&brought).next(writer)),
+    };
     Ok(request.start(next)?.holding(charge))
 }
 
-fn is_of_data(command: &Command) -> bool {
-    command.touches_data() || command.group == Group::Scripting
-}
+impl<'r, 't, 'w> Planner<'r, 't, 'w> {
+    fn new(request: &'r mut Request<'t, 'w>, queue: &Queue, home: Option<u16>) -> Self {
+        Self {
+            request,
+            pieces: VecDeque::with_capacity(queue.count() + 1),
+            units: Units::new(),
+            first: 0,
+            may_write: queue.may_write,
+            needs_room: queue.needs_room,
+            replies_size: 0,
+            has_run: false,
+            home,
+            scripts: ScriptLookup::default(),
+        }
+    }
 
-impl<'t, 'w> Planner<'_, 't, 'w> {
     fn spans_all(&self) -> bool {
         spans_all(self.request) && (self.may_write || !reads_elsewhere(self.request))
     }
@@ -117,6 +137,13 @@ impl<'t, 'w> Planner<'_, 't, 'w> {
     fn place(&self, command: &Command, args: &[&[u8]]) -> Option<Place> {
         match self.spans_all() {
             true => Some(None),
+            false if self.home.is_some() && (runs_script(command) || !is_of_data(command)) => {
+                Some(self.home)
+            }
+            false if runs_script(command) => {
+                let shard = |key| shard_of(key, self.request.view.shard_count);
+                common_shard(command.keys_in(args).map(shard)).map(Some)
+            }
             false => shard_of_command(self.request, command, args).map(Some),
         }
     }
@@ -143,6 +170,9 @@ impl<'t, 'w> Planner<'_, 't, 'w> {
         let (unit, request) = self.unit(place);
         unit.push(request, command, args);
         self.pieces.push_back(Piece::Sent(place));
+        if place.is_some() && runs_script(command) {
+            self.scripts.add(self.request, command, args[1]);
+        }
     }
 
     /// Starts a command that is about the connection or the server, or on several shards.
@@ -230,6 +260,16 @@ struct Progress {
 }
 
 impl Progress {
+    /// Has the scripts sent with each unit.
+    fn bringing(mut self, brought: &Brought) -> Self {
+        for piece in &mut self.pieces {
+            if let Piece::Decide(units) | Piece::Send(units) = piece {
+                units.values_mut().for_each(|unit| unit.header.brought = brought.clone());
+            }
+        }
+        self
+    }
+
     /// Takes pieces until one needs a round, or writes the reply.
     fn next(mut self, writer: &mut Writer<'_>) -> Next {
         while let Some(piece) = self.pieces.pop_front() {

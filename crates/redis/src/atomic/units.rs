@@ -91,6 +91,14 @@ impl Unit {
         unit
     }
 
+    /// The unit that stores a script which `EVAL` runs on another shard.
+    pub(super) fn storing(request: &Request<'_, '_>, text: &[u8]) -> Self {
+        let mut unit = Self::new(request, Some(shard_of(SCRIPTS, request.view.shard_count)));
+        (unit.header.brought, unit.is_write) = (Brought::Evaluated(text.to_vec()), true);
+        unit.read_own_shard();
+        unit
+    }
+
     /// Adds a command, with the settings that the session has now.
     pub(super) fn push(&mut self, request: &Request<'_, '_>, command: &Command, args: &[&[u8]]) {
         let session = &*request.session;

@@ -93,7 +93,7 @@ fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     start(request, Kind::Move, to, Target::Kept)
 }
 
-pub(super) fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
+pub(crate) fn parse_database(number: &[u8]) -> Result<Database, Refusal> {
     let number = u32::try_from(parse_integer(number)?).ok();
     let number = number.filter(|number| *number < KEYSPACE_COUNT);
     number.map(Database).ok_or(Refusal::text("ERR DB index is out of range"))

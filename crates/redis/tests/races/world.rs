@@ -39,7 +39,7 @@ fn datacenter(node: NodeId) -> &'static str {
 
 fn view(me: NodeId) -> ClusterView {
     ClusterView {
-        has_one_primary: false,
+        has_one_primary: true,
         has_one_datacenter: true,
         command_reads_max: usize::MAX,
         me,

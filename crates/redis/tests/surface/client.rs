@@ -12,7 +12,7 @@ use redis::{
 };
 use resp::{Limits, Parsed, Parser, Writer};
 
-use crate::lone::Lone;
+use crate::lone::{Lone, hub_with_atomicity_per_shard};
 
 pub(crate) const NOW: Millis = Millis(1_700_000_000_000);
 
@@ -34,7 +34,8 @@ pub(crate) enum Begun {
 impl Client {
     pub(crate) fn new() -> Self {
         let (peer, local) = ("10.0.0.9:5000".to_owned(), "10.0.0.1:7001".to_owned());
-        let session = Session::new(ClientId(7), peer, local, Now::at(NOW.minus(9_500)).instant);
+        let mut session = Session::new(ClientId(7), peer, local, Now::at(NOW.minus(9_500)).instant);
+        session.enter(hub_with_atomicity_per_shard());
         Self { session, view: view(), now: NOW }
     }
 

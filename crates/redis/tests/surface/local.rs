@@ -266,9 +266,10 @@ fn levels_default_to_those_of_the_keyspace() {
 #[test]
 fn keyspaces_are_listed_and_invalid_changes_are_rejected() {
     let mut client = Client::new();
-    let one = "*10\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
+    let one = "*12\\r\\n$4\\r\\nread\\r\\n$9\\r\\nlocal_one\\r\\n$5\\r\\nwrite\\r\\n\
                $12\\r\\nlocal_quorum\\r\\n$9\\r\\nstaleness\\r\\n$3\\r\\noff\\r\\n\
-               $5\\r\\norder\\r\\n$7\\r\\nprimary\\r\\n$7\\r\\nstreams\\r\\n$8\\r\\ncomplete\\r\\n";
+               $5\\r\\norder\\r\\n$7\\r\\nprimary\\r\\n$7\\r\\nstreams\\r\\n$8\\r\\ncomplete\\r\\n\
+               $9\\r\\natomicity\\r\\n$5\\r\\nshard\\r\\n";
     assert_eq!(client.local("STARLING KEYSPACE db15"), one);
     let all = client.local("STARLING KEYSPACE");
     assert!(all.starts_with(&format!("*32\\r\\n$3\\r\\ndb0\\r\\n{one}$3\\r\\ndb1\\r\\n")), "{all}");
@@ -299,7 +300,7 @@ fn info_returns_the_requested_sections() {
         env!("CARGO_PKG_VERSION"),
         usize::BITS
     );
-    let rest = "\r\n# Clients\r\nconnected_clients:0\r\nmaxclients:10000\r\n\
+    let rest = "\r\n# Clients\r\nconnected_clients:1\r\nmaxclients:10000\r\n\
                 blocked_clients:0\r\ntracking_clients:0\r\n\r\n# Persistence\r\nloading:0\r\n\r\n\
                 # Replication\r\nrole:master\r\n\
                 connected_slaves:0\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n";

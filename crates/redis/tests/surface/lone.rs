@@ -21,6 +21,7 @@ pub(crate) struct Lone {
     /// An execution pauses once in this many opportunities.
     pub(crate) pause_period: u64,
     opportunities_count: u64,
+    pub(crate) executions_count: usize,
     /// The index of the pause at which an execution times out.
     pub(crate) time_out_at: Option<usize>,
     /// Calls that need room are refused.
@@ -36,6 +37,14 @@ pub(crate) struct Touched {
     pub(crate) key: Vec<u8>,
     pub(crate) is_read: bool,
     pub(crate) is_written: bool,
+}
+
+/// A hub whose keyspaces let commands on several shards run in parts.
+pub(crate) fn hub_with_atomicity_per_shard() -> Rc<ClientHub> {
+    let defaults = Rc::new(api::KeyspaceConsistency::default());
+    let per_shard = api::Consistency { atomicity: api::Atomicity::Shard, ..Default::default() };
+    api::keyspaces().for_each(|(keyspace, _)| defaults.set(keyspace, per_shard));
+    Rc::new(ClientHub::new(defaults, Rc::default()))
 }
 
 impl Lone {
@@ -64,7 +73,8 @@ impl Lone {
             node,
             now,
             asked: 0,
-            hub: Rc::default(),
+            hub: hub_with_atomicity_per_shard(),
+            executions_count: 0,
             guard: Rc::default(),
             touched: Vec::new(),
             pause_period: 2,
@@ -93,6 +103,7 @@ impl Lone {
     fn note(&mut self, keyspace: Keyspace, key: &[u8], operation: &Operation) {
         // The calls of a forwarded command are noted when they run.
         if matches!(operation, Operation::Atomic { .. }) {
+            self.executions_count += 1;
             return;
         }
         if let Operation::Batch(batch) = operation {

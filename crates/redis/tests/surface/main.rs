@@ -5,6 +5,7 @@
 
 mod calls;
 mod client;
+mod crossing;
 mod differences;
 mod edges;
 mod generated;

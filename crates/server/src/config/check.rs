@@ -6,7 +6,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use causality::NodeId;
-use node::{CoordinationConfig, QuorumMode, ReadRepair, VerificationConfig};
+use node::{CoordinationConfig, ReadRepair, VerificationConfig};
+use placement::{ClusterSettings, PrimaryMode, Setting};
 use redis::MemoryLimits;
 use redis::{ClientHub, Secret};
 use xxhash_rust::xxh3::xxh3_64;
@@ -31,7 +32,8 @@ impl Settings {
         let own = members.iter_mut().find(|member| member.id() == me);
         let listen = listen(&settings, own.expect("checked with the list"))?;
         let log = logging(&settings, me)?;
-        let coordination = coordination(&settings)?;
+        let (founding, stated) = cluster_settings(&settings)?;
+        let coordination = coordination(&settings, founding)?;
         let (tls, secret) = (tls(&settings)?, secret(&settings)?);
         let verification = verification(&settings)?;
         let is_guarded = choice(&settings.auth, "auth", &[("on", true), ("off", false)])?;
@@ -48,8 +50,9 @@ impl Settings {
             secret,
             tls,
             data: required(settings.data_directory, "data_directory")?,
-            shard_count: required(settings.shard_count, "shard_count")?,
-            replication: required(settings.replication, "replication")?,
+            shard_count: founding.shard_count,
+            replication: founding.replication,
+            stated,
             flush: choice(&settings.flush, "flush", &flushes)?,
             exchange_interval_ms: required(settings.exchange_interval_ms, "exchange_interval_ms")?,
             gossip_interval_ms: required(settings.gossip_interval_ms, "gossip_interval_ms")?,
@@ -204,17 +207,34 @@ fn tls(settings: &Settings) -> Result<Option<TlsConfig>, ConfigError> {
     }
 }
 
-fn spreads_primaries(settings: &Settings) -> Result<bool, ConfigError> {
+/// Returns the cluster's settings with defaults for those that are left out, and the stated ones.
+fn cluster_settings(settings: &Settings) -> Result<(ClusterSettings, Vec<Setting>), ConfigError> {
     if settings.primaries.as_deref() == Some("off") {
         let expected = "\"one\" or \"spread\"; `STARLING KEYSPACE db0 ORDER near` lets any owner \
                         run the calls on a keyspace";
         return Err(invalid("primaries", "off", expected));
     }
-    choice(&settings.primaries, "primaries", &[("one", false), ("spread", true)])
+    let given = [
+        (Setting::ShardCount, settings.shard_count.map(|count| count.to_string())),
+        (Setting::Replication, settings.replication.map(|count| count.to_string())),
+        (Setting::Primaries, settings.primaries.clone()),
+        (Setting::Quorum, settings.quorum.clone()),
+    ];
+    let (mut values, mut stated) = (ClusterSettings::DEFAULT, Vec::new());
+    for (setting, value) in given {
+        let Some(value) = value else { continue };
+        values
+            .set(setting, &value)
+            .map_err(|_| invalid(setting.name(), value, setting.expected()))?;
+        stated.push(setting);
+    }
+    Ok((values, stated))
 }
 
-fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> {
-    let quorums = [("strict", QuorumMode::Strict), ("sloppy", QuorumMode::Sloppy)];
+fn coordination(
+    settings: &Settings,
+    cluster: ClusterSettings,
+) -> Result<CoordinationConfig, ConfigError> {
     let repairs = [
         ("blocking", ReadRepair::Blocking),
         ("background", ReadRepair::Background),
@@ -222,7 +242,7 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
     ];
     let per_mille = required(settings.read_repair_per_mille, "read_repair_per_mille")?;
     Ok(CoordinationConfig {
-        quorum: choice(&settings.quorum, "quorum", &quorums)?,
+        quorum: cluster.quorum,
         hint_ttl_ms: required(settings.hint_ttl_ms, "hint_ttl_ms")?,
         hint_bytes_max: required(settings.hint_bytes_max, "hint_bytes_max")?,
         hint_bytes_per_second: rate(settings.hint_bytes_per_second, "hint_bytes_per_second")?,
@@ -233,7 +253,7 @@ fn coordination(settings: &Settings) -> Result<CoordinationConfig, ConfigError> 
         receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?,
         read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
         read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,
-        spreads_primaries: spreads_primaries(settings)?,
+        spreads_primaries: cluster.primaries == PrimaryMode::Spread,
         ..CoordinationConfig::default()
     })
 }
@@ -344,12 +364,6 @@ fn agree(key: &str, given: Option<&String>, listed: &str) -> Result<(), ConfigEr
 }
 
 fn check_numbers(config: &Config) -> Result<(), ConfigError> {
-    let Config { shard_count, replication, .. } = *config;
-    if !shard_count.is_power_of_two() || shard_count > placement::SLOT_COUNT {
-        let expected = "a power of two from 1 to 16384";
-        return Err(invalid("shard_count", shard_count, expected));
-    }
-    within(replication, "replication", 1..=15)?;
     within(config.exchange_interval_ms, "exchange_interval_ms", 10..=3_600_000)?;
     within(config.gossip_interval_ms, "gossip_interval_ms", 10..=60_000)?;
     within(config.gossip_fanout, "gossip_fanout", 1..=16)?;

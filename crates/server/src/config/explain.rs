@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use placement::{ClusterSettings, PrimaryMode};
+
 use super::{Config, Flush};
 use crate::tls::ClientsTls;
 
@@ -26,8 +28,10 @@ pub fn explain(config: &Config) -> String {
     for member in &config.members {
         *datacenters.entry(&member.datacenter).or_default() += 1;
     }
+    let founding = config.founding();
+    say(format!("a cluster that is founded with this is {}", sharding(founding)));
     for (name, &count) in &datacenters {
-        let copies = count.min(usize::from(config.replication));
+        let copies = count.min(usize::from(founding.copies()));
         let quorum = copies / 2 + 1;
         say(format!(
             "datacenter {name} has {count} node(s): {copies} copies of every key there; \
@@ -43,6 +47,19 @@ pub fn explain(config: &Config) -> String {
         say("warning: `cluster_secret` is empty: any local process can connect as a peer".into());
     }
     text
+}
+
+/// Says whether a cluster is sharded, and what that means for applications.
+pub(crate) const fn sharding(settings: ClusterSettings) -> &'static str {
+    match settings.primaries {
+        PrimaryMode::One => {
+            "not sharded: every node has every key, and any keys can be used together"
+        }
+        PrimaryMode::Spread => {
+            "sharded: transactions, scripts and atomic commands on keys of several shards \
+             get CROSSSLOT"
+        }
+    }
 }
 
 fn encryption(config: &Config) -> &'static str {

@@ -88,8 +88,12 @@ settings! {
     insecure: bool, "BOOL", "STARLING_INSECURE";
     /// How many shards the keys are spread over
     shard_count: u16, "COUNT", "STARLING_SHARD_COUNT";
-    /// Copies of every key in each datacenter
+    /// Whether one primary serves all keys, or the cluster is sharded: one, spread
+    primaries: String, "MODE", "STARLING_PRIMARIES";
+    /// Copies of every key in each datacenter of a sharded cluster
     replication: u8, "COUNT", "STARLING_REPLICATION";
+    /// Whether fallback nodes count in writes while owners are down: strict, sloppy
+    quorum: String, "MODE", "STARLING_QUORUM";
     /// When bytes are made durable: always, periodic, never
     flush: String, "WHEN", "STARLING_FLUSH";
     /// The interval of anti-entropy exchanges
@@ -100,10 +104,6 @@ settings! {
     gossip_fanout: usize, "COUNT", "STARLING_GOSSIP_FANOUT";
     /// How long a request may wait for owners
     request_timeout_ms: u64, "MS", "STARLING_REQUEST_TIMEOUT_MS";
-    /// Whether fallback nodes count in writes while owners are down: strict, sloppy
-    quorum: String, "MODE", "STARLING_QUORUM";
-    /// Which owner runs the calls on a shard in its datacenter: one, spread
-    primaries: String, "MODE", "STARLING_PRIMARIES";
     /// How a read repairs a stale owner: blocking, background, off
     read_repair: String, "MODE", "STARLING_READ_REPAIR";
     /// How many of a thousand reads at one owner compare with the others

@@ -72,7 +72,8 @@ fn the_default_file_is_valid_when_uncommented() {
     let filled = config(&uncommented.join("\n")).unwrap();
     assert_eq!(filled.simulated_cuts, Some("cuts".into()));
     assert_eq!(filled.tls.as_ref().unwrap().ca.to_str(), Some("certs/ca.pem"));
-    let plain = Config { simulated_cuts: None, tls: None, ..filled };
+    assert_eq!(filled.stated, Setting::ALL);
+    let plain = Config { simulated_cuts: None, tls: None, stated: Vec::new(), ..filled };
     assert_eq!(plain, config("node_id = 1").unwrap());
 }
 
@@ -235,7 +236,7 @@ fn member_host_names_require_a_listen_address() {
 fn the_merged_configuration_is_shown_without_secrets() {
     let said = Settings::from_toml(&format!("cluster_secret = \"hidden\"\n{THREE}")).unwrap();
     let text = said.over(Settings::defaults()).show();
-    assert!(text.contains("node_id = 2\n") && text.contains("replication = 3\n"), "{text}");
+    assert!(text.contains("node_id = 2\n") && text.contains("gossip_fanout = 3\n"), "{text}");
     assert!(text.contains("cluster_secret is set") && !text.contains("hidden"), "{text}");
     let read = Settings::from_toml(&text).unwrap();
     assert_eq!(read.members.as_ref().map(Vec::len), Some(3));

@@ -2,6 +2,7 @@
 //!
 //! The secret is not sent: the request carries a proof made with it.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read as _, Write as _};
 use std::time::Duration;
 
@@ -57,14 +58,6 @@ pub enum JoinError {
          `redis-cli`"
     )]
     Unexpected(String),
-    /// The configuration does not fit the cluster.
-    #[error("the cluster has `{key} = {theirs}`: set the same value here")]
-    Settings {
-        /// The setting's name.
-        key: &'static str,
-        /// The cluster's value.
-        theirs: u64,
-    },
 }
 
 /// Builds a join request and its proof for a dry run.
@@ -75,11 +68,14 @@ pub fn join_request(config: &Config, replaces: Option<u32>) -> [String; 2] {
 
 /// Builds a join request and its proof.
 fn request(config: &Config, incarnation: Incarnation, replaces: Option<u32>) -> [String; 2] {
-    let own = config.own();
+    let (own, founding) = (config.own(), config.founding());
+    let stated: BTreeMap<_, _> =
+        config.stated.iter().map(|one| (one.name(), founding.get(*one))).collect();
     let request = json!({
         "cluster": cluster_name(config.cluster), "id": own.id, "incarnation": incarnation.0,
         "datacenter": own.datacenter, "rack": own.rack, "weight": 100,
         "redis": own.redis.to_string(), "peers": own.peers.to_string(), "replaces": replaces,
+        "settings": stated,
     });
     let request = request.to_string();
     let proof = proof(&config.context_key(), &request);
@@ -117,16 +113,6 @@ pub(crate) fn ask(
         None => return Err(unexpected()),
     };
     let answer: Value = serde_json::from_slice(&text).unwrap_or_default();
-    let settings = [
-        ("shards", "shard_count", u64::from(config.shard_count)),
-        ("replication", "replication", u64::from(config.replication)),
-    ];
-    for (member, key, ours) in settings {
-        let theirs = answer[member].as_u64().ok_or_else(unexpected)?;
-        if theirs != ours {
-            return Err(JoinError::Settings { key, theirs });
-        }
-    }
     let roster = answer["roster"].as_str().and_then(hexadecimal::parse);
     let roster = roster.and_then(|bytes| Roster::from_bytes(&bytes).ok());
     roster.ok_or_else(unexpected)

@@ -7,7 +7,7 @@ use super::editors;
 use super::promises::Promises;
 use super::sessions::SessionJob;
 use super::stock::StockJob;
-use crate::setup::{Goal, Setup, Workload};
+use crate::setup::{Setup, Workload};
 
 const TRANSFER: &str = "redis.call('DECR',KEYS[1]);return{redis.call('INCR',KEYS[2])}";
 
@@ -58,8 +58,7 @@ impl Job {
             Workload::Calls | Workload::Connections | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
-        let may_spread = setup.has_changes() && setup.goal != Some(Goal::GrowthKeepsAtomicity);
-        promises.has_tags = may_spread || !setup.has_one_primary();
+        promises.has_tags = !setup.has_one_primary();
         let slots = if promises.has_tags { Slots::One } else { Slots::Many };
         match rng.u8(..40) {
             0..=3 => Self::Append(number),

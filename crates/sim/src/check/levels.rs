@@ -5,6 +5,7 @@ use api::Level;
 
 use super::shows;
 use crate::history::Record;
+use crate::setup::copies_among;
 use crate::world::World;
 
 pub(super) fn check(world: &World<'_>, read: &Record) -> Result<(), String> {
@@ -26,7 +27,13 @@ pub(super) fn overlaps(world: &World<'_>, asker: &Record, write: &Record) -> boo
     let is_apart = is_local && setup.datacenters.len() > 1;
     let copies = write.copies_at(asker.asked);
     if !is_apart && copies + setup.copies(level) > setup.owner_count() {
-        return true;
+        // Two of three overlap with two others, but not once there are four copies.
+        let written = if write.is_settled_at(asker.asked) { Level::All } else { write.levels.1 };
+        let lost = setup.copies(written).saturating_sub(copies);
+        return world.holds_as_copies_grow(|counts| {
+            let among = |level| copies_among(level, counts.iter().copied());
+            among(written).saturating_sub(lost) + among(level) > among(Level::All)
+        });
     }
     // If every node owns every shard, the node that is asked coordinates, so the local datacenter
     // is known.

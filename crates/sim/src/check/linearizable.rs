@@ -120,7 +120,11 @@ impl World<'_> {
             _ => return None,
         };
         // Below a majority a write keeps its place only as long as the primary lives.
-        let is_low = self.setup.copies(record.levels.1) < self.setup.copies(Level::LocalQuorum);
+        let is_low = self.setup.copies(record.levels.1) < self.setup.copies(Level::LocalQuorum)
+            || !self.holds_as_copies_grow(|counts| {
+                let among = |level| crate::setup::copies_among(level, counts.iter().copied());
+                among(record.levels.1) >= among(Level::LocalQuorum)
+            });
         let may_fail_over = self.setup.fault_every_ms.is_some();
         Some(Call {
             node: record.node + 1,

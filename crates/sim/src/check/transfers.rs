@@ -113,7 +113,7 @@ impl Transfers {
 fn owners(world: &World<'_>, view: &View, shard: u16) -> Result<Vec<NodeId>, String> {
     let count =
         ShardCount::new(u32::from(world.setup.shards)).map_err(|error| error.to_string())?;
-    let table = Placement::compute(view, world.setup.replication, count);
+    let table = Placement::compute(view, view.settings().now.copies(), count);
     let table = table.map_err(|error| error.to_string())?;
     Ok(table.owners(ShardId(shard)).collect())
 }
@@ -129,12 +129,12 @@ fn check_removals(world: &World<'_>, process: &node::Node<SimStore>) -> Result<(
 
 /// How many owners a shard has when no membership change is in progress. A datacenter can have
 /// fewer members than copies if a replacement was itself lost while joining.
-fn owner_count(world: &World<'_>, process: &node::Node<SimStore>) -> usize {
+fn owner_count(process: &node::Node<SimStore>) -> usize {
     let mut members: BTreeMap<String, usize> = BTreeMap::new();
     for member in process.members().into_iter().filter(|one| one.state == MemberState::Active) {
         *members.entry(member.datacenter).or_default() += 1;
     }
-    members.values().map(|count| (*count).min(usize::from(world.setup.replication))).sum()
+    members.values().map(|count| (*count).min(usize::from(process.settings().now.copies()))).sum()
 }
 
 pub(super) fn check_ownership(world: &World<'_>) -> Result<(), String> {
@@ -142,7 +142,7 @@ pub(super) fn check_ownership(world: &World<'_>) -> Result<(), String> {
     for machine in &world.machines {
         let Some(process) = machine.node() else { continue };
         let (id, owners) = (machine.id.0, process.owners());
-        let expected = owner_count(world, &process);
+        let expected = owner_count(&process);
         for (shard, owners) in owners.iter().enumerate() {
             let distinct: BTreeSet<&NodeId> = owners.iter().collect();
             if distinct.len() != expected || owners.len() != expected {

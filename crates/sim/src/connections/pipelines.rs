@@ -42,7 +42,7 @@ impl Writer {
     pub(super) fn new(client: u32, setup: &Setup) -> Self {
         let mut writer = Self {
             client,
-            has_tag: !setup.has_one_primary() || setup.has_changes(),
+            has_tag: !setup.has_one_primary(),
             model: Model::default(),
             earlier: Vec::new(),
             generation: 0,

@@ -1,4 +1,5 @@
-//! A member joins and leaves while nothing fails: no call fails, and none waits for long.
+//! A member joins, the cluster is sharded, the member leaves and the cluster is united, while
+//! nothing fails: no call fails, and none waits for long.
 
 use api::{Level, Outcome};
 use causality::{Millis, NodeId};
@@ -74,6 +75,20 @@ impl Load<'_> {
         Err(format!("never {state}"))
     }
 
+    /// Shards the cluster or unites it, and runs for as long after that as a call can wait.
+    fn reshard(&mut self) -> Result<(), String> {
+        let revision = |load: &Self| load.world.machines[0].node().unwrap().settings().revision;
+        let end = revision(self) + 2;
+        self.world.reshard(0);
+        for _ in 0..600 {
+            self.run_for(100).map_err(|error| format!("before revision {end}: {error}"))?;
+            if revision(self) == end {
+                return self.run_for(3_000).map_err(|error| format!("at revision {end}: {error}"));
+            }
+        }
+        Err(format!("never revision {end}"))
+    }
+
     /// Reads a counter, increments it, or increments it in a script.
     fn ask(&mut self, at: usize) -> Asked {
         let (place, kind) = (Place::Counter(self.rng.u8(..16)), self.rng.u8(..3));
@@ -111,9 +126,11 @@ fn join_and_leave(seed: u64, mutation: Option<node::Mutation>) -> Result<(), Str
     load.run_for(300)?;
     load.world.admit(0, 0, None, seed << 8);
     load.run_until(MemberState::Active)?;
+    load.reshard()?;
     load.world.orders.dismissed.insert(GUEST);
     load.world.order(0, &MemberChange::Leave(GUEST)).ok_or("the guest may not leave")?;
-    load.run_until(MemberState::Removed)
+    load.run_until(MemberState::Removed)?;
+    load.reshard()
 }
 
 #[test]

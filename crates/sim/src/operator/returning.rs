@@ -43,7 +43,8 @@ fn ask(world: &mut World<'_>, at: usize, action: &Action) -> Option<Outcome> {
 /// Whether the restarted third node serves any shard right after it learns from one peer that a
 /// member it never knew was forcibly removed.
 fn serves_immediately(mutation: Option<node::Mutation>) -> bool {
-    let setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+    let mut setup = Setup { mutation: mutation.map(Mutation::Node), ..setup(3) };
+    setup.coordination.spreads_primaries = true;
     let world = &mut World::start(1, &setup, Trace::new(None));
     run(world, 5_000);
     world.crash(2, Crash::Process);

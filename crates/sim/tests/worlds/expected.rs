@@ -47,12 +47,6 @@ fn a_deposed_primarys_write_arrives_after_its_condition_has_changed() {
 }
 
 #[test]
-fn a_fourth_node_ends_atomicity_across_slots() {
-    let (goal, says) = (Goal::GrowthKeepsAtomicity, &[NO_ORDER]);
-    Expected { goal, datacenters: &[3], faults: &["members"], says, seed: 0 }.check();
-}
-
-#[test]
 fn another_datacenter_sees_half_a_transfer() {
     let (goal, says) = (Goal::WholeInEveryDatacenter, &["the accounts hold"]);
     Expected { goal, datacenters: &[3, 3], faults: &[], says, seed: 0 }.check();

@@ -180,7 +180,20 @@ fn churn() {
     let made = |kind| changes.iter().filter(|change| **change == kind).count();
     let lost = made(Change::Remove) + made(Change::Replace);
     let has_all = made(Change::Join) > 5 && made(Change::Leave) > 5 && lost > 1;
+    let has_all = has_all && made(Change::Reshard) > 5;
     assert!(has_all || count < 18, "too few changes: {changes:?}");
+}
+
+/// Applications use keys of any slots together.
+#[test]
+fn further_nodes_keep_atomicity_across_slots() {
+    let mut changes = Vec::new();
+    for seed in 0..number("STARLING_SEEDS").map_or(3, |count| count / 10) {
+        let drawn = profile("failover").variant(seed).shipped();
+        let plan = Plan::draw(seed, Setup { faults: vec!["members"], ..drawn });
+        changes.extend(pass_plan("failover", &plan).changes);
+    }
+    assert!(changes.contains(&Change::Join), "{changes:?}");
 }
 
 #[test]

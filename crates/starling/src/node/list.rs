@@ -4,16 +4,15 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::ask;
+use super::settings::summary;
 use crate::address::{Endpoint, NodeAddress};
 use crate::table::Table;
 use crate::{Exit, output};
 
 /// Show the members, and the progress of those that join or leave
 #[derive(Args, Debug)]
-#[command(
-    after_help = "Exits with 4 while members are joining or leaving, or when one is down.\n\n\
-     Example:\n  starling node list --json"
-)]
+#[command(after_help = "Exits with 4 while a change is under way, or when a member is down.\n\n\
+     Example:\n  starling node list --json")]
 pub(super) struct List {
     #[command(flatten)]
     address: NodeAddress,
@@ -36,24 +35,32 @@ impl List {
         let is_well = seen["at_rest"] == true && !members.iter().any(is_down);
         seen["members"] = json!(members);
         output::line(if self.json { seen.to_string() } else { table(&members).text() })?;
+        if !self.json {
+            output::line(summary(&seen["settings"]))?;
+        }
+        if !self.json && seen["next_settings"] != seen["settings"] {
+            output::line(format!("changing to {}", summary(&seen["next_settings"])))?;
+        }
         Ok(if is_well { Exit::Done } else { Exit::Degraded })
     }
 }
 
-/// Adds the transfer progress that the member itself reports.
+/// Adds what the member itself reports: its transfers, and of how many shards it is primary.
 fn with_progress(node: &Endpoint, mut member: Value) -> Value {
     let address = member["redis"].as_str().and_then(|text| node.at(text).ok());
     let own = address.and_then(|address| ask(&address, &["LIST"]).ok());
-    member["progress"] = own.map_or(Value::Null, |own| own["progress"].clone());
+    for key in ["progress", "primary_of"] {
+        member[key] = own.as_ref().map_or(Value::Null, |own| own[key].clone());
+    }
     member
 }
 
 fn table(members: &[Value]) -> Table {
     let keys = ["node", "state", "liveness", "datacenter", "rack", "redis", "shards"];
-    let mut table = Table::new(&[&keys[..], &["transfers"]].concat());
+    let mut table = Table::new(&[&keys[..], &["primary of", "transfers"]].concat());
     for member in members {
         let moving = json!(moving(&member["progress"]));
-        table.row(keys.iter().map(|key| &member[*key]).chain([&moving]));
+        table.row(keys.iter().map(|key| &member[*key]).chain([&member["primary_of"], &moving]));
     }
     table
 }

@@ -1,7 +1,8 @@
-//! Prints the plan of a membership change.
+//! Prints the plan of a change of members or settings.
 
 use serde_json::Value;
 
+use super::settings::consequences;
 use crate::table::Table;
 use crate::{Exit, output};
 
@@ -26,8 +27,8 @@ pub(super) fn show(
     output::line(table.text())?;
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
-    for warning in stranded(forecast) {
-        output::line(warning)?;
+    for line in consequences(forecast).into_iter().chain(stranded(forecast)) {
+        output::line(line)?;
     }
     output::line(if is_begun {
         "started: `starling node list` shows the progress"

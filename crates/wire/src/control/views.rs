@@ -134,6 +134,7 @@ mod tests {
         let report = ShardReport { shard, status, clock, element_count: 5 };
         check(&ControlMessage::Views { view, roster: RosterHash(1) });
         check(&ControlMessage::Roster(roster()));
+        check(&ControlMessage::Settings { settings: *roster().view.settings(), is_blank: true });
         check(&ControlMessage::ReportsRequest { view, shards: vec![ShardId(0), ShardId(1023)] });
         check(&ControlMessage::ReportsResponse { view, reports: vec![report] });
         check(&ControlMessage::Relayed {
@@ -159,7 +160,7 @@ mod tests {
         let decode = |order: [usize; 2]| {
             let mut out = vec![3];
             order.map(|at| members[at].clone()).to_vec().put(&mut out);
-            out.extend_from_slice(&[1, 0, 0]);
+            out.extend_from_slice(&[1, 0, 0, 64, 3, 0, 0, 64, 3, 0, 0, 0]);
             ControlMessage::decode(&out)
         };
         assert!(decode([0, 1]).is_ok());

@@ -36,8 +36,12 @@ fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
         has_one_datacenter: true,
         command_reads_max: usize::MAX,
     };
-    let step =
-        replies.write(|writer| redis::begin(&mut session, args, Now::at(Millis(0)), &view, writer));
+    let mut begin = |replies: &mut Replies, args: &[&[u8]]| {
+        replies.write(|writer| redis::begin(&mut session, args, Now::at(Millis(0)), &view, writer))
+    };
+    // Otherwise a sharded cluster refuses the commands that take several rounds.
+    assert!(matches!(begin(&mut unlimited(), &[b"STARLING", b"ORDER", b"near"]), Step::Reply));
+    let step = begin(replies, args);
     let Step::Calls { calls, pending } = step else { panic!("it asks the node") };
     replies.open(pending, calls.len(), args)
 }

@@ -1,0 +1,50 @@
+//! Notices about membership and the cluster's settings, for the operator.
+
+use std::fmt;
+
+use causality::NodeId;
+use placement::Disagreement;
+
+/// A notice about a node's place in the cluster; each is one log line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClusterNotice {
+    /// This node started alone, but peers know it as a member of their cluster: its disk was lost.
+    MembershipLost {
+        /// The number of other members, including former ones.
+        count: usize,
+    },
+    /// A peer was founded with other settings, and is not talked to.
+    PeerIncompatible {
+        /// The peer.
+        peer: NodeId,
+        /// The first setting that differs.
+        conflict: Disagreement,
+    },
+    /// A setting of the cluster has changed, and this node's configuration states the old value.
+    FileOutdated(Disagreement),
+    /// This node is no longer a member.
+    Removed,
+}
+
+const OUTDATED: &str = "take it out of the configuration, or the next start will be refused";
+
+impl fmt::Display for ClusterNotice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::MembershipLost { count } => write!(
+                f,
+                "this node belongs to a cluster with {count} others, which know an earlier \
+                 incarnation of it: its disk was lost. Every shard is fetched before use"
+            ),
+            Self::PeerIncompatible { peer, conflict } => {
+                write!(f, "{conflict} at node {}, which is ignored until they agree", peer.0)
+            }
+            Self::FileOutdated(stated) => write!(f, "{stated} in the cluster now: {OUTDATED}"),
+            Self::Removed => f.write_str(
+                "this node was removed from the cluster: once `starling node list` shows that it \
+                 has given up its shards, stop it and delete its data",
+            ),
+        }
+    }
+}
