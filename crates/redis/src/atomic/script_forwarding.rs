@@ -76,7 +76,7 @@ pub fn script_operation(
 /// Looks up the source of a script or function, then sends it with the command.
 fn send_with_text(request: &Request<'_, '_>, by: ScriptRef, mut unit: Unit) -> Step {
     let (name, relay) = (request.args[1].to_vec(), unit.relay(request));
-    let storing = (by == ScriptRef::Text).then(|| Unit::storing(request, &name));
+    let storing = (by == ScriptRef::Text).then(|| Unit::at_scripts(request));
     let sha = if by == ScriptRef::Text { Some(Sha::of(&name)) } else { Sha::parse(&name) };
     let field = sha.map_or_else(Vec::new, |sha| sha.as_str().as_bytes().to_vec());
     let lookup = match by {
@@ -96,7 +96,7 @@ fn send_with_text(request: &Request<'_, '_>, by: ScriptRef, mut unit: Unit) -> S
                 unit.header.brought = Brought::Script(text);
             }
             (ScriptRef::Text, [Outcome::Optionals(texts)]) if texts == &[None] => {
-                store = storing.map(Unit::into_call);
+                store = storing.map(|storing| storing.into_storing(name));
             }
             (ScriptRef::Text, _) => {}
             _ => return Err(NO_SCRIPT),

@@ -38,7 +38,7 @@ impl ScriptLookup {
         }
         let evaluated = &mut self.evaluated[known.unwrap_or(self.hashes.len() - 1)];
         if has_text && evaluated.is_none() {
-            *evaluated = Some((name.to_vec(), Unit::storing(request, name)));
+            *evaluated = Some((name.to_vec(), Unit::at_scripts(request)));
         }
     }
 
@@ -70,8 +70,8 @@ impl ScriptLookup {
                 match (stored, evaluated) {
                     (Some(text), _) => scripts.push((hash, text.clone())),
                     (None, Some((text, unit))) => {
+                        storing.push(unit.into_storing(text.clone()));
                         scripts.push((hash, text));
-                        storing.push(unit.into_call());
                     }
                     (None, None) => {}
                 }

@@ -91,12 +91,16 @@ impl Unit {
         unit
     }
 
-    /// The unit that stores a script which `EVAL` runs on another shard.
-    pub(super) fn storing(request: &Request<'_, '_>, text: &[u8]) -> Self {
-        let mut unit = Self::new(request, Some(shard_of(SCRIPTS, request.view.shard_count)));
-        (unit.header.brought, unit.is_write) = (Brought::Evaluated(text.to_vec()), true);
-        unit.read_own_shard();
-        unit
+    /// An empty unit for the shard where scripts are kept.
+    pub(super) fn at_scripts(request: &Request<'_, '_>) -> Self {
+        Self::new(request, Some(shard_of(SCRIPTS, request.view.shard_count)))
+    }
+
+    /// Makes the call that stores a script which `EVAL` runs on another shard.
+    pub(super) fn into_storing(mut self, text: Vec<u8>) -> Call {
+        (self.header.brought, self.is_write) = (Brought::Evaluated(text), true);
+        self.read_own_shard();
+        self.into_call()
     }
 
     /// Adds a command, with the settings that the session has now.
