@@ -115,9 +115,7 @@ fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
 
 /// Rejoins the cluster, as if this node had started with the peers' roster.
 fn rejoin(cx: &mut Context, roster: &Roster) {
-    let topology = Topology::new(&cx.config, &roster.view);
-    cx.topology = topology.expect("the view was found to be usable");
-    cx.membership.base = roster.view.clone();
+    start_from(cx, &roster.view);
     let count = roster.view.members().len() - 1;
     cx.out.notices.push(Notice::Cluster(ClusterNotice::MembershipLost { count }));
 }
@@ -126,11 +124,16 @@ fn rejoin(cx: &mut Context, roster: &Roster) {
 pub(super) fn found_again(cx: &mut Context, settings: SettingsRecord) {
     let mut roster = cx.membership.roster.clone();
     roster.view = roster.view.with_settings(settings);
-    cx.topology = Topology::new(&cx.config, &roster.view).expect("only the copies differ");
-    cx.membership.base = roster.view.clone();
+    start_from(cx, &roster.view);
     adopt_roster(cx, roster);
     let owned = cx.topology.shards_of(cx.config.me);
     begin_bootstrap(cx, owned);
+}
+
+/// Forgets the owners of all earlier views.
+fn start_from(cx: &mut Context, view: &View) {
+    cx.topology = Topology::new(&cx.config, view).expect("its placement version is known");
+    cx.membership.base = view.clone();
 }
 
 fn has_few_peers(cx: &Context) -> bool {
