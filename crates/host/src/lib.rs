@@ -37,4 +37,5 @@ pub use host::Host;
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
 pub use throttle::Throttle;
+pub use turns::delay::BUSY_INTERVAL;
 pub use turns::inbox::Inbox;

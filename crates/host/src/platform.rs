@@ -83,6 +83,11 @@ pub trait Directory {
 pub trait Links {
     /// Sends messages, with one write for each peer. Those without a connection are dropped.
     fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>);
+    /// Tells the peers nearby that this node lives, but that its messages are late.
+    fn report_busy(&self);
+    /// Notes that a turn begins. Returns whether the peers have been told since the last one that
+    /// this node is busy: the links do so by themselves, during a long turn or a large message.
+    fn begin_turn(&self) -> bool;
     /// Keeps links to these members from now on.
     fn follow(&self, members: &[MemberStatus]);
     /// Sets the incarnation that later handshakes announce.

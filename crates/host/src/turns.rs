@@ -11,6 +11,7 @@
 //! another thread, one at a time, and each covers all earlier turns.
 
 pub(crate) mod caller;
+pub(crate) mod delay;
 mod held;
 pub(crate) mod inbox;
 pub(crate) mod profile;
@@ -36,11 +37,11 @@ use crate::error::HostError;
 use crate::mutation::Mutation;
 use crate::platform::{Task, Timer};
 use crate::shared::{Shared, checkpoint};
+use delay::Delay;
 use held::{Held, answers_size};
 use inbox::{Arrivals, Source, driver_size, source_of};
 use profile::Phase;
-use slice::FEW_COUNT;
-use slice::Slice;
+use slice::{FEW_COUNT, Slice};
 use upkeep::Upkeep;
 
 /// The most events per turn: enough to batch log writes, few enough to keep latency low.
@@ -77,6 +78,7 @@ pub(crate) struct Turns<'a> {
     upkeep: Upkeep,
     held: Held<(Outbox, Served)>,
     flushing: Option<Task<'static, Flushed>>,
+    delay: Delay,
     timer: Timer,
     group_commit: GroupCommit,
     /// The last turn could not be written, because the disk is full.
@@ -102,6 +104,7 @@ impl<'a> Turns<'a> {
             upkeep: Upkeep::new(Rc::clone(&shared.platform), shared.config.work_divisor),
             held: Held::new(HELD_COUNT_MAX, HELD_SIZE_MAX),
             flushing: None,
+            delay: Delay::default(),
             timer: Timer::default(),
             group_commit: GroupCommit::default(),
             is_disk_full: false,
@@ -114,7 +117,7 @@ impl<'a> Turns<'a> {
 
     /// Runs turn after turn; ends only when the store fails.
     pub(crate) async fn run(&mut self) -> HostError {
-        let Shared { node, inbox, profile, platform, .. } = self.shared;
+        let Shared { node, inbox, profile, platform, peers, .. } = self.shared;
         let clients = self.clients;
         loop {
             // Under backpressure the node takes no events, not even timers, so only background
@@ -124,10 +127,15 @@ impl<'a> Turns<'a> {
             let idle_time = if self.is_write_stalled { Duration::ZERO } else { IDLE_TIME };
             let idle_at = (self.is_write_stalled || self.upkeep.is_more()).then(|| now + idle_time);
             let retry_at = self.is_disk_full.then(|| now + FULL_PAUSE);
-            let due = [deadline.map(Micros::from_millis), idle_at, retry_at];
+            let due = [deadline.map(Micros::from_millis), idle_at, retry_at, self.delay.report_at];
             let due = due.into_iter().flatten().min();
             inbox.stall.sleep_begins(now.instant(), deadline);
             let cause = poll_fn(|context| self.poll_cause(due, context)).await;
+            if peers.begin_turn() {
+                node.borrow_mut().note_busy(platform.now());
+                // The heartbeats that have come meanwhile are read before any timer runs.
+                platform.yield_now().await;
+            }
             let now = platform.steady();
             inbox.stall.sleep_ended(now.instant());
             profile.begin(now);
@@ -136,6 +144,7 @@ impl<'a> Turns<'a> {
                 return error;
             }
             self.maintain_store(&mut node.borrow_mut(), is_idle);
+            self.delay.end_turn(now).then(|| peers.report_busy());
             self.end_phase(Phase::Upkeep);
             profile.end();
             // Yield to the socket tasks. Without pending work, the wait above yields anyway, which
@@ -152,6 +161,7 @@ impl<'a> Turns<'a> {
             && let Poll::Ready(flushed) = flushing.as_mut().poll(context)
         {
             self.flushing = None;
+            self.delay.end_flush();
             return Poll::Ready(Cause::Flushed(flushed));
         }
         // The signal only wakes the task: what it stands for is looked up below.
@@ -400,6 +410,8 @@ impl<'a> Turns<'a> {
         let store = node.store_mut();
         if let Some(flush) = store.begin_flush(storage::Millis(now.0))? {
             let waiting_count = self.held.count_behind(store.flushed()) + outputs_count;
+            let size = store.flush_ticket().bytes_since(store.flushed());
+            self.delay.begin_flush(self.shared.platform.steady(), size);
             let pause = self.group_commit.delay(waiting_count);
             self.flushing =
                 Some(Box::pin(self.shared.platform.compute(pause, move || flush.run())));
@@ -469,6 +481,7 @@ impl<'a> Turns<'a> {
         }
         upkeep.work(node.store_mut(), is_idle);
         self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
+        self.is_write_stalled.then(|| self.delay.note_write_stall());
     }
 
     /// Updates the links and the clients' view from the node. Nothing else writes the view.

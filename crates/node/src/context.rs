@@ -27,6 +27,9 @@ use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
 
+/// The longest that anything waits because a node is busy.
+pub(crate) const PATIENCE_MS: u64 = 30_000;
+
 /// The state that the components share.
 #[derive(Debug)]
 pub(crate) struct Context<S: ?Sized = dyn Store> {
@@ -41,6 +44,8 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) steady: Option<Micros>,
     /// How long the event has waited in the driver's queue.
     pub(crate) waited_ms: u64,
+    /// Until when nothing times out, because this node or one nearby has been busy.
+    pub(crate) busy_until: Instant,
     /// When the next exchange round begins.
     pub(crate) next_round: Instant,
     pub(crate) next_request: u64,
@@ -143,7 +148,9 @@ impl Context {
 
     /// Returns what is left of a peer's timeout after the time in the queue; `None` if nothing.
     pub(crate) fn time_left(&mut self, timeout_ms: u64) -> Option<u64> {
-        if self.is_mutated(Mutation::DeadlineIgnored) {
+        // The peer has been told that this node is busy, and still waits.
+        let is_excused = self.now < self.busy_until && self.waited_ms < PATIENCE_MS;
+        if is_excused || self.is_mutated(Mutation::DeadlineIgnored) {
             return Some(timeout_ms);
         }
         let left = timeout_ms.checked_sub(self.waited_ms).filter(|left| *left > 0);
@@ -159,6 +166,18 @@ impl Context {
 
     pub(crate) fn deadline(&self) -> Instant {
         self.now.plus(self.config.request_timeout_ms)
+    }
+
+    /// Notes that large data or a long command delays messages in this datacenter.
+    pub(crate) fn note_busy(&mut self) {
+        if !self.is_mutated(Mutation::BusyIgnored) {
+            self.busy_until = self.deadline();
+        }
+    }
+
+    /// Returns when a wait with this deadline ends: later, while a node is busy.
+    pub(crate) fn due(&self, deadline: Instant) -> Instant {
+        deadline.max(self.busy_until.min(deadline.plus(PATIENCE_MS)))
     }
 
     /// Returns cluster time.

@@ -89,22 +89,22 @@ impl Coordinator {
         Self { primaries: Primaries::new(cx.now, cx.config.shard_count), ..Self::default() }
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
         let deadlines = [
-            self.calls.next_deadline(),
+            self.calls.next_deadline(cx),
             self.waits.next_deadline(),
             self.rights.next_deadline(),
-            Some(self.next_deadline_in_transaction()),
+            Some(self.next_deadline_in_transaction(cx)),
         ];
         deadlines.into_iter().flatten().min()
     }
 
     /// The next deadline of what goes on while a transaction that has written is suspended.
-    pub(crate) fn next_deadline_in_transaction(&self) -> Instant {
+    pub(crate) fn next_deadline_in_transaction(&self, cx: &Context) -> Instant {
         let deadlines = [
-            self.calls.deadlines.first().map(|(at, _)| at),
+            self.calls.deadlines.first().map(|(at, _)| cx.due(at)),
             self.pipelines.next_deadline(),
-            self.forwards.next_deadline(),
+            self.forwards.next_deadline(cx),
             self.doubts.next_deadline(),
         ];
         deadlines.into_iter().flatten().fold(self.primaries.next_deadline(), Instant::min)
@@ -130,7 +130,7 @@ impl Coordinator {
         let (count, bytes) = self.forwards.load();
         let (held_count, held_bytes) = self.pipelines.load();
         let limits = &cx.config.coordination;
-        let waiting_count = self.parked.len() + self.rights.waiting_count();
+        let waiting_count = self.parked.len() + self.rights.waiting_count() + self.doubts.len();
         self.calls.waiting.len() + count + waiting_count + held_count >= limits.calls_max
             || self.calls.bytes + bytes + held_bytes >= limits.call_bytes_max
     }

@@ -92,6 +92,18 @@ pub enum Mutation {
     LeaseTooLong,
     /// A primary whose port refuses connections is replaced before its lease has run out.
     RefusalEndsLease,
+    /// An owner that is far behind stands for election like any other.
+    LaggardStands,
+    /// The first owner gets its shards back one by one, while it is still catching up.
+    HandedToLaggard,
+    /// Claims and votes wait behind data.
+    HeartbeatsQueued,
+    /// A node that is busy is taken for silent.
+    BusyIgnored,
+    /// A busy primary keeps its term although an owner may have restarted and forgotten its vote.
+    BusyOutlastsRestart,
+    /// Calls that were forwarded to a silent primary wait for their timeout.
+    SilentPrimaryAwaited,
     /// A transaction waits for a primary of all shards, although the members allow none.
     PrimaryOfAllAwaited,
     /// A primary counts as voted out if its successor is heard before its release.

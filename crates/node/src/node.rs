@@ -129,6 +129,13 @@ impl Node<dyn Store> {
         self.cx.waited_ms = waited_ms;
     }
 
+    /// Notes that large data or a long command has delayed this node. What it waits for is late
+    /// too, and so does not time out yet.
+    pub fn note_busy(&mut self, now: Instant) {
+        self.cx.now = now;
+        self.cx.note_busy();
+    }
+
     /// Sets the wall clock reading.
     pub fn set_wall_clock(&mut self, now: Instant, wall: Millis) {
         self.cx.clock.set_wall(now, wall);

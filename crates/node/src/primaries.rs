@@ -27,13 +27,16 @@
 //! state, and asserts only what follows from that state, so no peer can reach an assertion.
 
 mod claims;
+mod covering;
 mod election;
 mod events;
 mod handover;
 mod inheritance;
+mod lag;
 mod messages;
 mod reconciling;
 pub(crate) mod route;
+mod tenure;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -47,6 +50,7 @@ use crate::context::Context;
 use crate::fetch::{Fetch, fetch_shard};
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
+use lag::Lag;
 use messages::{PrimaryMessage, Term};
 
 /// After how long without a claim an owner may vote for another node.
@@ -55,6 +59,9 @@ const SILENCE_MS: u64 = 1_000;
 /// The same for a primary whose port refuses connections. A firewall can do that to one that lives,
 /// so its lease must run out all the same.
 const GONE_MS: u64 = 650;
+
+/// After how long without a claim no answer is expected from a primary, replaced or not.
+pub(crate) const UNANSWERED_MS: u64 = SILENCE_MS + 200;
 
 /// How long a restarted node neither votes nor counts, unless all owners report their terms.
 const FORGOTTEN_MS: u64 = 1_200;
@@ -163,7 +170,7 @@ pub(crate) struct Primaries {
     confirmed: BTreeMap<NodeId, Instant>,
     /// By node, the shards that it owns but cannot serve, such as damaged ones.
     unserved: BTreeMap<NodeId, ShardSet>,
-    /// By node, when it last reported such shards.
+    /// By node, when it last reported such shards, or did not keep up.
     degraded_at: BTreeMap<NodeId, Instant>,
     /// By node, when its link last broke.
     unlinked: BTreeMap<NodeId, Instant>,
@@ -175,7 +182,11 @@ pub(crate) struct Primaries {
     unordered: BTreeMap<(NodeId, u16), RequestId>,
     /// The earliest time at which this node steps down unless claims are confirmed.
     tenure_end: Option<Instant>,
+    /// When its tenures were last prolonged, because a node was busy.
+    prolonged_at: Instant,
+    lag: Lag,
     next_claim: Instant,
+    last_tick: Instant,
     next_tick: Instant,
     reconciling_until: Instant,
     fetches: BTreeMap<RequestId, (u16, Purpose)>,
@@ -255,6 +266,7 @@ impl Primaries {
     /// Notes an owner's acknowledgement. One that was overtaken moves the mark back, which only
     /// delays the readers of streams until the next.
     pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {
+        self.lag.has_written = true;
         let Some(state) = self.state_mut(shard) else { return };
         match state.acknowledged.iter_mut().find(|(node, _)| *node == owner) {
             Some((_, last)) => *last = dot,
@@ -394,7 +406,9 @@ fn near_peers(cx: &Context) -> Vec<NodeId> {
 }
 
 fn send_message(cx: &mut Context, to: NodeId, message: &PrimaryMessage) {
-    cx.send(to, Message::Primaries(message.to_bytes().into()));
+    let is_heartbeat = message.is_heartbeat() && !cx.is_mutated(Mutation::HeartbeatsQueued);
+    let kind = if is_heartbeat { Message::Heartbeat } else { Message::Primaries };
+    cx.send(to, kind(message.to_bytes().into()));
 }
 
 /// Whether all shards have the same preferred primary in this datacenter, regardless of the current

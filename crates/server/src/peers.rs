@@ -5,18 +5,22 @@
 //! address, the other node dials. Failed connections are retried with backoff. A connecting node,
 //! known or not, has a short time to prove that it belongs to this cluster; the two then exchange
 //! their membership views. A peer's new connection replaces its old one only if that is dead.
+//! Within a datacenter, each end of a link also dials a connection for its heartbeats.
 
 mod backoff;
 mod cuts;
 mod handshake;
+mod heartbeats;
 mod link;
 mod send_queue;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use causality::{Incarnation, NodeId};
@@ -37,6 +41,7 @@ use crate::net::socket::Socket;
 use crate::tls::Tls;
 use backoff::Backoff;
 use handshake::{Established, Framed, HandshakeError, Handshaker, Side};
+use heartbeats::Heartbeats;
 use link::Link;
 
 /// The timeout of connecting and the handshake together.
@@ -63,6 +68,7 @@ pub(crate) struct Peers {
     datacenter: String,
     queue_size_max: usize,
     known: RefCell<BTreeMap<NodeId, Peer>>,
+    heartbeats: Arc<Heartbeats>,
     /// Whether this node itself was removed.
     is_removed: Cell<bool>,
     /// Whether the configuration gives full access to any client that can reach this node.
@@ -84,6 +90,7 @@ struct Peer {
     link: Rc<Link>,
     /// Its addresses: the advertised one first, then the previous or configured one.
     addresses: Vec<Address>,
+    is_far: bool,
     is_removed: bool,
     /// Whether a task is dialling this peer.
     is_dialled: bool,
@@ -107,6 +114,7 @@ impl Peers {
             datacenter: own.datacenter.clone(),
             queue_size_max: config.peer_queue_size_max,
             known: RefCell::default(),
+            heartbeats: Arc::default(),
             is_removed: Cell::new(false),
             is_on_loopback: config.is_on_loopback(),
             users,
@@ -125,6 +133,9 @@ impl Peers {
     /// Spawns the tasks that dial and accept peers.
     pub(crate) fn start(self: &Rc<Self>, config: &Config, listener: TcpListener) {
         self.dial_all();
+        if let Err(error) = self.heartbeats.watch_this_thread() {
+            self.log.warn(format_args!("a long command may cause an election: {error}"));
+        }
         if let Some(path) = config.simulated_cuts.clone() {
             spawn_local(cuts::watch(path, Rc::clone(self)));
         }
@@ -144,7 +155,7 @@ impl Peers {
             let known = known
                 .entry(member.id)
                 .or_insert_with(|| self.new_peer(member.id, &member.datacenter, Vec::new()));
-            known.is_removed = is_removed;
+            (known.is_far, known.is_removed) = (member.datacenter != self.datacenter, is_removed);
             if let Some(address) = advertised {
                 known.addresses.retain(|other| *other != address);
                 known.addresses.insert(0, address);
@@ -158,7 +169,7 @@ impl Peers {
         let is_far = datacenter != self.datacenter;
         let delay = if is_far { self.far_delay } else { Duration::ZERO };
         let link = Rc::new(Link::new(id, delay, self.queue_size_max));
-        Peer { link, addresses, is_removed: false, is_dialled: false }
+        Peer { link, addresses, is_far, is_removed: false, is_dialled: false }
     }
 
     /// Starts a task for each peer that this node dials.
@@ -197,6 +208,9 @@ impl Peers {
     fn send(&self, messages: impl IntoIterator<Item = (NodeId, Message)>) {
         let now = Instant::now();
         for (to, message) in messages {
+            if message.is_heartbeat() && self.heartbeats.send(to, &message) {
+                continue;
+            }
             let known = self.known.borrow();
             let Some(Peer { link, .. }) = known.get(&to) else { continue };
             if let Err(error) = link.send(&message, now) {
@@ -205,6 +219,7 @@ impl Peers {
         }
         for known in self.known.borrow().values() {
             known.link.flush(now);
+            known.link.has_sent_large.take().then(|| self.heartbeats.note_large_progress());
         }
     }
 
@@ -220,8 +235,8 @@ impl Peers {
             while link.is_cut() {
                 link.restored.notified().await;
             }
-            let connected =
-                if link.is_up() { None } else { Some(self.connect(id, &address).await) };
+            let connect = self.connect(id, &address, Side::Connects);
+            let connected = if link.is_up() { None } else { Some(connect.await) };
             match connected {
                 Some(Ok((_, framed))) => {
                     backoff.reset();
@@ -260,7 +275,12 @@ impl Peers {
         None
     }
 
-    async fn connect(&self, id: NodeId, address: &Address) -> Result<Established, HandshakeError> {
+    async fn connect(
+        &self,
+        id: NodeId,
+        address: &Address,
+        side: Side,
+    ) -> Result<Established, HandshakeError> {
         let connect = async {
             let socket = TcpStream::connect((address.host(), address.port())).await?;
             prepare(&socket)?;
@@ -269,7 +289,7 @@ impl Peers {
                 true => Ok(()),
                 false => Err(HandshakeError::Unexpected(node)),
             };
-            self.handshaker.handshake(socket.await?, Side::Connects, expect).await
+            self.handshaker.handshake(socket.await?, side, expect).await
         };
         timeout(HANDSHAKE_TIMEOUT, connect).await.unwrap_or_else(|_| Err(timed_out()))
     }
@@ -293,6 +313,10 @@ impl Peers {
         };
         drop(registration);
         match established.unwrap_or_else(|_| Err(timed_out())) {
+            Ok((node, framed)) if framed.is_for_heartbeats => {
+                let Some(link) = self.link(node) else { return };
+                link.hear(framed, &self.inbox).await;
+            }
             Ok((node, framed)) => self.use_link(&self.link_with(node), framed).await,
             Err(error) => self.note_refusal(&error),
         }
@@ -369,9 +393,35 @@ impl Peers {
     async fn use_link(&self, link: &Link, framed: Framed) {
         let peer = link.peer.0;
         self.log.info(format_args!("link to node {peer} is up"));
-        let end = link.run(framed, &self.inbox).await;
+        let end = tokio::select! {
+            biased;
+            end = link.run(framed, &self.inbox) => end,
+            never = self.dial_for_heartbeats(link.peer) => match never {},
+        };
         self.log.info(format_args!("link to node {peer} is down: {end}"));
         self.probe(link).await;
+    }
+
+    /// Keeps a connection for heartbeats to a peer nearby. Without one they go over the link.
+    async fn dial_for_heartbeats(&self, id: NodeId) -> Infallible {
+        let mut backoff = Backoff::new(u64::from(self.me.0) << 32 | u64::from(id.0));
+        loop {
+            let near = self
+                .known
+                .borrow()
+                .get(&id)
+                .filter(|known| !known.is_far)
+                .map(|known| known.addresses.clone());
+            for address in near.unwrap_or_default() {
+                match self.connect(id, &address, Side::ConnectsForHeartbeats).await {
+                    Ok((_, framed)) => self.heartbeats.serve(id, framed).await,
+                    Err(error) => {
+                        self.log.debug(format_args!("no heartbeats to {address}: {error}"));
+                    }
+                }
+            }
+            sleep(backoff.next()).await;
+        }
     }
 }
 
@@ -381,6 +431,14 @@ pub(crate) struct PeerLinks(pub(crate) Rc<Peers>);
 impl Links for PeerLinks {
     fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>) {
         self.0.send(messages);
+    }
+
+    fn report_busy(&self) {
+        self.0.heartbeats.report_busy();
+    }
+
+    fn begin_turn(&self) -> bool {
+        self.0.heartbeats.begin_turn()
     }
 
     fn follow(&self, members: &[MemberStatus]) {

@@ -13,7 +13,7 @@ use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::{STARTUP, World};
 
-/// The faults that are enabled by default; `members`, `date`, `kill`, `split`, `low` and
+/// The faults that are enabled by default; `members`, `date`, `kill`, `split`, `low`, `work` and
 /// `primary` are opt-in.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
@@ -47,6 +47,8 @@ pub(crate) enum Fault {
     Tear { node: usize, changes: u64 },
     /// A process is paused; its events are queued meanwhile.
     Pause { node: usize, span_ms: u64 },
+    /// A long turn: a process is paused, but says that it is busy.
+    Work { node: usize, span_ms: u64 },
     /// A second process is started on a directory that is in use.
     Double { node: usize },
     /// A wall clock is moved ahead or back by seconds.
@@ -108,6 +110,7 @@ impl Fault {
             }
             "tear" => Self::Tear { node: node(rng), changes: rng.u64(1..40) },
             "pause" => Self::Pause { node: node(rng), span_ms: span(rng) },
+            "work" => Self::Work { node: node(rng), span_ms: rng.u64(200..3_000) },
             "double" => Self::Double { node: node(rng) },
             "jump" => {
                 let by_ms = rng.i64(-JUMP_MS_MAX.cast_signed()..=JUMP_MS_MAX.cast_signed());
@@ -153,6 +156,7 @@ impl Fault {
             | Self::Clog { span_ms, .. }
             | Self::Crash { span_ms, .. }
             | Self::Pause { span_ms, .. }
+            | Self::Work { span_ms, .. }
             | Self::Jump { span_ms, .. }
             | Self::Date { span_ms, .. }
             | Self::Wipe { span_ms, .. }
@@ -188,6 +192,10 @@ impl Fault {
             Self::Pause { node, .. } => {
                 world.machines[node].paused += 1;
                 world.reschedule_wake(node);
+            }
+            Self::Work { node, span_ms } => {
+                Self::Pause { node, span_ms }.inject(world);
+                world.keep_busy(node, world.now.plus(span_ms));
             }
             Self::Double { node } => {
                 let machine = &mut world.machines[node];
@@ -241,7 +249,7 @@ impl Fault {
             }
             Self::Clog { from, to, .. } => world.network.unclog(world.now, (from, to)),
             Self::Crash { ref nodes, .. } => nodes.iter().for_each(|node| world.release(*node)),
-            Self::Pause { node, .. } => {
+            Self::Pause { node, .. } | Self::Work { node, .. } => {
                 let machine = &mut world.machines[node];
                 machine.paused -= 1;
                 if machine.paused == 0 {

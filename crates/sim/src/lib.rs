@@ -38,6 +38,8 @@ mod setup;
 mod shrink;
 mod survey;
 mod trace;
+#[cfg(test)]
+mod waiting;
 mod world;
 
 pub use actions::Mix;

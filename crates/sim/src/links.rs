@@ -1,8 +1,10 @@
 //! Connection state as the nodes see it. A link breaks on a crash or a cut, its ends notice after a
 //! configured delay, and it reconnects once the fault is over.
 
+use causality::Millis;
 use node::Event;
 
+use crate::process::Process;
 use crate::world::{Due, World};
 
 /// How long it takes to connect again.
@@ -66,6 +68,21 @@ impl World<'_> {
             self.believed.insert((at, other));
             let other = self.machines[other].id;
             self.event(at, Event::LinkUp(other));
+        }
+    }
+
+    /// Has a process say that it is busy, as its thread for heartbeats would, until then.
+    pub(crate) fn keep_busy(&mut self, at: usize, until: Millis) {
+        let interval_ms = u64::try_from(host::BUSY_INTERVAL.as_millis()).expect("it is short");
+        if self.now.plus(interval_ms) <= until {
+            self.after(interval_ms, Due::Busy(at, until));
+        }
+    }
+
+    pub(crate) fn report_busy(&mut self, at: usize, until: Millis) {
+        if let Some(out) = self.machines[at].awake(self.now).map(Process::report_busy) {
+            self.deliver(at, out);
+            self.keep_busy(at, until);
         }
     }
 

@@ -1,17 +1,21 @@
 //! The simulated network: it delays, drops, duplicates and reorders messages.
 //!
 //! A cut affects one direction. Cuts, clogs and added latency accumulate, so faults may overlap.
+//! Heartbeats have a connection of their own: they keep their order, but overtake other messages.
 
 use std::collections::BTreeMap;
 
 use causality::Millis;
 use fastrand::Rng;
-use wire::Message;
+use wire::{Encoder, FrameLimit, Message, ProtocolVersion};
 
 use crate::setup::{Delay, Noise};
 
 /// One direction of a link: the indices of sender and receiver.
 pub(crate) type Link = (usize, usize);
+
+/// While a message of this size is on its way, its sender says that it is busy.
+const LARGE_SIZE: u64 = 4 << 20;
 
 /// A message in flight.
 #[derive(Clone, Debug)]
@@ -30,7 +34,14 @@ pub(crate) struct Network {
     in_flight: BTreeMap<(Millis, u64), Arrival>,
     /// The count in flight per link, so that resetting an idle link needs no scan.
     in_flight_counts: BTreeMap<Link, u32>,
-    last_arrival: BTreeMap<Link, Millis>,
+    /// By link, and by whether it is the connection for heartbeats.
+    last_arrival: BTreeMap<(Link, bool), Millis>,
+    /// By receiver, the bytes a millisecond that each link to it carries; no limit for the others.
+    pub(crate) bandwidths: BTreeMap<usize, u64>,
+    /// When each such link will have carried all that was sent, in microseconds.
+    drained_at: BTreeMap<Link, u64>,
+    /// By sender, until when a large message is leaving.
+    pub(crate) large_until: BTreeMap<usize, Millis>,
     cuts: BTreeMap<Link, u32>,
     slow_ms: BTreeMap<Link, u64>,
     clogs: BTreeMap<Link, u32>,
@@ -48,6 +59,9 @@ impl Network {
             in_flight: BTreeMap::new(),
             in_flight_counts: BTreeMap::new(),
             last_arrival: BTreeMap::new(),
+            bandwidths: BTreeMap::new(),
+            drained_at: BTreeMap::new(),
+            large_until: BTreeMap::new(),
             cuts: BTreeMap::new(),
             slow_ms: BTreeMap::new(),
             clogs: BTreeMap::new(),
@@ -79,15 +93,33 @@ impl Network {
         let link = (arrival.from, arrival.to);
         let slow_ms = self.slow_ms.get(&link).copied().unwrap_or(0);
         let delay = if self.has_stalls { *delay } else { Delay { late_permille: 0, ..*delay } };
-        let mut at = now.plus(delay.draw(&mut self.rng) + slow_ms);
+        let mut at = self.leaves_at(now, &arrival).plus(delay.draw(&mut self.rng) + slow_ms);
         if !self.is_drawn(self.noise.overtaking_permille) {
-            let last = self.last_arrival.entry(link).or_default();
+            let last = self.last_arrival.entry((link, arrival.message.is_heartbeat())).or_default();
             *last = at.max(*last);
             at = *last;
         }
         self.number += 1;
         self.in_flight.insert((at, self.number), arrival);
         *self.in_flight_counts.entry(link).or_default() += 1;
+    }
+
+    /// When the last byte of a message leaves its sender.
+    fn leaves_at(&mut self, now: Millis, Arrival { from, to, message }: &Arrival) -> Millis {
+        let bandwidth = self.bandwidths.get(to).filter(|_| !message.is_heartbeat());
+        let Some(bandwidth) = bandwidth else { return now };
+        let mut bytes = Vec::new();
+        let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
+        encoder.message(message, &mut bytes).expect("a message fits into a frame");
+        let (size, drained_at) =
+            (bytes.len() as u64, self.drained_at.entry((*from, *to)).or_default());
+        *drained_at = (now.0 * 1_000).max(*drained_at) + size * 1_000 / bandwidth;
+        let at = Millis(*drained_at / 1_000);
+        if size >= LARGE_SIZE {
+            let until = self.large_until.entry(*from).or_default();
+            *until = at.max(*until);
+        }
+        at
     }
 
     fn is_drawn(&mut self, permille: u32) -> bool {
@@ -169,6 +201,7 @@ impl Network {
 
     fn lose(&mut self, is_lost: impl Fn(Link) -> bool) {
         let before = self.in_flight.len() + self.held.len();
+        self.drained_at.retain(|link, _| !is_lost(*link));
         self.in_flight_counts.retain(|link, _| !is_lost(*link));
         self.in_flight.retain(|_, arrival| !is_lost((arrival.from, arrival.to)));
         self.held.retain(|arrival| !is_lost((arrival.from, arrival.to)));

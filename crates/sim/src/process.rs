@@ -48,6 +48,7 @@ pub(crate) struct Files {
 struct Outside {
     output: RefCell<Output>,
     is_linked: RefCell<BTreeMap<NodeId, bool>>,
+    has_reported_busy: Cell<bool>,
 }
 
 struct SimLinks(Rc<Outside>);
@@ -82,6 +83,12 @@ impl Process {
             Event::Called { request, call } => self.call(request, call),
             event => self.inbox.push(event),
         }
+    }
+
+    /// Does what the thread for heartbeats does, while the tasks need not run.
+    pub(crate) fn report_busy(&self) -> Output {
+        SimLinks(Rc::clone(&self.outside)).report_busy();
+        self.outside.output.take()
     }
 
     /// Runs the tasks until all wait.
@@ -130,6 +137,17 @@ impl Directory for Files {
 impl Links for SimLinks {
     fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>) {
         self.0.output.borrow_mut().sends.extend(messages);
+    }
+
+    fn report_busy(&self) {
+        self.0.has_reported_busy.set(true);
+        let peers = self.0.is_linked.borrow();
+        let linked = peers.iter().filter(|(_, is_linked)| **is_linked);
+        self.send_all(&mut linked.map(|(peer, _)| (*peer, Message::Busy)));
+    }
+
+    fn begin_turn(&self) -> bool {
+        self.0.has_reported_busy.take()
     }
 
     fn follow(&self, _: &[MemberStatus]) {}

@@ -50,6 +50,8 @@ pub(crate) enum Due {
     Notice(usize, usize),
     /// Two nodes try to connect.
     Connect(usize, usize),
+    /// A process says that it is busy, again and again until this time.
+    Busy(usize, Millis),
     /// A machine loses power, and all that it has not flushed.
     PowerCut(usize),
     /// A process is started again.
@@ -332,6 +334,7 @@ impl<'a> World<'a> {
             }
             Due::Notice(left, right) => self.notice(left, right),
             Due::Connect(left, right) => self.connect(left, right),
+            Due::Busy(at, until) => self.report_busy(at, until),
             Due::PowerCut(at) => {
                 self.crash(at, Crash::PowerLosesAll);
                 self.after(RESTART_MS, Due::Restart(at));
@@ -397,7 +400,7 @@ impl<'a> World<'a> {
         self.reschedule_wake(at);
     }
 
-    fn deliver(&mut self, at: usize, out: Output) {
+    pub(crate) fn deliver(&mut self, at: usize, out: Output) {
         for (id, message) in out.sends {
             let to = self.index(id);
             self.observe(Observed::Sent { at, message: &message });
@@ -408,6 +411,9 @@ impl<'a> World<'a> {
             let is_near = self.machines[at].datacenter == self.machines[to].datacenter;
             let delay = if is_near { &self.setup.near } else { &self.setup.far };
             self.network.send(self.now, delay, Arrival { from: at, to, message });
+        }
+        if let Some(until) = self.network.large_until.remove(&at) {
+            self.keep_busy(at, until);
         }
         for node::Reply { request, outcome, is_sloppy } in out.replies {
             self.reply(request, outcome, is_sloppy);

@@ -47,6 +47,12 @@ impl Ticket {
     pub const fn number(self) -> u64 {
         self.0
     }
+
+    /// Returns the bytes of log between an earlier ticket and this one, within this one's segment.
+    #[must_use]
+    pub fn bytes_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0).min(self.0 & u64::from(u32::MAX))
+    }
 }
 
 /// The store's memory and disk usage.

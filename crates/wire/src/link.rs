@@ -35,6 +35,14 @@ pub struct Decoder {
     is_broken: bool,
 }
 
+impl Message {
+    /// Whether it travels on the connection for heartbeats, and so may overtake other messages.
+    #[must_use]
+    pub const fn is_heartbeat(&self) -> bool {
+        matches!(self, Self::Heartbeat(_) | Self::Busy)
+    }
+}
+
 impl Encoder {
     /// Starts a link in a version that both ends speak; before that is known, in the current one.
     #[must_use]

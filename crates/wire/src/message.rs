@@ -34,6 +34,10 @@ pub enum Message {
     Gossip(Box<[u8]>),
     /// A message about the primaries of shards, encoded by the `node` crate.
     Primaries(Box<[u8]>),
+    /// One of those that must not wait behind data: a claim, its confirmation, or a vote.
+    Heartbeat(Box<[u8]>),
+    /// The sender lives, but large data or a long command delays its other messages.
+    Busy,
     /// Something for the receiver's clients. It is handled by the driver.
     Clients(ClientMessage),
     /// A client's request, passed on to a node that can coordinate it.

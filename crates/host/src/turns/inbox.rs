@@ -101,7 +101,10 @@ impl Inbox {
         if events.is_empty() {
             self.arrived.notify();
         }
-        events.push_back((arrived, event));
+        match heartbeat_place(&events, &event) {
+            Some(index) => events.insert(index, (arrived, event)),
+            None => events.push_back((arrived, event)),
+        }
     }
 
     /// Counts the bytes read for newly added events against the size limit.
@@ -165,6 +168,19 @@ impl Inbox {
     }
 }
 
+/// Where a heartbeat goes: before all that waits, apart from news of its link and other heartbeats.
+fn heartbeat_place(events: &VecDeque<(Micros, Event)>, event: &Event) -> Option<usize> {
+    let is_heartbeat =
+        |event: &Event| matches!(event, Event::Received { message, .. } if message.is_heartbeat());
+    let is_of_link = |(_, other): &(Micros, Event)| {
+        !matches!(other, Event::Received { .. }) && source_of(other) == source_of(event)
+    };
+    is_heartbeat(event).then(|| {
+        let first = events.iter().rposition(is_of_link).map_or(0, |index| index + 1);
+        first + events.range(first..).take_while(|(_, other)| is_heartbeat(other)).count()
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -218,6 +234,17 @@ mod tests {
         inbox.demote(Source::Peer(one));
         let order: Vec<u64> = inbox.events.borrow().iter().map(|(at, _)| at.0).collect();
         assert_eq!(order, [1, 3, 0, 2]);
+    }
+
+    #[test]
+    fn a_heartbeat_overtakes_all_but_the_news_of_its_link() {
+        let (inbox, [one, two]) = (inbox(), [NodeId(1), NodeId(2)]);
+        let beat = |from| Event::Received { from, message: Message::Busy };
+        let events =
+            [Event::Woken, Event::LinkUp(one), Event::Woken, beat(one), beat(one), beat(two)];
+        (0..).zip(events).for_each(|(at, event)| inbox.push_at(Micros(at), event));
+        let order: Vec<u64> = inbox.events.borrow().iter().map(|(at, _)| at.0).collect();
+        assert_eq!(order, [5, 0, 1, 3, 4, 2]);
     }
 
     #[test]

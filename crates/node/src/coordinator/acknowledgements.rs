@@ -93,7 +93,7 @@ impl Coordinator {
     /// Fails the calls whose owners did not answer in time.
     pub(crate) fn time_out(&mut self, cx: &mut Context) {
         while let Some((deadline, request)) = self.calls.deadlines.first()
-            && deadline <= cx.now
+            && cx.due(deadline) <= cx.now
         {
             let late = self.calls.remove(request).expect("its deadline is noted");
             // The answers of other owners may be among the messages that wait for a transaction.

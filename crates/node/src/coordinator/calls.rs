@@ -8,6 +8,7 @@ use causality::{Instant, NodeId};
 use super::call::{PendingCall, Phase, ReadPlan, Scope};
 use super::latencies::{HedgeBudget, Latencies};
 use crate::cluster::levels::{AckPolicy, Nodes};
+use crate::context::Context;
 use crate::ledger::histogram::Micros;
 use crate::requests::{ByRequest, Deadlines};
 
@@ -26,9 +27,9 @@ pub(crate) struct Calls {
 }
 
 impl Calls {
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let waits = [self.deadlines.first(), self.hedges.first()];
-        waits.into_iter().flatten().map(|(at, _)| at).min()
+    pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
+        let timeout = self.deadlines.first().map(|(at, _)| cx.due(at));
+        timeout.into_iter().chain(self.hedges.first().map(|(at, _)| at)).min()
     }
 
     pub(crate) fn len(&self) -> usize {

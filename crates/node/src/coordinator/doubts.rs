@@ -22,9 +22,14 @@ use crate::cluster::levels::Nodes;
 use crate::context::Context;
 use crate::event::Requester;
 use crate::mutation::Mutation;
+use crate::primaries::UNANSWERED_MS;
 
-/// How long a write stays in doubt: a little longer than a silent primary takes to be replaced.
-const TIMEOUT_MS: u64 = 1_250;
+/// For how long after the former primary was last heard a receipt is looked for, and at least.
+const SEARCH_MS: u64 = 1_400;
+const SEARCH_MS_MIN: u64 = 100;
+
+/// How long a verdict on it is awaited: a little longer than a silent primary takes to be replaced.
+const VERDICT_MS: u64 = 1_250;
 
 /// How often questions are repeated.
 const ASK_EVERY_MS: u64 = 20;
@@ -33,13 +38,15 @@ const ASK_EVERY_MS: u64 = 20;
 /// named by the asking node's request.
 #[derive(Debug)]
 enum Inquiry {
-    /// Which receipts does the receiver have?
+    /// Which receipts does the receiver have? The answer is final if there is a next primary.
     Wanted {
         former: NodeId,
+        is_final: bool,
         requests: Vec<u64>,
     },
     Found {
         requests: Vec<u64>,
+        is_final: bool,
         receipts: Vec<(u64, Receipt)>,
     },
     /// Has the receiver, as primary, inherited these writes? It answers those that it can tell.
@@ -52,8 +59,8 @@ enum Inquiry {
     },
 }
 coded_enum!(Inquiry {
-    0 => Wanted { former, requests },
-    1 => Found { requests, receipts },
+    0 => Wanted { former, is_final, requests },
+    1 => Found { requests, is_final, receipts },
     2 => Inherited { former, writes },
     3 => Verdicts { verdicts },
 });
@@ -69,6 +76,8 @@ pub(crate) struct Doubts {
 struct Doubt {
     forwarded: Box<Forwarded>,
     former: NodeId,
+    /// When that node was last heard.
+    lost_at: Instant,
     deadline: Instant,
     receipt: Option<Receipt>,
     /// The owners that have no receipt.
@@ -79,15 +88,18 @@ impl Doubts {
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         (!self.open.is_empty()).then_some(self.next_ask)
     }
+
+    pub(super) fn len(&self) -> usize {
+        self.open.len()
+    }
 }
 
 impl Doubt {
-    /// The owners that may still have the receipt.
-    fn unasked(&self, cx: &Context) -> Nodes {
+    /// The other owners that can be asked.
+    fn witnesses(&self, cx: &Context) -> Nodes {
         let owners = cx.topology.owners(self.forwarded.incoming.shard);
         let near = owners.iter().filter(|owner| owner.is_local).map(|owner| owner.node);
-        let may_know = |node: &NodeId| *node != self.former && !self.without.contains(node);
-        near.filter(|node| may_know(node) && cx.is_reachable(*node)).collect()
+        near.filter(|node| *node != self.former && cx.is_reachable(*node)).collect()
     }
 }
 
@@ -105,8 +117,10 @@ impl Coordinator {
         if !has_receipt || matches!(requester, Requester::Mover(_)) {
             return self.fail(requester, CallError::Unanswered);
         }
-        let (deadline, without) = (cx.now.plus(TIMEOUT_MS), Nodes::new());
-        let doubt = Doubt { forwarded, former, deadline, receipt: None, without };
+        let lost_at = cx.peers.get(&former).map_or(cx.now, |peer| peer.last_heard);
+        let deadline = lost_at.plus(SEARCH_MS).max(cx.now.plus(SEARCH_MS_MIN));
+        let (receipt, without) = (None, Nodes::new());
+        let doubt = Doubt { forwarded, former, lost_at, deadline, receipt, without };
         self.doubts.open.insert(request.0, doubt);
     }
 
@@ -120,26 +134,30 @@ impl Coordinator {
         let mut unknown = Vec::new();
         for (request, doubt) in &self.doubts.open {
             let primary = self.primaries.primary_of(cx.now, doubt.forwarded.incoming.shard);
-            match (primary.filter(|node| cx.is_reachable(*node)), &doubt.receipt) {
-                _ if doubt.deadline <= cx.now => unknown.push(*request),
-                // The last receipts may still be on their way to the other owners.
-                (None, _) => {}
-                (Some(primary), Some(receipt)) => {
-                    let asked: &mut Vec<_> = writes.entry((primary, doubt.former)).or_default();
-                    asked.push((*request, receipt.basis.clone()));
+            let primary = primary.filter(|node| cx.is_reachable(*node));
+            let mut asked = doubt.witnesses(cx);
+            match (primary, &doubt.receipt) {
+                _ if cx.due(doubt.deadline) <= cx.now => unknown.push(*request),
+                (None, Some(_)) if cx.now < doubt.lost_at.plus(UNANSWERED_MS) => {}
+                (_, Some(receipt)) => {
+                    for node in primary.map_or(asked, |node| [node].into_iter().collect()) {
+                        let writes = writes.entry((node, doubt.former)).or_insert_with(Vec::new);
+                        writes.push((*request, receipt.basis.clone()));
+                    }
                 }
-                (Some(_), None) => {
-                    let owners = doubt.unasked(cx);
-                    unknown.extend(owners.is_empty().then_some(*request));
-                    for owner in owners {
-                        wanted.entry((owner, doubt.former)).or_insert_with(Vec::new).push(*request);
+                (_, None) => {
+                    asked.retain(|node| !doubt.without.contains(node));
+                    unknown.extend((asked.is_empty() && primary.is_some()).then_some(*request));
+                    for owner in asked {
+                        let question = (owner, doubt.former, primary.is_some());
+                        wanted.entry(question).or_insert_with(Vec::new).push(*request);
                     }
                 }
             }
         }
-        unknown.into_iter().for_each(|request| self.end_doubt(request, |_| false));
-        for ((to, former), requests) in wanted {
-            self.send_inquiry(cx, to, Inquiry::Wanted { former, requests });
+        unknown.into_iter().for_each(|request| self.end_doubt(request, false));
+        for ((to, former, is_final), requests) in wanted {
+            self.send_inquiry(cx, to, Inquiry::Wanted { former, is_final, requests });
         }
         for ((to, former), writes) in writes {
             self.send_inquiry(cx, to, Inquiry::Inherited { former, writes });
@@ -163,18 +181,22 @@ impl Coordinator {
 
     fn handle_inquiry(&mut self, cx: &mut Context, from: NodeId, inquiry: Inquiry) {
         match inquiry {
-            Inquiry::Wanted { former, requests } => {
+            Inquiry::Wanted { former, is_final, requests } => {
                 let receipts = self.receipts.find((former, from), &requests);
-                self.send_inquiry(cx, from, Inquiry::Found { requests, receipts });
+                self.send_inquiry(cx, from, Inquiry::Found { requests, is_final, receipts });
             }
-            Inquiry::Found { requests, receipts } => {
+            Inquiry::Found { requests, is_final, receipts } => {
                 let mut receipts = BTreeMap::from_iter(receipts);
                 for request in requests {
                     let Some(doubt) = self.doubts.open.get_mut(&request) else { continue };
                     match receipts.remove(&request) {
-                        None if doubt.without.contains(&from) => {}
+                        _ if doubt.receipt.is_some() => {}
+                        // Until there is a next primary, receipts may still be on their way.
+                        None if !is_final || doubt.without.contains(&from) => {}
                         None => doubt.without.push(from),
-                        found => doubt.receipt = found,
+                        found => {
+                            (doubt.receipt, doubt.deadline) = (found, cx.now.plus(VERDICT_MS));
+                        }
                     }
                 }
             }
@@ -185,7 +207,7 @@ impl Coordinator {
             }
             Inquiry::Verdicts { verdicts } => {
                 for (request, is_inherited) in verdicts {
-                    self.end_doubt(request, |_| is_inherited);
+                    self.end_doubt(request, is_inherited);
                 }
             }
         }
@@ -197,6 +219,10 @@ impl Coordinator {
             return Some(true);
         }
         for (shard, clock) in &basis.written {
+            // Only the link to the asking node has failed, and no other primary is coming.
+            if self.primaries.still_follows(cx, *shard, former) {
+                return Some(false);
+            }
             if !self.primaries.has_inherited(cx, *shard, (former, basis.term), clock)? {
                 return Some(false);
             }
@@ -206,11 +232,11 @@ impl Coordinator {
     }
 
     /// Answers a write from its receipt, if it has one that is true.
-    fn end_doubt(&mut self, request: u64, is_true: impl FnOnce(&Receipt) -> bool) {
+    fn end_doubt(&mut self, request: u64, is_true: bool) {
         let Some(Doubt { forwarded, receipt, .. }) = self.doubts.open.remove(&request) else {
             return;
         };
-        match receipt.filter(is_true) {
+        match receipt.filter(|_| is_true) {
             Some(Receipt { basis: Basis { written, .. }, outcome }) => {
                 let answer = ForwardedAnswer { outcome, seen: None, written, is_sloppy: false };
                 self.take_answer(&forwarded.incoming, answer);

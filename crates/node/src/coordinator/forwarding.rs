@@ -186,7 +186,7 @@ impl Coordinator {
     /// Fails the calls whose owner has not responded in time. A write may have been done.
     pub(crate) fn time_out_forwards(&mut self, cx: &Context) {
         while let Some((deadline, request)) = self.forwards.deadlines.first()
-            && deadline <= cx.now
+            && cx.due(deadline) <= cx.now
         {
             let forwarded = self.forwards.remove(request).expect("its deadline is noted");
             self.fail(forwarded.incoming.requester, CallError::Unanswered);

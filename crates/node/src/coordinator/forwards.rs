@@ -207,9 +207,10 @@ impl Forwards {
         (self.out.len() + waiting_count, self.bytes + waiting_bytes)
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        let waits = [self.deadlines.first(), self.hedges.first()];
-        waits.into_iter().flatten().map(|(at, _)| at).chain(self.windows.next_deadline()).min()
+    pub(crate) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
+        let timeout = self.deadlines.first().map(|(at, _)| cx.due(at));
+        let hedge = self.hedges.first().map(|(at, _)| at);
+        [timeout, hedge, self.windows.next_deadline(cx)].into_iter().flatten().min()
     }
 
     /// Keeps a call that a peer has forwarded, until it is answered.

@@ -56,6 +56,7 @@ impl Coordinator {
         while cx.counts.elements < work_end && !self.has_answered_enough() {
             work_end -= 1;
             let Some((mut held, needs_backoff)) = self.pipelines.release() else { return };
+            held.incoming.deadline = cx.due(held.incoming.deadline);
             let Held { position, ref incoming, .. } = held;
             if self.pipelines.is_cancelled(position) {
                 self.fail(incoming.requester, CallError::AfterUnanswered);
@@ -163,6 +164,9 @@ impl Coordinator {
                 // Time spent waiting for a script does not count.
                 (incoming.deadline, since) = (cx.deadline(), cx.now);
             }
+            if since < cx.busy_until {
+                incoming.deadline = incoming.deadline.max(cx.due(since));
+            }
             let route = self.route(cx, &incoming);
             if self.transactions.run_time == RunTime::TooLong {
                 self.fail(incoming.requester, CallError::HeldUp);
@@ -172,7 +176,7 @@ impl Coordinator {
                 self.parked.push(Parked { incoming, since });
             } else if route != Route::Later {
                 self.dispatch(cx, incoming, route, None);
-            } else if since.plus(TIMEOUT_MS) <= cx.now
+            } else if cx.due(since.plus(TIMEOUT_MS)) <= cx.now
                 && cx.serves(incoming.shard)
                 && !needs_primary(cx, incoming.shard, &incoming.call)
             {

@@ -69,10 +69,10 @@ impl Window {
     }
 
     /// When its first waiting call can go on, or must be given up.
-    fn next_deadline(&self) -> Option<Instant> {
+    fn next_deadline(&self, cx: &Context) -> Option<Instant> {
         let deadline = self.waiting.front()?.incoming.deadline;
         let oldest = self.sent.front().filter(|_| self.is_full());
-        Some(oldest.map_or(Instant(0), |sent| sent.until.min(deadline)))
+        Some(oldest.map_or(Instant(0), |sent| cx.due(sent.until.min(deadline))))
     }
 }
 
@@ -82,8 +82,8 @@ impl Windows {
         (self.waiting_count, self.waiting_bytes)
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.open.values().filter_map(Window::next_deadline).min()
+    pub(super) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
+        self.open.values().filter_map(|window| window.next_deadline(cx)).min()
     }
 
     pub(super) fn note_sent(
@@ -106,8 +106,9 @@ impl Windows {
     }
 
     /// Takes a call that can go on, or whose time is over.
-    fn take_due(&mut self, now: Instant) -> Option<Waiting> {
-        let is_due = |window: &&mut Window| window.next_deadline().is_some_and(|due| due <= now);
+    fn take_due(&mut self, cx: &Context) -> Option<Waiting> {
+        let is_due =
+            |window: &&mut Window| window.next_deadline(cx).is_some_and(|due| due <= cx.now);
         let waiting = self.open.values_mut().find(is_due)?.waiting.pop_front()?;
         self.waiting_count -= 1;
         self.waiting_bytes -= waiting.size;
@@ -153,25 +154,28 @@ impl Coordinator {
 
     /// Gives up the calls of a peer that is out of reach: it could not be told that they have run.
     pub(super) fn close_windows(&mut self, peer: NodeId) {
-        for window in self.forwards.windows.of_peer(peer) {
-            window.forget_first(window.sent.len());
-            window.waiting.iter_mut().for_each(|waiting| waiting.incoming.deadline = Instant(0));
-        }
+        let windows = &mut self.forwards.windows;
+        let closed: Vec<Waiting> =
+            windows.of_peer(peer).flat_map(|window| std::mem::take(window).waiting).collect();
+        windows.waiting_count -= closed.len();
+        windows.waiting_bytes -= closed.iter().map(|waiting| waiting.size).sum::<usize>();
+        closed.iter().for_each(|waiting| self.fail(waiting.incoming.requester, CallError::Busy));
     }
 
     /// Starts waiting calls for which there is room, and refuses those that have waited too long.
     pub(crate) fn advance_windows(&mut self, cx: &mut Context) {
         self.forwards.windows.open.retain(|_, window| {
-            window.forget_first(window.sent.iter().take_while(|sent| sent.until <= cx.now).count());
+            let lost = window.sent.iter().take_while(|sent| cx.due(sent.until) <= cx.now);
+            window.forget_first(lost.count());
             !window.sent.is_empty() || !window.waiting.is_empty()
         });
         let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
         // An answer takes its room in the window only at the end of this event.
         while cx.counts.elements < work_end && self.replies_size < LONG_SIZE_MIN {
             work_end -= 1;
-            let Some(waiting) = self.forwards.windows.take_due(cx.now) else { return };
+            let Some(waiting) = self.forwards.windows.take_due(cx) else { return };
             let Waiting { mut incoming, ack_policy, hash, .. } = waiting;
-            if incoming.deadline <= cx.now {
+            if cx.due(incoming.deadline) <= cx.now {
                 self.fail(incoming.requester, CallError::Busy);
                 continue;
             }

@@ -135,7 +135,11 @@ impl Node<dyn Store> {
     #[must_use]
     pub fn has_ready_calls(&self) -> bool {
         self.coordinator.pipelines.next_deadline().is_some()
-            || self.coordinator.forwards.next_deadline().is_some_and(|due| due <= self.cx.now)
+            || self
+                .coordinator
+                .forwards
+                .next_deadline(&self.cx)
+                .is_some_and(|due| due <= self.cx.now)
             || self.coordinator.rights.next_deadline().is_some_and(|due| due <= self.cx.now)
     }
 }

@@ -93,6 +93,8 @@ fn leaves_replicas_alone(message: &Message) -> bool {
         | Message::Taken { .. }
         | Message::Receipts(_)
         | Message::Inquiry(_)
+        | Message::Heartbeat(_)
+        | Message::Busy
         | Message::Primaries(_) => true,
         Message::Gossip(bytes) => matches!(
             ControlMessage::decode(bytes),

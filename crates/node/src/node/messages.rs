@@ -74,7 +74,10 @@ impl Node<dyn Store> {
             Message::Receipts(bytes) => coordinator.receipts.keep(cx.now, from, bytes),
             Message::Inquiry(bytes) => coordinator.on_inquiry(cx, from, &bytes),
             Message::Gossip(bytes) => self.on_control(from, &bytes),
-            Message::Primaries(bytes) => primaries.receive(cx, from, &bytes),
+            Message::Primaries(bytes) | Message::Heartbeat(bytes) => {
+                primaries.receive(cx, from, &bytes);
+            }
+            Message::Busy => primaries.on_busy(cx, from),
             other => anti_entropy.receive(cx, from, other),
         }
         self.run_effects();
@@ -117,6 +120,7 @@ impl Node<dyn Store> {
         ) else {
             return;
         };
+        self.coordinator.primaries.note_fetched(&self.cx, from, fetched, count);
         self.run_effects();
         if request == UNAWAITED {
             self.anti_entropy.exchange.on_fetched(&mut self.cx, fetch, fetched);
@@ -205,7 +209,7 @@ impl Node<dyn Store> {
         request_time(cx, peer);
         startup.request_history(cx, peer);
         send_view(cx, peer);
-        coordinator.primaries.send_terms(cx, peer);
+        coordinator.primaries.on_link_up(cx, peer);
         replication.hints.link_up(cx.now, peer, hint_delay_ms(cx));
         if cx.has_unfinished_writes() {
             self.deferred.linked.push(peer);

@@ -81,14 +81,14 @@ impl Node<dyn Store> {
     pub fn next_deadline(&self) -> Option<Instant> {
         if self.cx.has_unfinished_writes() {
             let of_members = self.cx.next_round.min(self.cx.membership.next_deadline());
-            return Some(of_members.min(self.coordinator.next_deadline_in_transaction()));
+            return Some(of_members.min(self.coordinator.next_deadline_in_transaction(&self.cx)));
         }
         let deadlines = [
             Some(self.cx.next_round),
             Some(self.cx.membership.next_deadline()),
             Some(self.anti_entropy.verification.next_deadline()),
             Some(self.maintenance.next_deadline()),
-            self.coordinator.next_deadline(),
+            self.coordinator.next_deadline(&self.cx),
             self.replication.next_deadline(),
             self.expiries_deadline(),
             self.is_starting().then(|| self.startup.deadline()),

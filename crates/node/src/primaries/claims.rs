@@ -1,10 +1,10 @@
 //! Claims: a primary's heartbeats, which list its shards, to every node of its datacenter.
 //!
-//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls. A
-//! claim also carries the primary's clocks to owners that may lag: until they report that they
-//! cover them, they do not count for its writes.
+//! Owners confirm each claim, which renews the lease; other nodes learn where to forward calls.
+//! Owners that may lag also get the primary's clocks: until they report that they cover them, they
+//! do not count for its writes.
 
-use causality::{Clock, Dot, Instant, NodeId};
+use causality::{Dot, Instant, NodeId};
 use cells::OwnedOp;
 use smallvec::SmallVec;
 use wire::RequestId;
@@ -12,8 +12,8 @@ use wire::RequestId;
 use super::messages::{PrimaryMessage, Term};
 use super::route::DOUBT_MS;
 use super::{
-    CatchUpTarget, FORGOTTEN_MS, GONE_MS, Primaries, Purpose, Role, SILENCE_MS, ShardPrimary,
-    Vacancy, is_majority, is_sole, near, near_peers, send_message,
+    GONE_MS, Primaries, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, is_sole, near,
+    near_peers, send_message,
 };
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
@@ -25,9 +25,6 @@ use crate::shard_set::ShardSet;
 /// election timeout, by more than clocks can drift.
 const LEASE_MS: u64 = 600;
 
-/// After how long without a confirmed claim a primary steps down.
-const TENURE_MS: u64 = 1_000;
-
 /// How often a primary claims its shards, and how soon when an owner may lack something.
 const CLAIM_MS: u64 = 200;
 const CLAIM_SOON_MS: u64 = 10;
@@ -35,25 +32,16 @@ const CLAIM_SOON_MS: u64 = 10;
 /// How many recent claims are remembered, so that late confirmations still count.
 const CLAIMS_MAX: usize = 16;
 
-/// The most clocks that one claim carries.
-const CLOCKS_MAX: usize = 256;
-
-/// After how long an owner asks its primary again for what it lacks.
-const ASK_AGAIN_MS: u64 = 300;
-
 /// With up to this many owners, an operation's minter and the primary together are a majority.
 const MINTER_AND_PRIMARY_OF: usize = 3;
 
 /// The confirmation of a sole owner, which needs none.
 const UNBOUNDED: Instant = Instant(u64::MAX);
 
-const _: () = assert!(LEASE_MS < GONE_MS && GONE_MS < SILENCE_MS && TENURE_MS < FORGOTTEN_MS);
+const _: () = assert!(LEASE_MS < GONE_MS && GONE_MS < SILENCE_MS);
 
 /// The terms that are claimed, each with its shards.
-type Terms = Vec<(u64, ShardSet)>;
-
-/// The clocks that a follower must cover, each with its shard.
-type Clocks = Vec<(u16, Clock)>;
+pub(super) type Terms = Vec<(u64, ShardSet)>;
 
 impl Primaries {
     /// Claims every shard of which this node is primary.
@@ -79,15 +67,13 @@ impl Primaries {
         if self.claims.len() > CLAIMS_MAX {
             self.claims.pop_front();
         }
-        for peer in near_peers(cx) {
-            let led = terms.iter().flat_map(|(_, shards)| shards.iter());
-            let lacks = |shard: &u16| {
-                cx.topology.is_owner(*shard, peer) && !self.in_sync.contains(&(peer, *shard))
-            };
-            let clock = |shard| Some((shard, cx.finished_clock(shard, cx.replicas.get(shard)?)));
-            let clocks = led.filter(lacks).take(CLOCKS_MAX).filter_map(clock).collect();
-            let message = PrimaryMessage::Claimed { number, terms: terms.clone(), clocks };
-            send_message(cx, peer, &message);
+        let clocks = self.clocks_to_cover(cx);
+        let behind = self.lag.behind.iter().copied().collect();
+        let claim = PrimaryMessage::Claimed { number, terms: terms.clone(), behind };
+        near_peers(cx).into_iter().for_each(|peer| send_message(cx, peer, &claim));
+        for (peer, clocks) in clocks {
+            let terms = terms.clone();
+            send_message(cx, peer, &PrimaryMessage::Clocks { number, terms, clocks });
         }
     }
 
@@ -98,14 +84,9 @@ impl Primaries {
         from: NodeId,
         number: RequestId,
         terms: &Terms,
-        clocks: Clocks,
     ) {
         let mut lost = Vec::new();
-        let terms = terms.iter().flat_map(|(count, shards)| {
-            let term = Term { count: *count, node: from };
-            shards.iter().map(move |shard| (shard, term))
-        });
-        for (shard, term) in terms {
+        for (shard, term) in by_shard(from, terms) {
             let Some(state) = self.state_mut(shard) else { continue };
             if term < state.term {
                 lost.push((shard, state.term));
@@ -121,49 +102,11 @@ impl Primaries {
         }
         let unserved = self.unserved.get(&cx.config.me).cloned().unwrap_or_default();
         if self.knows_own_votes(cx) {
-            self.cover(cx, from, number, clocks);
             send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
         } else if !lost.is_empty() {
             // A node that has just started reports later terms, but renews no lease.
             let number = RequestId(0);
             send_message(cx, from, &PrimaryMessage::Confirmed { number, lost, unserved });
-        }
-    }
-
-    /// Reports the shards in which this node covers the primary's clock, and fetches for the rest.
-    fn cover(&mut self, cx: &mut Context, primary: NodeId, number: RequestId, clocks: Clocks) {
-        let mut shards = ShardSet::default();
-        for (shard, clock) in clocks {
-            let follows = self.state(shard).is_some_and(|state| state.term.node == primary);
-            let Some(replica) = cx.replicas.get(shard).filter(|_| follows) else { continue };
-            if replica.covers(&clock) {
-                self.covering.remove(&shard);
-                shards.insert(shard);
-                continue;
-            }
-            let target = self.covering.get(&shard).filter(|target| target.primary == primary);
-            let asked_at = target.map(|target| target.asked_at);
-            let is_due = asked_at.is_none_or(|asked| asked.plus(ASK_AGAIN_MS) <= cx.now);
-            let asked_at = asked_at.filter(|_| !is_due).unwrap_or(cx.now);
-            self.covering.insert(shard, CatchUpTarget { primary, number, clock, asked_at });
-            if is_due {
-                self.fetch_missing(cx, primary, shard, Purpose::Follow);
-            }
-        }
-        if !shards.is_empty() {
-            send_message(cx, primary, &PrimaryMessage::Covered { number, shards });
-        }
-    }
-
-    /// Reports to the primary once the replica covers the clock of its claim.
-    pub(crate) fn note_covered_primary(&mut self, cx: &mut Context, shard: u16) {
-        let Some(CatchUpTarget { primary, number, clock, .. }) = self.covering.get(&shard) else {
-            return;
-        };
-        if cx.replicas.get(shard).is_some_and(|replica| replica.covers(clock)) {
-            let shards = ShardSet::from_iter([shard]);
-            send_message(cx, *primary, &PrimaryMessage::Covered { number: *number, shards });
-            self.covering.remove(&shard);
         }
     }
 
@@ -233,32 +176,6 @@ impl Primaries {
             _ => Instant(0),
         };
         state.assert_consistent(cx.config.me);
-    }
-
-    /// Updates the time at which this node steps down unless claims are confirmed.
-    pub(super) fn update_tenure_end(&mut self, cx: &Context) {
-        let tenure_ms = tenure_ms(cx);
-        let ends = self.shards.iter().filter_map(|state| match &state.role {
-            Role::Primary { confirmed, .. } => Some(confirmed.plus(tenure_ms)),
-            _ => None,
-        });
-        self.tenure_end = ends.min();
-    }
-
-    /// Steps down in the shards whose owners have confirmed nothing for too long.
-    pub(crate) fn end_tenures(&mut self, cx: &mut Context) {
-        if self.tenure_end.is_none_or(|end| cx.now < end) {
-            return;
-        }
-        let tenure_ms = tenure_ms(cx);
-        let is_over = |role: &Role| match role {
-            Role::Primary { confirmed, .. } => confirmed.plus(tenure_ms) <= cx.now,
-            _ => false,
-        };
-        for shard in self.shards_where(|state| is_over(&state.role)).iter() {
-            self.leave(cx, shard);
-        }
-        self.update_tenure_end(cx);
     }
 
     /// Steps down as primary or candidate of a shard.
@@ -333,6 +250,7 @@ impl Primaries {
                 }
             }
         }
+        self.note_covered(cx, owner, claim);
     }
 
     /// Whether a node's operations are in the order of the shard's primary: this node follows no
@@ -458,9 +376,14 @@ impl Primaries {
         self.unordered.retain(|(node, _), _| *node != peer);
         self.confirmed.remove(&peer);
         self.unserved.remove(&peer);
+        self.lag.forget(peer);
     }
 }
 
-fn tenure_ms(cx: &Context) -> u64 {
-    if cx.is_mutated(Mutation::LeaseTooLong) { 3 * TENURE_MS } else { TENURE_MS }
+/// Each shard that a node claims, with its term.
+pub(super) fn by_shard(node: NodeId, terms: &Terms) -> impl Iterator<Item = (u16, Term)> {
+    terms.iter().flat_map(move |(count, shards)| {
+        let term = Term { count: *count, node };
+        shards.iter().map(move |shard| (shard, term))
+    })
 }

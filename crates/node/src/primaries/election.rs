@@ -2,7 +2,8 @@
 //! operations that it lacks from them.
 //!
 //! The owners of a datacenter have an order. The first that can be reached asks at once, the others
-//! a little later, so that votes are rarely split.
+//! a little later, so that votes are rarely split. One that is behind comes last, and asks only when
+//! the others have failed.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +14,7 @@ use smallvec::smallvec;
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
 use super::{
-    Primaries, Purpose, Role, SILENCE_MS, ShardPrimary, Vacancy, is_majority, near, near_peers,
-    send_message,
+    Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
 };
 use crate::cluster::levels::Requirement;
 use crate::context::Context;
@@ -26,6 +26,9 @@ use crate::shard_set::ShardSet;
 const TURN_MS: u64 = 50;
 const FIRST_TURN_MS: u64 = 200;
 
+/// How long an owner that is behind leaves the election to those that are not.
+const BEHIND_MS: u64 = 1_000;
+
 /// After how long without enough votes, or without enough answers, an owner asks again.
 const VOTES_TIMEOUT_MS: u64 = 100;
 const ANSWERS_TIMEOUT_MS: u64 = 500;
@@ -33,7 +36,7 @@ const ANSWERS_TIMEOUT_MS: u64 = 500;
 impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
-        self.time_out_elections(cx.now);
+        self.time_out_elections(cx);
         if self.is_leaving || cx.is_starting() || !self.has_vote(cx.now) {
             return;
         }
@@ -65,27 +68,33 @@ impl Primaries {
     /// Whether the higher-ranked candidates have had their time to ask for votes.
     fn is_my_turn(&self, cx: &Context, shard: u16) -> bool {
         let Some(state) = self.state(shard) else { return false };
-        let mut before = 0;
-        for node in cx.topology.candidates(shard) {
-            if *node == cx.config.me {
-                break;
-            }
-            before += u64::from(cx.is_reachable(*node));
-        }
-        if let Vacancy::Released(_, Some(successor)) = state.vacancy {
-            before = if successor == cx.config.me { 0 } else { before + 2 };
-        }
+        let (me, is_behind) = (cx.config.me, |node| self.is_behind(cx, state, node));
+        let all = cx.topology.candidates(shard).iter().copied();
+        let mut in_reach = all.filter(|node| cx.is_reachable(*node));
+        let earlier = in_reach.clone().take_while(|node| *node != me);
+        let before = earlier.filter(|node| is_behind(me) || !is_behind(*node)).count() as u64;
+        let defers =
+            is_behind(me) && in_reach.any(|node| node != state.term.node && !is_behind(node));
         let turn_ms = if state.term.count == 0 { FIRST_TURN_MS } else { TURN_MS };
+        let wait_ms = before * turn_ms + if defers { BEHIND_MS } else { 0 };
+        let wait_ms = match state.vacancy {
+            Vacancy::Released(_, Some(successor)) if successor == me => 0,
+            Vacancy::Released(_, Some(_)) => wait_ms + 2 * turn_ms,
+            _ => wait_ms,
+        };
         let free = state.free_from(cx).max(self.sure_from);
-        let free = if state.term.node == cx.config.me { state.heard } else { free };
-        free.plus(before * turn_ms) <= cx.now
+        let free = if state.term.node == me { state.heard } else { free };
+        free.plus(wait_ms) <= cx.now
     }
 
-    /// Ends the elections that have timed out.
-    fn time_out_elections(&mut self, now: Instant) {
+    /// Ends the elections that have timed out. A winner that has too much to fetch gives way.
+    fn time_out_elections(&mut self, cx: &mut Context) {
+        let now = cx.now;
+        let gives_way = self.lag.is_fetching_much(now) && !cx.is_mutated(Mutation::LaggardStands);
+        let mut given_up: BTreeMap<u64, ShardSet> = BTreeMap::new();
         // Back off, or no election would finish on a slow network or slow disks.
         let timeout_ms = VOTES_TIMEOUT_MS << self.late_votes_count.min(3);
-        for state in &mut self.shards {
+        for (shard, state) in (0..).zip(&mut self.shards) {
             let is_over = match &state.role {
                 Role::Candidate { since, .. } => since.plus(timeout_ms) <= now,
                 Role::CatchingUp { since, .. } => {
@@ -93,11 +102,16 @@ impl Primaries {
                 }
                 Role::Owner | Role::Primary { .. } => false,
             };
+            if is_over && gives_way && matches!(state.role, Role::CatchingUp { .. }) {
+                (state.heard, state.vacancy) = (now, Vacancy::Released(now, None));
+                given_up.entry(state.term.count).or_default().insert(shard);
+            }
             if is_over {
                 state.role = Role::Owner;
             }
         }
-        let shards = &self.shards;
+        given_up.into_iter().for_each(|(count, shards)| announce_release(cx, count, None, shards));
+        let (shards, follow_timeout_ms) = (&self.shards, self.follow_timeout_ms(now));
         let is_open = |shard: u16| {
             let state = shards.get(usize::from(shard));
             state.is_some_and(|state| matches!(state.role, Role::CatchingUp { .. }))
@@ -107,7 +121,7 @@ impl Primaries {
             Purpose::Follow => self
                 .covering
                 .get(shard)
-                .is_some_and(|covering| now < covering.asked_at.plus(SILENCE_MS)),
+                .is_some_and(|covering| now < covering.asked_at.plus(follow_timeout_ms)),
             Purpose::Reconcile => now < self.reconciling_until,
         });
     }
@@ -225,7 +239,10 @@ impl Primaries {
     /// Handles the result of a fetch; an elected node becomes primary once it has caught up.
     pub(crate) fn on_fetched(&mut self, cx: &mut Context, fetch: Fetch, fetched: Fetched) {
         let is_complete = match fetched {
-            Fetched::Partly => return fetch_shard(cx, fetch),
+            Fetched::Partly => {
+                self.covering.entry(fetch.shard).and_modify(|target| target.asked_at = cx.now);
+                return fetch_shard(cx, fetch);
+            }
             Fetched::SnapshotNeeded => return,
             Fetched::Failed => false,
             Fetched::Completely { .. } => true,

@@ -6,8 +6,10 @@ use causality::NodeId;
 use codec::Coded;
 
 use super::messages::{PrimaryMessage, Term};
-use super::{Primaries, Vacancy, is_sole, near, send_message};
+use super::route::DOUBT_MS;
+use super::{Primaries, UNANSWERED_MS, Vacancy, is_sole, near, send_message};
 use crate::context::Context;
+use crate::effect::Effect;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
@@ -25,8 +27,12 @@ impl Primaries {
             PrimaryMessage::Voted { count, shards, highest } => {
                 self.on_votes(cx, from, count, &shards, highest);
             }
-            PrimaryMessage::Claimed { number, terms, clocks } => {
-                self.on_claims(cx, from, number, &terms, clocks);
+            PrimaryMessage::Claimed { number, terms, behind } => {
+                self.lag.note_claim(cx.now, from, behind);
+                self.on_claims(cx, from, number, &terms);
+            }
+            PrimaryMessage::Clocks { number, terms, clocks } => {
+                self.on_clocks(cx, from, number, &terms, clocks);
             }
             PrimaryMessage::Confirmed { number, lost, unserved } => {
                 self.degraded_at.extend((!unserved.is_empty()).then_some((from, cx.now)));
@@ -47,8 +53,25 @@ impl Primaries {
     pub(crate) fn run_elections(&mut self, cx: &mut Context, busy: &ShardSet) {
         self.hand_over(cx, busy);
         self.stand_for_election(cx);
+        self.give_up_on_silent(cx);
         if self.next_claim <= cx.now {
             self.claim(cx);
+        }
+    }
+
+    /// Ends the wait for primaries that have fallen silent and have not been replaced: only the
+    /// link to them may have failed, and a proxy can reach them.
+    fn give_up_on_silent(&mut self, cx: &mut Context) {
+        let last_tick = std::mem::replace(&mut self.last_tick, cx.now);
+        // After a pause of this node, the claims and the answers may only be unread.
+        if last_tick.plus(DOUBT_MS) <= cx.now || cx.is_mutated(Mutation::SilentPrimaryAwaited) {
+            return;
+        }
+        for (shard, state) in self.numbered() {
+            let (former, end) = (state.term.node, state.heard.plus(UNANSWERED_MS));
+            if last_tick < end && end <= cx.now && state.term.count > 0 && former != cx.config.me {
+                cx.emit(Effect::PrimaryReplaced { former, shard });
+            }
         }
     }
 
@@ -59,6 +82,7 @@ impl Primaries {
             return;
         }
         for (term, shards) in terms {
+            self.lag.note_missed(term.node, cx.config.me);
             shards.iter().for_each(|shard| self.learn_term(cx, shard, term));
         }
         self.reported_by.insert(from);
@@ -72,10 +96,11 @@ impl Primaries {
     }
 
     /// Sends the terms that this node follows to a peer, which may have just started.
-    pub(crate) fn send_terms(&self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn on_link_up(&mut self, cx: &mut Context, peer: NodeId) {
         if !cx.topology.is_near(peer) {
             return;
         }
+        self.doubt_tenures(cx);
         let mut terms: BTreeMap<Term, ShardSet> = BTreeMap::new();
         for (shard, state) in self.numbered() {
             if state.holder(cx.now).is_some() {

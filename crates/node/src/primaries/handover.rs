@@ -1,9 +1,9 @@
 //! Hands the primary role over without failing calls: the primary starts no new calls, answers the
 //! pending ones, and names its successor.
 //!
-//! The first owner in the order of candidates gets its shards back when it has been linked for a
-//! while. A node that stops gives all of them away, and so does one that cannot serve them or no
-//! longer owns them.
+//! A node that stops gives all its shards away, and so does one that cannot serve them or no longer
+//! owns them. Where each shard has its own primary, the first owner in the order of candidates gets
+//! it back, to spread the load, when it has kept up for a while. A primary of all shards stays.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,11 @@ use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 
-/// How long an owner must have been linked and serving before it gets its shards back.
+/// How long an owner must have been linked, serving and keeping up before it gets its shards back.
 const FAILBACK_MS: u64 = 10_000;
+
+/// The time by which an owner must have been healthy for that long, when there is no time to wait.
+const AT_ONCE: Instant = Instant(u64::MAX);
 
 impl Primaries {
     /// Begins to hand the primary role of every shard over, because this node is about to stop.
@@ -34,19 +37,28 @@ impl Primaries {
     /// The owner that should take over from this node as primary of a shard. It must have been
     /// healthy for [`FAILBACK_MS`] by `now`.
     fn successor(&self, cx: &Context, shard: u16, now: Instant) -> Option<NodeId> {
-        let me = cx.config.me;
+        let (me, is_urgent) = (cx.config.me, now == AT_ONCE);
+        let is_mutated = cx.is_mutated(Mutation::HandedToLaggard);
+        let is_behind = |node: &NodeId| self.lag.behind.contains(node) && !is_mutated;
         if !cx.topology.is_reader(shard, me) {
             // It cannot keep the shard, whether or not another owner is ready.
-            return Some(cx.topology.candidates(shard).first().copied().unwrap_or(NO_NODE));
+            let candidates = cx.topology.candidates(shard).iter().copied();
+            return Some(candidates.min_by_key(is_behind).unwrap_or(NO_NODE));
+        }
+        if has_one_primary(cx) && !is_urgent && !is_mutated {
+            return None;
         }
         let is_eligible = |node: &NodeId| {
             if *node == me {
-                return !self.is_leaving && cx.serves(shard);
+                let is_catching_up = is_urgent && self.lag.is_fetching_much(cx.now);
+                return !self.is_leaving && cx.serves(shard) && !is_catching_up;
             }
             let peer = cx.peers.get(node).filter(|peer| peer.is_linked);
-            let degraded_at = self.degraded_at.get(node).copied().unwrap_or_default();
+            let degraded_at = self.degraded_at.get(node).filter(|_| !is_mutated);
+            let degraded_at = degraded_at.copied().unwrap_or_default();
             peer.is_some_and(|peer| peer.linked_since.max(degraded_at).plus(FAILBACK_MS) <= now)
                 && self.in_sync.contains(&(*node, shard))
+                && !is_behind(node)
                 && self.unserved.get(node).is_some_and(|unserved| !unserved.contains(shard))
         };
         // Where one node is primary of all shards, it should be one that serves them all.
@@ -57,7 +69,7 @@ impl Primaries {
 
     /// Whether another owner could take a shard over at once.
     pub(super) fn has_successor(&self, cx: &Context, shard: u16) -> bool {
-        self.successor(cx, shard, Instant(u64::MAX)).is_some()
+        self.successor(cx, shard, AT_ONCE).is_some()
     }
 
     /// Whether a node owns a shard that it cannot serve.
@@ -78,7 +90,7 @@ impl Primaries {
         let is_split =
             !led.is_empty() && self.shards.iter().any(is_of_other) && has_one_primary(cx);
         let is_urgent = self.is_leaving || is_split || self.is_degraded(me);
-        let at = if is_urgent { Instant(u64::MAX) } else { cx.now };
+        let at = if is_urgent { AT_ONCE } else { cx.now };
         let mut released: BTreeMap<(u64, NodeId), ShardSet> = BTreeMap::new();
         for shard in led.iter() {
             let successor = self.successor(cx, shard, at);

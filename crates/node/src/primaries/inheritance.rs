@@ -6,6 +6,7 @@
 use api::Level;
 use causality::{Actor, Clock, NodeId};
 
+use super::route::DOUBT_MS;
 use super::{Primaries, is_majority};
 use crate::cluster::levels::meet_level;
 use crate::context::Context;
@@ -33,6 +34,12 @@ impl Primaries {
         };
         let has_third = || state.inherited.difference(clock).iter().any(|(by, _)| is_of_third(by));
         Some(state.inherited.covers(clock) && (is_next || !has_third()))
+    }
+
+    /// Whether another node is still this node's primary, and has just shown it.
+    pub(crate) fn still_follows(&self, cx: &Context, shard: u16, node: NodeId) -> bool {
+        let is_claimed = self.state(shard).is_some_and(|state| cx.now < state.heard.plus(DOUBT_MS));
+        is_claimed && node != cx.config.me && self.primary_of(cx.now, shard) == Some(node)
     }
 
     /// Whether a majority, and enough owners for a level, have all that this node has inherited.

@@ -23,9 +23,12 @@ pub(crate) enum PrimaryMessage {
     /// The sender grants its vote for term `count` in `shards`. In the other requested shards it
     /// has promised another term; `highest` is the highest of their counts.
     Voted { count: u64, shards: ShardSet, highest: u64 },
-    /// The sender is primary of these shards, listed by term. The receiver must report when it
-    /// covers `clocks`. Responses repeat `number`.
-    Claimed { number: RequestId, terms: Vec<(u64, ShardSet)>, clocks: Vec<(u16, Clock)> },
+    /// The sender is primary of these shards, listed by term, and the owners in `behind` do not
+    /// keep up with it. Responses repeat `number`.
+    Claimed { number: RequestId, terms: Vec<(u64, ShardSet)>, behind: Vec<NodeId> },
+    /// The part of a claim that travels behind the sender's writes. The receiver answers at once,
+    /// and again whenever it covers more of `clocks`.
+    Clocks { number: RequestId, terms: Vec<(u64, ShardSet)>, clocks: Vec<(u16, Clock)> },
     /// The receiver is still the primary of all that it claimed, apart from shards for which
     /// the sender has promised a later term. The sender cannot take over the `unserved` shards.
     Confirmed { number: RequestId, lost: Vec<(u16, Term)>, unserved: ShardSet },
@@ -41,14 +44,22 @@ pub(crate) enum PrimaryMessage {
 coded_enum!(PrimaryMessage {
     0 => VoteRequest { count, shards },
     1 => Voted { count, shards, highest },
-    2 => Claimed { number, terms, clocks },
+    2 => Claimed { number, terms, behind },
     3 => Confirmed { number, lost, unserved },
     4 => Covered { number, shards },
     5 => Released { count, to, shards },
     6 => Terms { terms },
+    12 => Clocks { number, terms, clocks },
 });
 
 impl PrimaryMessage {
+    /// Whether it may overtake data. A release may not: the successor is to have the writes that
+    /// were acknowledged below a majority.
+    pub(super) const fn is_heartbeat(&self) -> bool {
+        use PrimaryMessage::{Claimed, Confirmed, VoteRequest, Voted};
+        matches!(self, Claimed { .. } | Confirmed { .. } | VoteRequest { .. } | Voted { .. })
+    }
+
     /// Whether an election can have given every count in it. A far higher one would leave no room
     /// for later terms.
     pub(super) fn has_valid_terms(&self) -> bool {
@@ -56,7 +67,9 @@ impl PrimaryMessage {
         match self {
             Self::VoteRequest { count, .. } | Self::Released { count, .. } => is_valid(*count),
             Self::Voted { count, highest, .. } => is_valid(*count.max(highest)),
-            Self::Claimed { terms, .. } => terms.iter().all(|(count, _)| is_valid(*count)),
+            Self::Claimed { terms, .. } | Self::Clocks { terms, .. } => {
+                terms.iter().all(|(count, _)| is_valid(*count))
+            }
             Self::Confirmed { lost, .. } => lost.iter().all(|(_, term)| is_valid(term.count)),
             Self::Terms { terms } => terms.iter().all(|(term, _)| is_valid(term.count)),
             Self::Covered { .. } => true,
@@ -115,6 +128,11 @@ mod tests {
             PrimaryMessage::VoteRequest { count: 3, shards: shards.clone() },
             PrimaryMessage::Voted { count: 3, shards: ShardSet::default(), highest: 700 },
             PrimaryMessage::Claimed {
+                number: RequestId(1),
+                terms: vec![(3, shards.clone())],
+                behind: vec![NodeId(2)],
+            },
+            PrimaryMessage::Clocks {
                 number: RequestId(1 << 40),
                 terms: vec![(3, shards.clone()), (4, ShardSet::from_iter([5]))],
                 clocks: vec![(5, clock)],

@@ -8,7 +8,8 @@ use api::{Call, CallOrder, Level, Operation};
 use causality::NodeId;
 
 use super::{
-    Primaries, SILENCE_MS, ShardPrimary, Vacancy, has_one_primary, is_majority, near, near_peers,
+    Primaries, SILENCE_MS, ShardPrimary, UNANSWERED_MS, Vacancy, has_one_primary, is_majority,
+    near, near_peers,
 };
 use crate::cluster::levels::Requirement;
 use crate::cluster::liveness::Liveness;
@@ -39,9 +40,10 @@ pub(crate) enum Route {
 impl ShardPrimary {
     /// Whether an election should have ended by now: the others may still follow the primary.
     fn is_overdue(&self, cx: &Context) -> bool {
-        let is_gone = self.vacancy == Vacancy::Gone;
-        let free = if is_gone { self.free_from(cx) } else { self.heard.plus(SILENCE_MS) };
-        free.plus(DOUBT_MS) <= cx.now
+        match self.vacancy {
+            Vacancy::Gone => self.free_from(cx).plus(DOUBT_MS) <= cx.now,
+            _ => self.heard.plus(UNANSWERED_MS) <= cx.now,
+        }
     }
 }
 
@@ -86,12 +88,14 @@ impl Primaries {
         // The link to the primary may be cut, while another owner still reaches it.
         let owners = cx.topology.owners(shard);
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
-        let mut others = near(&owners).filter(|node| is_other(node) && is_responsive(cx, *node));
+        let others = near(&owners).filter(|node| is_other(node) && is_responsive(cx, *node));
+        // A primary that has just fallen silent is no proxy either.
+        let proxy = others.min_by_key(|node| !is_heard_within(cx, *node, SILENCE_MS));
         let is_late = state.is_some_and(|state| state.is_overdue(cx));
         // If the primary has just died, that is known soon; a proxy would not have noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
         let is_fresh = broken.is_some_and(|at| cx.now < at.plus(BROKEN_MS));
-        match others.next().filter(|_| !is_fresh && (holder.is_some() || is_late)) {
+        match proxy.filter(|_| !is_fresh && (holder.is_some() || is_late)) {
             Some(other) => Route::ViaProxy(other),
             None => Route::Later,
         }
@@ -165,6 +169,10 @@ pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
 /// Whether a linked peer has sent a message recently.
 fn is_responsive(cx: &Context, node: NodeId) -> bool {
     let pause_ms = cx.config.exchange_interval_ms.max(cx.config.gossip.interval_ms);
+    is_heard_within(cx, node, 2 * pause_ms)
+}
+
+fn is_heard_within(cx: &Context, node: NodeId, span_ms: u64) -> bool {
     let peer = cx.peers.get(&node).filter(|peer| peer.is_linked);
-    peer.is_some_and(|peer| cx.now < peer.last_heard.plus(2 * pause_ms))
+    peer.is_some_and(|peer| cx.now < peer.last_heard.plus(span_ms))
 }

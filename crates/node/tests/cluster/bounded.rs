@@ -208,6 +208,7 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
         needs_room: false,
         reads: api::Reads::Shard,
     });
+    let call = Call { write: Level::One, ..call };
     primary.handle(now, Event::Called { request: RequestId(1 << 40), call }, &mut out);
     let script = out.commands.pop().expect("node 1 is primary");
     assert_eq!(primary.run_in_transaction(now, &take(10)), TAKEN);
@@ -216,9 +217,11 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
     net.isolate(id(1));
     net.run(5_000);
     assert_eq!(net.ask(id(2), take(10)), TAKEN);
-    // The first node has time to become primary again.
+    // The successor dies, and the first node is elected again.
+    net.kill(id(2));
+    net.run(2_000);
     net.heal();
-    net.run(30_000);
+    net.run(3_000);
     let (now, mut out) = (net.instant(), Outbox::default());
     net.nodes.get_mut(&id(1)).unwrap().finish_transaction(now, script, b"1".to_vec(), &mut out);
     net.take_outbox(id(1), out);

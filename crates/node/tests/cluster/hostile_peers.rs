@@ -33,7 +33,9 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
     let shift = rng.u64(0..3);
     let near = |request: &RequestId| RequestId(request.0 + shift);
     Some(match message {
-        Message::Primaries(bytes) => Message::Primaries(garble(bytes, rng)),
+        Message::Primaries(bytes) | Message::Heartbeat(bytes) => {
+            Message::Primaries(garble(bytes, rng))
+        }
         Message::Forward { request, bytes, .. } if rng.bool() => {
             Message::Forwarded { request: near(request), bytes: garble(bytes, rng) }
         }

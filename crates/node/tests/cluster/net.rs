@@ -589,7 +589,7 @@ impl Net {
             if self.cuts.contains(&(to, peer)) {
                 continue;
             }
-            if self.loses_elections && matches!(message, Message::Primaries(_)) {
+            if self.loses_elections && matches!(message.kind(), Kind::Primaries | Kind::Heartbeat) {
                 continue;
             }
             if is_batch(&message) && self.rng.f64() < self.loss {

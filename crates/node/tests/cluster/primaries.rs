@@ -368,6 +368,41 @@ fn a_primary_that_only_seems_dead_is_not_replaced_within_its_lease() {
     assert_eq!(stale, Outcome::Value(b"1".to_vec()));
 }
 
+/// A busy primary hears nobody and is replaced. Then it reaches a voter that has restarted, and no
+/// longer reaches the successor. Returns the ids that the successor and then the former one issue.
+fn ids_around_a_forgotten_vote(mutation: Option<Mutation>) -> [Outcome; 2] {
+    let mut net = Net::start_with(&[3], 1, |config| {
+        (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 10_000_000);
+    });
+    net.mutate(mutation);
+    net.run(3_000);
+    let run_busy = |net: &mut Net| {
+        for _ in 0..15 {
+            let now = net.instant();
+            net.nodes.get_mut(&id(1)).unwrap().note_busy(now);
+            net.run(100);
+        }
+    };
+    let next = || ordered("ids", Operation::Increment { by: 1 });
+    [2, 3].into_iter().for_each(|other| net.drop_between(id(1), id(other)));
+    run_busy(&mut net);
+    let missed = net.ask(id(2), next());
+    net.kill(id(2));
+    net.stop_dropping();
+    net.starve(id(1), true);
+    net.restart(id(3));
+    run_busy(&mut net);
+    net.starve(id(1), false);
+    [missed, net.ask(id(1), next())]
+}
+
+#[test]
+fn a_busy_primary_steps_down_when_a_voter_may_have_restarted() {
+    assert_eq!(ids_around_a_forgotten_vote(None), [1, 2].map(Outcome::Integer));
+    let [missed, next] = ids_around_a_forgotten_vote(Some(Mutation::BusyOutlastsRestart));
+    assert_eq!(missed, next, "the mutation duplicates an id");
+}
+
 #[test]
 fn handover_waits_for_an_admitted_transaction() {
     let mut net = without_exchange();
@@ -478,7 +513,7 @@ fn a_node_that_wakes_from_a_pause_issues_no_id_without_a_primary() {
 
 /// The primary's replica of one shard is corrupt, and its rebuild takes long.
 #[test]
-fn a_primary_with_a_damaged_shard_hands_over_until_it_is_rebuilt() {
+fn a_primary_with_a_damaged_shard_hands_over() {
     let mut race = Race::start(&[3], 1);
     let shard = race.net.shard_of("ids");
     let primaries = |net: &Net| -> BTreeSet<_> {
@@ -504,10 +539,9 @@ fn a_primary_with_a_damaged_shard_hands_over_until_it_is_rebuilt() {
     assert_eq!(race.net.nodes[&id(2)].status().primaries.handed_over, 0);
 
     race.net.stalled_fetch = None;
-    race.run(&[1, 2, 3], 8_000);
-    assert_eq!(primaries(&race.net), [Some(id(2))].into(), "it must stay healthy for a while");
-    race.run(&[1, 2, 3], 17_000);
+    race.run(&[1, 2, 3], 25_000);
+    assert!(race.net.nodes[&id(1)].serves(shard));
     race.assert_no_violations();
     assert_eq!(race.failed, 0);
-    assert_eq!(primaries(&race.net), [Some(id(1))].into());
+    assert_eq!(primaries(&race.net), [Some(id(2))].into(), "a healthy primary of all stays");
 }

@@ -53,6 +53,8 @@ pub(super) type Established = (NodeId, Framed);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Side {
     Connects,
+    /// It dials a second connection, for its heartbeats.
+    ConnectsForHeartbeats,
     Accepts,
 }
 
@@ -154,24 +156,30 @@ impl Handshaker {
             challenge: Challenge(random()),
             proof: Proof::default(),
         };
+        if side == Side::ConnectsForHeartbeats {
+            framed.send(&Message::Busy).await?;
+        }
         framed.send(&Message::Hello(ours)).await?;
         let theirs = framed.receive_hello().await?;
         if theirs.cluster != self.cluster {
             return Err(HandshakeError::Cluster);
         }
-        expect(theirs.node).await?;
+        // Heartbeats are taken only beside a link, whose peer has passed this check.
+        if side != Side::Accepts || !framed.is_for_heartbeats {
+            expect(theirs.node).await?;
+        }
         let version = ours.versions.agree(theirs.versions)?;
         let binding = framed.socket.binding();
         let proof = self.prove(theirs.challenge, self.me, theirs.node, binding);
         let proven = Message::Hello(Hello { proof, ..ours });
-        if side == Side::Connects {
+        if side != Side::Accepts {
             framed.send(&proven).await?;
         }
         let expected = self.prove(ours.challenge, theirs.node, self.me, binding);
         let given = framed.receive_hello().await?.proof;
         let is_right = match side {
             // This node sets the pace itself.
-            Side::Connects => given == expected,
+            Side::Connects | Side::ConnectsForHeartbeats => given == expected,
             Side::Accepts => {
                 self.throttle.check(framed.socket.peer_addr()?.ip(), || given == expected).await
             }
@@ -214,12 +222,20 @@ pub(super) struct Framed {
     pub(super) decoder: Decoder,
     /// Bytes that were read and not decoded yet.
     pub(super) input: Vec<u8>,
+    /// The peer has dialled it for its heartbeats.
+    pub(super) is_for_heartbeats: bool,
 }
 
 impl Framed {
     pub(super) fn new(socket: Socket) -> Self {
         let encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
-        Self { socket, encoder, decoder: Decoder::new(), input: Vec::new() }
+        Self {
+            socket,
+            encoder,
+            decoder: Decoder::new(),
+            input: Vec::new(),
+            is_for_heartbeats: false,
+        }
     }
 
     async fn send(&mut self, message: &Message) -> Result<(), HandshakeError> {
@@ -235,6 +251,10 @@ impl Framed {
                 self.input.drain(..size);
                 return match message {
                     Message::Hello(hello) => Ok(hello),
+                    Message::Busy if !self.is_for_heartbeats => {
+                        self.is_for_heartbeats = true;
+                        continue;
+                    }
                     Message::Refused { reason, text, .. } => {
                         Err(HandshakeError::Refused { reason, text })
                     }

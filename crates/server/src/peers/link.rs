@@ -42,6 +42,10 @@ pub(crate) struct Link {
     since: Cell<Option<Instant>>,
     is_cut: Cell<bool>,
     dropped_count: Cell<u64>,
+    /// Whether a part of a large message has left since this was last asked.
+    pub(super) has_sent_large: Cell<bool>,
+    /// Ends the task that reads the peer's heartbeats: the link is down, or another task does it.
+    heartbeats_ended: Notify,
     /// Wakes the task waiting for the reply to a ping.
     answered: Notify,
     /// Wakes the task of the connection: it is replaced, cut, or has more to send.
@@ -80,6 +84,8 @@ impl Link {
             since: Cell::new(None),
             is_cut: Cell::new(false),
             dropped_count: Cell::new(0),
+            has_sent_large: Cell::new(false),
+            heartbeats_ended: Notify::new(),
             answered: Notify::new(),
             changed: Notify::new(),
             restored: Notify::new(),
@@ -88,13 +94,14 @@ impl Link {
 
     /// Serves a connection until it fails, is replaced or is cut.
     pub(super) async fn run(&self, framed: Framed, inbox: &Inbox) -> LinkEnd {
-        let Framed { socket, encoder, decoder, input } = framed;
+        let Framed { socket, encoder, decoder, input, .. } = framed;
         let socket = Rc::new(socket);
         let send_queue = SendQueue::new(self.delay, self.queue_size_max);
         let connection = Connection { socket: Rc::clone(&socket), encoder, send_queue };
         if self.connection.borrow_mut().replace(connection).is_some() {
             inbox.push(Event::LinkDown(self.peer));
             self.changed.notify_waiters();
+            self.heartbeats_ended.notify_waiters();
         }
         self.since.set(Some(Instant::now()));
         inbox.push(Event::LinkUp(self.peer));
@@ -103,8 +110,31 @@ impl Link {
         if self.is_current(&socket) {
             *self.connection.borrow_mut() = None;
             inbox.push(Event::LinkDown(self.peer));
+            self.heartbeats_ended.notify_waiters();
         }
         end
+    }
+
+    /// Reads the peer's connection for heartbeats, for as long as the link's own connection lasts.
+    pub(super) async fn hear(&self, framed: Framed, inbox: &Inbox) {
+        let Framed { socket, decoder, input, .. } = framed;
+        let mut receiver = Receiver { link: self, inbox, decoder, input };
+        let read = async {
+            receiver.decode()?;
+            loop {
+                inbox.room().await;
+                socket.readable().await?;
+                receiver.read(&socket)?;
+            }
+        };
+        self.heartbeats_ended.notify_waiters();
+        if self.is_up() {
+            tokio::select! {
+                biased;
+                () = self.heartbeats_ended.notified() => {}
+                Err::<(), LinkEnd>(_) = read => {}
+            }
+        }
     }
 
     /// Whether the connection was just established. Both sides may have dialled at the same time.
@@ -215,7 +245,10 @@ impl Link {
         let Some(Connection { socket, send_queue, .. }) = &mut *connection else { return Ok(()) };
         while let Some(bytes) = send_queue.due(now) {
             match socket.try_write(bytes) {
-                Ok(count) => send_queue.sent(count),
+                Ok(count) => {
+                    self.has_sent_large.update(|has_sent| has_sent || send_queue.is_at_large());
+                    send_queue.sent(count);
+                }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
             }

@@ -13,6 +13,9 @@ const SPARE_SIZE_MAX: usize = 256 * 1024;
 /// Nothing is appended to a chunk of this size.
 const CHUNK_SIZE_MAX: usize = 1 << 20;
 
+/// A chunk of this size holds a message that is larger than any part of a catch-up.
+const LARGE_SIZE: usize = 4 << 20;
+
 /// The queue of one link.
 #[derive(Debug)]
 pub(super) struct SendQueue {
@@ -81,6 +84,11 @@ impl SendQueue {
     pub(super) fn due(&self, now: Instant) -> Option<&[u8]> {
         let chunk = self.chunks.front().filter(|chunk| chunk.due <= now)?;
         chunk.bytes.get(self.sent..)
+    }
+
+    /// Whether the bytes to be sent next belong to a large message, or are just before one.
+    pub(super) fn is_at_large(&self) -> bool {
+        self.chunks.front().is_some_and(|chunk| chunk.bytes.len() >= LARGE_SIZE)
     }
 
     /// The number of queued bytes.

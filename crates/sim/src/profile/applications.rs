@@ -65,7 +65,7 @@ pub(super) fn failover(rng: &mut Rng) -> Setup {
         duration_ms: 12_000,
         ask_every_ms: 4,
         fault_every_ms: Some(*pick(rng, &[400, 1_000])),
-        faults: [vec!["primary"; 4], swarm(rng, &["split", "cut", "clog"])].concat(),
+        faults: [vec!["primary"; 4], swarm(rng, &["split", "cut", "clog", "work"])].concat(),
         noise: Noise { lost_permille: *pick(rng, &[0, 0, 20, 150]), ..noise(rng) },
         near: Delay::between(1, *pick(rng, &[2, 10])),
         ..applications(rng)

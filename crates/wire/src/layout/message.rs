@@ -91,6 +91,8 @@ messages! {
     36 => Piece { transaction, count, part },
     37 => Receipts(bytes),
     38 => Inquiry(bytes),
+    39 => Heartbeat(bytes),
+    40 => Busy,
 }
 
 fields!(ShardOps { shard, request, ops } at least 3);

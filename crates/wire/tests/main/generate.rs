@@ -50,6 +50,8 @@ impl Generator {
                 Message::Refused { request, reason, text }
             }
             Kind::Gossip => Message::Gossip(self.bytes(300)),
+            Kind::Heartbeat => Message::Heartbeat(self.bytes(300)),
+            Kind::Busy => Message::Busy,
             Kind::Primaries => Message::Primaries(self.bytes(300)),
             Kind::Receipts => Message::Receipts(self.bytes(300)),
             Kind::Inquiry => Message::Inquiry(self.bytes(300)),

@@ -112,6 +112,8 @@ fn sample(kind: Kind) -> Message {
             Message::Refused { request, reason: Reason::NotOwner, text: "no".to_owned() }
         }
         Kind::Gossip => Message::Gossip(Box::from(*b"gossip")),
+        Kind::Heartbeat => Message::Heartbeat(Box::from(*b"beat")),
+        Kind::Busy => Message::Busy,
         Kind::Primaries => Message::Primaries(Box::from(*b"mine")),
         Kind::Receipts => Message::Receipts(Box::from(*b"mine")),
         Kind::Inquiry => Message::Inquiry(Box::from(*b"mine")),

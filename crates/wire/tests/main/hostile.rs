@@ -37,8 +37,8 @@ fn assert_round_trips(message: &Message, note: &str) {
 
 fn is_opaque(kind: Kind) -> bool {
     let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
-    matches!(kind, Kind::Gossip | Kind::Primaries | Kind::Receipts | Kind::Inquiry)
-        || of_surfaces.contains(&kind)
+    let of_primaries = [Kind::Primaries, Kind::Heartbeat, Kind::Receipts, Kind::Inquiry];
+    kind == Kind::Gossip || of_primaries.contains(&kind) || of_surfaces.contains(&kind)
 }
 
 #[test]

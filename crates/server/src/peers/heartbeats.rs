@@ -1,0 +1,135 @@
+//! The connections on which heartbeats leave, so that they do not wait behind data, and the thread
+//! that speaks for the node while a turn keeps it from speaking.
+//!
+//! That thread says only that the node is busy, and only while the node computes or a large message
+//! is making progress. A process that is stopped, or hangs on its disk, falls silent.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use causality::NodeId;
+use host::BUSY_INTERVAL;
+use tokio::sync::Notify;
+use wire::Message;
+
+use super::handshake::Framed;
+
+/// Heartbeats are dropped while this many bytes wait for a peer that does not read.
+const UNSENT_SIZE_MAX: usize = 64 * 1024;
+
+/// The outgoing connections for heartbeats.
+#[derive(Debug, Default)]
+pub(super) struct Heartbeats {
+    lines: Mutex<BTreeMap<NodeId, Line>>,
+    /// Whether a turn has begun, and whether a large message has made progress, in this interval.
+    has_turned: AtomicBool,
+    has_sent_large: AtomicBool,
+    /// Whether the peers have been told since the last turn that this node is busy.
+    has_reported: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Line {
+    framed: Framed,
+    unsent: Vec<u8>,
+    broken: Arc<Notify>,
+}
+
+/// Closes a line when it is dropped, unless a newer one has taken its place.
+struct InUse<'a> {
+    heartbeats: &'a Heartbeats,
+    peer: NodeId,
+    broken: Arc<Notify>,
+}
+
+impl Heartbeats {
+    /// Starts the thread that watches the calling one, until the heartbeats are dropped.
+    pub(super) fn watch_this_thread(self: &Arc<Self>) -> io::Result<()> {
+        let (heartbeats, thread) = (Arc::downgrade(self), Path::new("/proc/thread-self"));
+        let stat = thread.canonicalize().unwrap_or_else(|_| thread.into()).join("stat");
+        let builder = std::thread::Builder::new().name("heartbeats".into());
+        builder.spawn(move || watch(&heartbeats, &stat)).map(drop)
+    }
+
+    /// Sends a peer's heartbeats over a connection, until that fails.
+    pub(super) async fn serve(&self, peer: NodeId, framed: Framed) {
+        let in_use = InUse { heartbeats: self, peer, broken: Arc::default() };
+        let broken = Arc::clone(&in_use.broken);
+        self.lines().insert(peer, Line { framed, unsent: Vec::new(), broken });
+        in_use.broken.notified().await;
+    }
+
+    /// Sends a heartbeat; false if the peer has no connection for it.
+    pub(super) fn send(&self, peer: NodeId, message: &Message) -> bool {
+        self.lines().get_mut(&peer).is_some_and(|line| line.send(message))
+    }
+
+    pub(super) fn report_busy(&self) {
+        self.has_reported.store(true, Relaxed);
+        self.lines().values_mut().for_each(|line| _ = line.send(&Message::Busy));
+    }
+
+    pub(super) fn note_large_progress(&self) {
+        self.has_sent_large.store(true, Relaxed);
+    }
+
+    /// Returns whether the peers have been told since the last turn that this node is busy.
+    pub(super) fn begin_turn(&self) -> bool {
+        self.has_turned.store(true, Relaxed);
+        self.has_reported.swap(false, Relaxed)
+    }
+
+    fn lines(&self) -> MutexGuard<'_, BTreeMap<NodeId, Line>> {
+        self.lines.lock().expect("nothing panics while it writes to a socket")
+    }
+}
+
+impl Line {
+    fn send(&mut self, message: &Message) -> bool {
+        let Framed { socket, encoder, .. } = &mut self.framed;
+        if self.unsent.len() < UNSENT_SIZE_MAX {
+            encoder.message(message, &mut self.unsent).expect("heartbeats are far below the limit");
+        }
+        match socket.try_write(&self.unsent) {
+            Ok(count) => drop(self.unsent.drain(..count)),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            Err(_) => {
+                self.broken.notify_one();
+                return false;
+            }
+        }
+        true
+    }
+}
+
+impl Drop for InUse<'_> {
+    fn drop(&mut self) {
+        let mut lines = self.heartbeats.lines();
+        if lines.get(&self.peer).is_some_and(|line| Arc::ptr_eq(&line.broken, &self.broken)) {
+            lines.remove(&self.peer);
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a thread of its own, which may wait")]
+fn watch(heartbeats: &Weak<Heartbeats>, stat: &Path) {
+    loop {
+        std::thread::sleep(BUSY_INTERVAL);
+        let Some(heartbeats) = heartbeats.upgrade() else { return };
+        let is_in_long_turn = !heartbeats.has_turned.swap(false, Relaxed) && is_computing(stat);
+        if heartbeats.has_sent_large.swap(false, Relaxed) || is_in_long_turn {
+            heartbeats.report_busy();
+        }
+    }
+}
+
+/// Whether a thread runs or waits for a processor. Without `/proc` it is taken to.
+fn is_computing(stat: &Path) -> bool {
+    let Ok(stat) = std::fs::read_to_string(stat) else { return true };
+    // The state follows the thread's name, which may contain anything.
+    stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('R'))
+}

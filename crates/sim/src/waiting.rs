@@ -1,0 +1,292 @@
+//! How long the clients of healthy nodes wait: through any single fault, while a node catches up
+//! over a slow link, and behind large values and long commands.
+
+use causality::Millis;
+use fastrand::Rng;
+use host::Host;
+use node::{CoordinationConfig, Mutation as M};
+use storage::Crash;
+
+use crate::connections::connection::Connection;
+use crate::faults::Fault;
+use crate::mutation::Mutation;
+use crate::setup::{Delay, Setup};
+use crate::trace::Trace;
+use crate::world::World;
+
+/// The longest that a client of a healthy node waits.
+const WAIT_MS_MAX: u64 = 1_500;
+
+type Checked = Result<(), String>;
+
+/// A cluster with clients that each have one command under way.
+struct Load<'a> {
+    world: World<'a>,
+    rng: Rng,
+    clients: Vec<Client>,
+    wait_ms_max: u64,
+    /// Commands that ended with an error, or with their connection.
+    failed_count: usize,
+}
+
+struct Client {
+    connection: Connection,
+    asked: Option<(Millis, String)>,
+}
+
+impl<'a> Load<'a> {
+    /// Starts a cluster, and waits until the first node is its primary.
+    fn start(seed: u64, setup: &'a Setup) -> Self {
+        let (mut world, mut rng) =
+            (World::start(seed, setup, Trace::new(None)), Rng::with_seed(seed));
+        world.run_for(2_000 + rng.u64(..200));
+        Self { world, rng, clients: Vec::new(), wait_ms_max: WAIT_MS_MAX, failed_count: 0 }
+    }
+
+    fn connect(&mut self, at: usize) -> Client {
+        let connection = self.world.connect_to(at, Host::accept_redis).expect("it is up");
+        Client { connection, asked: None }
+    }
+
+    /// Gives each of these machines two clients.
+    fn add_clients(&mut self, machines: impl IntoIterator<Item = usize>) {
+        for at in machines.into_iter().flat_map(|at| [at, at]) {
+            let client = self.connect(at);
+            self.clients.push(client);
+        }
+    }
+
+    fn ask(&mut self, client: &mut Client, line: &str) {
+        client.connection.send(&[line]);
+        self.world.reschedule_wake(client.connection.at);
+        client.asked = Some((self.world.now, line.chars().take(20).collect()));
+    }
+
+    /// Reads a client's reply, if it has come.
+    fn poll(&mut self, client: &mut Client) -> Checked {
+        let (Some((since, what)), at) = (&client.asked, client.connection.at) else {
+            return Ok(());
+        };
+        if since.plus(self.wait_ms_max) < self.world.now {
+            return Err(format!("`{what}` at n{} waits for over {} ms", at + 1, self.wait_ms_max));
+        }
+        if let Some(reply) = client.connection.reply() {
+            self.failed_count += usize::from(reply.is_error());
+            client.asked = None;
+        } else if client.connection.is_closed() {
+            self.failed_count += 1;
+            *client = self.connect(at);
+        }
+        Ok(())
+    }
+
+    fn run_for(&mut self, span_ms: u64) -> Checked {
+        let mut clients = std::mem::take(&mut self.clients);
+        for _ in 0..span_ms / 20 {
+            for client in &mut clients {
+                self.poll(client)?;
+                if client.asked.is_none() && self.rng.u8(..4) == 0 {
+                    let (key, other) = (self.rng.u8(..32), self.rng.u8(..32));
+                    let line = match self.rng.u8(..3) {
+                        0 => format!("GET n{key}"),
+                        1 => format!("INCR n{key}"),
+                        _ => format!("MSET m{key} 1 m{other} 2"),
+                    };
+                    self.ask(client, &line);
+                }
+            }
+            self.world.run_for(20);
+            self.world.verdict().map_err(|violation| violation.to_string())?;
+        }
+        self.clients = clients;
+        Ok(())
+    }
+
+    /// Writes a value at a machine, and waits for the reply.
+    fn set(&mut self, at: usize, key: &str, size: usize) -> Checked {
+        let mut client = self.connect(at);
+        self.ask(&mut client, &format!("SET {key} {}", "v".repeat(size)));
+        while client.asked.is_some() {
+            self.run_for(20)?;
+            self.poll(&mut client)?;
+        }
+        Ok(())
+    }
+
+    fn crash(&mut self, nodes: &[usize], kind: Crash, span_ms: u64) {
+        self.world.inject(Fault::Crash { nodes: nodes.into(), kind, span_ms }.into());
+    }
+
+    /// The first node misses 16 MB, and returns with links of 2 Mbit/s from each peer. Its catch-up
+    /// is as long as one of 250 MB at 100 Mbit/s, or longer.
+    fn return_far_behind(&mut self) -> Checked {
+        self.crash(&[0], Crash::Process, 1_000_000);
+        self.run_for(1_000)?;
+        (0..160).try_for_each(|key| self.set(1, &format!("large{key}"), 100_000))?;
+        self.world.network.bandwidths.insert(0, 250);
+        self.world.end_faults();
+        Ok(())
+    }
+
+    /// How many shards each node has won, summed.
+    fn won_count(&self) -> u64 {
+        self.world.processes().map(|node| node.primary_counts().won).sum()
+    }
+
+    fn check_first_has_not_won(&self) -> Checked {
+        let won_count = self.world.machines[0].node().expect("it is up").primary_counts().won;
+        if won_count > 0 { Err("the node that is behind has won".into()) } else { Ok(()) }
+    }
+
+    /// Checks that nothing has failed, and that no primary has changed since `won_count`.
+    fn check_undisturbed(&self, won_count: u64) -> Checked {
+        match (self.failed_count, self.won_count() - won_count) {
+            (0, 0) => Ok(()),
+            (failed, won) => Err(format!("{failed} commands failed, {won} shards were won")),
+        }
+    }
+}
+
+/// The defaults, on nodes that all own everything and notice a silent link only late.
+fn setup(count: u8, mutation: Option<M>) -> Setup {
+    Setup {
+        datacenters: vec![count.into()],
+        replication: count,
+        near: Delay::between(1, 5),
+        notice_ms: 10_000,
+        work_divisor: 1,
+        window_size: 1 << 24,
+        mutation: mutation.map(Mutation::Node),
+        ..Setup::default()
+    }
+}
+
+/// With few shards, each has much to fetch.
+fn few_shards(count: u8, mutation: Option<M>) -> Setup {
+    Setup { shards: 8, ..setup(count, mutation) }
+}
+
+/// One fault at the primary or at a follower; five nodes lose a second one with it.
+fn single_fault(seed: u64, mutation: Option<M>) -> Checked {
+    let (kind, victim, count) =
+        (seed % 6, usize::from(seed / 6 % 2 == 1), [3, 5][usize::from(seed / 12 % 2 == 1)]);
+    let setup = setup(count, mutation);
+    let mut load = Load::start(seed, &setup);
+    let victims: Vec<usize> = (victim..).take(usize::from(count / 2)).collect();
+    let is_link = kind == 5;
+    load.add_clients((0..count.into()).filter(|at| is_link || !victims.contains(at)));
+    load.run_for(500)?;
+    let span_ms = if kind == 1 { load.rng.u64(1..1_200) } else { load.rng.u64(2_000..3_000) };
+    match kind {
+        0 | 1 => load.crash(&victims, Crash::Process, span_ms),
+        2 => load.crash(&victims, Crash::Power, span_ms),
+        3 => victims
+            .iter()
+            .for_each(|node| load.world.inject(Fault::Pause { node: *node, span_ms }.into())),
+        4 => load.world.inject(Fault::cut_off(&victims, &setup, span_ms).into()),
+        _ => load.world.inject(Fault::Cut { ways: vec![(victim, 2), (2, victim)], span_ms }.into()),
+    }
+    load.run_for(span_ms + 2_000)
+}
+
+/// The first node catches up, with one primary or with many.
+fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
+    let coordination =
+        CoordinationConfig { spreads_primaries: seed % 2 == 1, ..Default::default() };
+    let setup = Setup { coordination, ..few_shards(3, mutation) };
+    let mut load = Load::start(seed, &setup);
+    load.return_far_behind()?;
+    load.add_clients([1, 2]);
+    // One shard is complete long before the others.
+    load.run_for(30_000)?;
+    load.check_first_has_not_won()?;
+    // The others may hand shards to each other.
+    load.check_undisturbed(load.won_count())
+}
+
+/// The primary fails while the first node catches up: for good among five, and among three, where
+/// no write has a majority without it, for a little more than the election timeout.
+fn fault_during_return(seed: u64, mutation: Option<M>) -> Checked {
+    let count = if seed.is_multiple_of(2) { 5 } else { 3 };
+    let setup = few_shards(count, mutation);
+    let mut load = Load::start(seed, &setup);
+    load.return_far_behind()?;
+    load.add_clients(2..count.into());
+    let span_ms = load.rng.u64(2_000..5_000);
+    load.run_for(span_ms)?;
+    match count {
+        5 => {
+            load.crash(&[1], [Crash::Power, Crash::Process][usize::from(seed % 4 == 2)], 1_000_000);
+        }
+        _ => load.world.inject(Fault::Pause { node: 1, span_ms: 1_250 }.into()),
+    }
+    load.run_for(4_000)?;
+    load.check_first_has_not_won()
+}
+
+/// A value that takes five seconds to reach each owner, through the primary or a follower.
+fn large_value(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = few_shards(3, mutation);
+    let mut load = Load::start(seed, &setup);
+    load.world.network.bandwidths.extend((0..3).map(|at| (at, 1_000)));
+    load.wait_ms_max = 20_000;
+    load.add_clients(0..3);
+    let won_count = load.won_count();
+    load.set(usize::from(seed % 2 == 1), "large", 5_000_000)?;
+    load.run_for(3_000)?;
+    load.check_undisturbed(won_count)
+}
+
+/// A command that takes the primary three seconds, and then each follower as long.
+fn long_command(seed: u64, mutation: Option<M>) -> Checked {
+    let count = if seed.is_multiple_of(2) { 3 } else { 5 };
+    let setup = setup(count, mutation);
+    let mut load = Load::start(seed, &setup);
+    load.wait_ms_max = 7_000;
+    load.add_clients(0..count.into());
+    load.run_for(500)?;
+    let won_count = load.won_count();
+    for nodes in [0..1, 1..count.into()] {
+        nodes.for_each(|node| load.world.inject(Fault::Work { node, span_ms: 3_000 }.into()));
+        load.run_for(3_000)?;
+    }
+    load.run_for(2_000)?;
+    load.check_undisturbed(won_count)
+}
+
+/// Checks that the first seeds of a scene pass, and that each wrong rule fails in one of them.
+fn check(scene: fn(u64, Option<M>) -> Checked, count: u64, mutations: &[M]) {
+    let more = std::env::var("STARLING_SEEDS").map_or(0, |text| text.parse().expect("a number"));
+    for seed in 0..count.max(count * more / 100) {
+        assert_eq!(scene(seed, None), Ok(()), "seed {seed}");
+    }
+    for mutation in mutations {
+        let caught = (0..count.max(8)).find_map(|seed| scene(seed, Some(*mutation)).err());
+        println!("{mutation:?}: {}", caught.unwrap_or_else(|| panic!("{mutation:?} survived")));
+    }
+}
+
+#[test]
+fn no_single_fault_keeps_the_clients_of_healthy_nodes_waiting() {
+    check(single_fault, 24, &[M::SilentPrimaryAwaited]);
+}
+
+#[test]
+fn a_node_that_catches_up_slowly_takes_nothing_over() {
+    check(slow_return, 2, &[M::HandedToLaggard]);
+}
+
+#[test]
+fn a_node_that_catches_up_slowly_delays_no_election() {
+    check(fault_during_return, 3, &[M::LaggardStands]);
+}
+
+#[test]
+fn a_large_value_causes_no_election_and_no_error() {
+    check(large_value, 2, &[M::BusyIgnored]);
+}
+
+#[test]
+fn a_long_command_causes_no_election_and_no_error() {
+    check(long_command, 2, &[M::BusyIgnored]);
+}
