@@ -31,3 +31,4 @@ mod transactions;
 mod users;
 mod web;
 mod web_data;
+mod withdrawals;

@@ -41,7 +41,7 @@ impl Race {
             let ended = Some(self.start.elapsed());
             client = (replies.len() == commands.len()).then_some(connected);
             self.jobs.lock().unwrap().end(job, &replies);
-            let call = Call { node, begun, ended, commands, replies, is_unordered: false };
+            let call = Call { node, begun, ended, commands, replies, ..Call::default() };
             self.calls.lock().unwrap().push(call);
             // Keys are replaced after some hundred jobs, and are to outlast a failover.
             sleep(Duration::from_millis(5));

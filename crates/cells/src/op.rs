@@ -119,6 +119,12 @@ impl OwnedOp {
         }
     }
 
+    /// Returns about how many bytes of memory it takes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        size_of::<Self>() + self.cell.key.len() + self.cell.column.len() + self.payload_size()
+    }
+
     /// Returns the size of the inserted value.
     #[must_use]
     pub fn payload_size(&self) -> usize {

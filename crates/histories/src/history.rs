@@ -28,6 +28,9 @@ pub struct Call {
     pub replies: Vec<Reply>,
     /// It may have run without a primary: a read may be stale, and a plain `SET` or `XADD` merges.
     pub is_unordered: bool,
+    /// If its end is unknown, it may merge whatever [`OpenCalls`] says: a fault has kept its
+    /// primary from withdrawing it.
+    pub may_merge: bool,
 }
 
 /// What a write with an unknown end may do, besides nothing. In both cases a call that changes

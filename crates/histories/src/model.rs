@@ -107,6 +107,15 @@ impl<'a> Key<'a> {
         }
     }
 
+    /// The states in which a pop has taken an element that has no place in the order.
+    pub(crate) fn without_a_stray(&self) -> impl Iterator<Item = Self> {
+        (0..self.strays.len()).map(|at| {
+            let mut key = self.clone();
+            key.strays.remove(at);
+            key
+        })
+    }
+
     /// Every other state that a late write can leave.
     pub(crate) fn merged(&self, step: &Step<'a>) -> Vec<Self> {
         let with = |change: &dyn Fn(&mut Self)| {

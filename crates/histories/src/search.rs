@@ -58,12 +58,12 @@ struct OpenWrite<'a> {
     steps: Steps<'a>,
     /// The previous one with the same steps.
     twin: Option<usize>,
+    merges: bool,
 }
 
 struct Search<'s, 'a> {
     answered: &'s [Operation<'a>],
     open: Vec<OpenWrite<'a>>,
-    open_calls: OpenCalls,
     work: usize,
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn search<'a>(
     open: &[Operation<'a>],
     open_calls: OpenCalls,
 ) -> Outcome {
-    let mut search = Search { answered, open: open_writes(open, open_calls), open_calls, work: 0 };
+    let mut search = Search { answered, open: open_writes(open, open_calls), work: 0 };
     let mut seen = BTreeSet::new();
     let mut stack = vec![(Position::default(), 0, Attempt::Plain)];
     // Each call that was ever taken, with the one before it in that order; counted from 1.
@@ -179,13 +179,14 @@ impl<'a> Search<'_, 'a> {
         horizon: Duration,
     ) -> Vec<State<'a>> {
         let (operation, now) = (&self.answered[call], self.ended(call));
-        let merges = self.open_calls == OpenCalls::Merge;
+        let all_merge = self.open.iter().all(|write| write.merges);
         let is_relevant = |write: &OpenWrite<'a>, state: &State<'a>| {
             let ((name, late), absent) = (&write.steps[0], Key::default());
             let key = state.keys.get(name).unwrap_or(&absent);
             let mut steps = operation.steps.iter();
             write.begun <= horizon
-                && (!merges || steps.any(|(of, step)| of == name && key.is_helped(step, late)))
+                && (!write.merges
+                    || steps.any(|(of, step)| of == name && key.is_helped(step, late)))
         };
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         let mut queue = VecDeque::from([(from.clone(), true)]);
@@ -196,7 +197,7 @@ impl<'a> Search<'_, 'a> {
             if fits && !operation.is_write() {
                 break;
             }
-            if fits && merges || !may_grow {
+            if fits && all_merge || !may_grow {
                 continue;
             }
             for (index, write) in self.open.iter().enumerate() {
@@ -205,8 +206,8 @@ impl<'a> Search<'_, 'a> {
                     continue;
                 }
                 // A late value covers the others, so nothing is gained by a write after it.
-                let may_grow = !(merges && matches!(write.steps[0].1, Step::Write(..)));
-                for mut next in write.results(&state, self.open_calls, now) {
+                let may_grow = !(all_merge && matches!(write.steps[0].1, Step::Write(..)));
+                for mut next in write.results(&state, now) {
                     self.work += 1;
                     next.used.insert(index);
                     if seen.insert(next.clone()) {
@@ -248,16 +249,19 @@ impl<'a> Search<'_, 'a> {
 
 impl<'a> OpenWrite<'a> {
     /// The states that it can leave.
-    fn results(&self, state: &State<'a>, open_calls: OpenCalls, now: Duration) -> Vec<State<'a>> {
-        if open_calls == OpenCalls::RunWhole {
-            return Vec::from_iter(state.after(&self.steps, now));
-        }
+    fn results(&self, state: &State<'a>, now: Duration) -> Vec<State<'a>> {
         let (name, step) = &self.steps[0];
         let with = |key| {
             let mut state = state.clone();
             state.keys.insert(name, key);
             state
         };
+        if !self.merges {
+            let is_pop = matches!(self.steps[..], [(_, Step::PopAny)]);
+            let strays = state.keys.get(name).filter(|_| is_pop).into_iter();
+            let strays = strays.flat_map(Key::without_a_stray).map(with);
+            return state.after(&self.steps, now).into_iter().chain(strays).collect();
+        }
         state.keys.get(name).unwrap_or(&Key::default()).merged(step).into_iter().map(with).collect()
     }
 }
@@ -265,16 +269,18 @@ impl<'a> OpenWrite<'a> {
 fn open_writes<'a>(open: &[Operation<'a>], open_calls: OpenCalls) -> Vec<OpenWrite<'a>> {
     let mut writes: Vec<OpenWrite<'a>> = Vec::new();
     for operation in open {
-        let parts = match open_calls {
-            OpenCalls::RunWhole => vec![operation.steps.clone()],
-            OpenCalls::Merge => {
+        let merges = open_calls == OpenCalls::Merge || operation.may_merge();
+        let parts = match merges {
+            false => vec![operation.steps.clone()],
+            true => {
                 let steps = operation.steps.iter().filter(|(_, step)| step.is_write());
                 steps.map(|step| vec![step.clone()]).collect()
             }
         };
         for steps in parts {
-            let twin = writes.iter().rposition(|other| other.steps == steps);
-            writes.push(OpenWrite { begun: operation.call.begun, steps, twin });
+            let twin =
+                writes.iter().rposition(|other| other.steps == steps && other.merges == merges);
+            writes.push(OpenWrite { begun: operation.call.begun, steps, twin, merges });
         }
     }
     writes

@@ -74,6 +74,12 @@ impl<'a> Operation<'a> {
         self.if_it_matters()
     }
 
+    /// Whether it may merge if it is open: it is excused, or may have run without a primary.
+    pub(crate) fn may_merge(&self) -> bool {
+        let is_plain = matches!(self.steps[..], [(_, Step::Write(..) | Step::Insert(_))]);
+        self.call.may_merge || self.call.is_unordered && is_plain
+    }
+
     pub(crate) fn is_write(&self) -> bool {
         self.steps.iter().any(|(_, step)| step.is_write())
     }

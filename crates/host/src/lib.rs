@@ -39,3 +39,4 @@ pub use mutation::Mutation;
 pub use throttle::Throttle;
 pub use turns::delay::BUSY_INTERVAL;
 pub use turns::inbox::Inbox;
+pub use turns::withdrawn::WITHDRAWN_FILE;

@@ -18,6 +18,7 @@ pub(crate) mod profile;
 pub(crate) mod slice;
 mod stall;
 mod upkeep;
+pub(crate) mod withdrawn;
 
 use std::future::poll_fn;
 use std::mem::{replace, take};
@@ -144,7 +145,7 @@ impl<'a> Turns<'a> {
                 return error;
             }
             self.maintain_store(&mut node.borrow_mut(), is_idle);
-            self.delay.end_turn(now).then(|| peers.report_busy());
+            self.delay.end_turn(now, self.is_write_stalled).then(|| peers.report_busy());
             self.end_phase(Phase::Upkeep);
             profile.end();
             // Yield to the socket tasks. Without pending work, the wait above yields anyway, which
@@ -293,6 +294,7 @@ impl<'a> Turns<'a> {
             return Err(HostError::Shard(shard));
         }
         out.refused.take().map_or(Ok(()), Err)?;
+        withdrawn::list_withdrawn(self.shared, &out.withdrawn);
         if let Some(incarnation) = out.incarnation {
             self.shared.directory.save_incarnation(incarnation).map_err(HostError::Incarnation)?;
             self.shared.peers.set_incarnation(incarnation);
@@ -481,7 +483,6 @@ impl<'a> Turns<'a> {
         }
         upkeep.work(node.store_mut(), is_idle);
         self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
-        self.is_write_stalled.then(|| self.delay.note_write_stall());
     }
 
     /// Updates the links and the clients' view from the node. Nothing else writes the view.

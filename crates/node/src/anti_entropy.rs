@@ -47,7 +47,7 @@ impl Rpc {
     /// Answers a request for operations.
     fn send_ops(self, cx: &mut Context, response: OpsResponse) {
         let Self { peer, shard, request } = self;
-        cx.send(peer, Message::OpsResponse { shard, request, response });
+        cx.send(peer, Message::OpsResponse { shard, request, term: 0, response });
     }
 }
 

@@ -26,6 +26,7 @@ use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
+use crate::withdrawn::Withdrawn;
 
 /// The longest that anything waits because a node is busy.
 pub(crate) const PATIENCE_MS: u64 = 30_000;
@@ -61,6 +62,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) unfinished: BTreeMap<u16, Dot>,
     pub(crate) changes: Changes,
     pub(crate) ledger: Ledger,
+    pub(crate) withdrawn: Withdrawn,
     pub(crate) counts: Counts,
     /// Set by the test suite only.
     pub(crate) mutation: Option<Mutation>,

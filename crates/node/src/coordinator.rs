@@ -27,9 +27,11 @@ mod routing;
 pub(crate) mod sampling;
 pub(crate) mod sessions;
 mod sloppy;
+mod tentative;
 pub(crate) mod transactions;
 pub(crate) mod waits;
 mod windows;
+mod withdrawal;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -53,6 +55,7 @@ use replies::Queued;
 use rights::Rights;
 use sampling::Sampler;
 use sessions::Sessions;
+use tentative::Tentative;
 use transactions::{RunTime, Transactions};
 use waits::Waits;
 
@@ -69,6 +72,7 @@ pub(crate) struct Coordinator {
     parked: Vec<Parked>,
     pub(crate) pipelines: Pipelines,
     pub(crate) rights: Rights,
+    tentative: Tentative,
     transactions: Transactions,
     gatherings: BTreeMap<TransactionId, Gathering>,
     sampler: Sampler,

@@ -19,6 +19,8 @@ pub(crate) enum Effect {
     Broadcast { batch: Batch, ops: Ops },
     /// Operations of other nodes were applied: calls and operations may have waited for them.
     Applied { shard: u16 },
+    /// Withdrawn operations of this node were applied again.
+    Revived { shard: u16 },
     /// Acknowledges a write to its coordinator, after the writes that it has unblocked.
     Acknowledge { origin: NodeId, batch: Batch, outcome: Outcome },
     /// Operations have waited too long for the operations that they supersede.

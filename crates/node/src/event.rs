@@ -99,6 +99,8 @@ pub struct Outbox {
     pub commands: Vec<AtomicCommand>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
+    /// Lines for the operator's list of withdrawn writes, which the driver keeps.
+    pub withdrawn: Vec<String>,
     /// The node has begun a new incarnation. The driver must persist it before acting on anything
     /// else in this turn, and use it for later starts.
     pub incarnation: Option<Incarnation>,
@@ -122,6 +124,7 @@ impl Outbox {
             changes,
             commands,
             notices,
+            withdrawn,
             incarnation,
             is_checkpoint_due,
             saved_time,
@@ -137,6 +140,7 @@ impl Outbox {
         changes.clear();
         changes.shrink_to(count_max);
         notices.clear();
+        withdrawn.clear();
         *refused = None;
         (*incarnation, *is_checkpoint_due, *saved_time, *failed_shard) = (None, false, None, None);
     }

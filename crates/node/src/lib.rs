@@ -32,6 +32,7 @@ mod requests;
 mod shard_set;
 mod startup;
 mod time;
+mod withdrawn;
 
 pub use anti_entropy::exchange::ExchangeCounts;
 pub use anti_entropy::read_repair::RepairCounts;

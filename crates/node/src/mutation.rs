@@ -178,6 +178,18 @@ pub enum Mutation {
     FloorsForgotten,
     /// A value whose expiry was changed survives its concurrent removal.
     OrphansKept,
+    /// A deposed primary keeps the writes that no owner has acknowledged.
+    NothingWithdrawn,
+    /// An owner applies the tentative writes of a term that is over.
+    StaleTermApplied,
+    /// Tentative writes go to other datacenters at once.
+    TentativeNotHeld,
+    /// A withdrawn write of which a part comes back stays a part.
+    NothingRevived,
+    /// A write that changes nothing is answered although the one before it may be withdrawn.
+    UnchangedAnsweredAtOnce,
+    /// A candidate leads as soon as it has fetched from a majority.
+    CaughtUpFromFirstMajority,
     /// Rows are compared even if the clocks differ.
     ComparedUnsettled,
     /// Rows that differ are reported as equal.

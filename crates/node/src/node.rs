@@ -89,8 +89,10 @@ impl Node<dyn Store> {
     /// Lends the driver's outbox to the components for one step.
     fn with_outbox(&mut self, out: &mut Outbox, step: impl FnOnce(&mut Self)) {
         std::mem::swap(&mut self.cx.out, out);
+        let first_send = self.cx.out.sends.len();
         step(self);
         self.coordinator.deliver_replies(&mut self.cx);
+        self.coordinator.guard_sends(&mut self.cx, first_send);
         self.cx.changes.release(&mut self.cx.out.changes);
         std::mem::swap(&mut self.cx.out, out);
     }

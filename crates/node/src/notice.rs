@@ -78,6 +78,11 @@ pub enum Notice {
         /// The number of operations minted again.
         count: u64,
     },
+    /// This node has stepped down as primary, and has undone writes that no owner had acknowledged.
+    Withdrawn {
+        /// The number of operations.
+        count: u64,
+    },
     /// A peer has retired this node's current incarnation. The node begins a new one.
     IncarnationRetired {
         /// The shard.
@@ -139,7 +144,8 @@ impl fmt::Display for Notice {
             Self::RolledBack { shard, peer, unknown } => write!(
                 f,
                 "node {} has up to {unknown} writes of this node to shard {shard} that are not \
-                 here: its data is an old copy, or its log was truncated. {REFETCH}",
+                 here: its data is an old copy, or they were lost or withdrawn before they were \
+                 acknowledged. {REFETCH}",
                 peer.0
             ),
             Self::Reminted { shard, peer, count } => write!(
@@ -147,6 +153,11 @@ impl fmt::Display for Notice {
                 "{count} writes to shard {shard} are only here, and node {} no longer accepts \
                  their incarnation: the data here is an old copy. They are written again",
                 peer.0
+            ),
+            Self::Withdrawn { count } => write!(
+                f,
+                "no longer primary: {count} changes that no other owner has acknowledged are \
+                 withdrawn. Their clients got errors; `starling withdrawn` lists them"
             ),
             Self::IncarnationRetired { shard, peer } => write!(
                 f,

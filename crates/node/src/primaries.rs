@@ -3,8 +3,8 @@
 //!
 //! An owner is primary under a term that a majority of the shard's owners in the datacenter has
 //! voted for. They acknowledge its writes as in order only as long as they know of no later term,
-//! so of two nodes that each believe they are primary only one can answer. Operations are applied
-//! and merged as all others are: a term decides which node answers, and never what is kept.
+//! so of two nodes that each believe they are primary only one can answer. The other withdraws what
+//! no owner has acknowledged; all else is applied and merged like any operation.
 //!
 //! ```text
 //! a majority votes -> the new primary fetches what they have -> it claims its shards, now and then
@@ -36,6 +36,7 @@ mod lag;
 mod messages;
 mod reconciling;
 pub(crate) mod route;
+mod stamps;
 mod tenure;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -125,8 +126,8 @@ enum Role {
     /// It has requested votes for this term. Until it wins it keeps following the old term: a
     /// partitioned node asks repeatedly, and that must not depose a primary.
     Candidate { count: u64, since: Instant, votes: Nodes },
-    /// It has won the vote, and is fetching what the other owners have.
-    CatchingUp { since: Instant, answered: Nodes },
+    /// It has won the vote, and is fetching what the other owners have. `former` was primary.
+    CatchingUp { since: Instant, answered: Nodes, former: NodeId },
     /// It is primary. Claims from `first_claim` on were made under the current term.
     Primary { confirmed: Instant, first_claim: RequestId, handing_to: Option<NodeId> },
 }

@@ -33,6 +33,7 @@ use crate::tracking::changed_keys::ChangedKeys;
 use crate::tracking::conflicts::ConflictLog;
 use crate::tracking::orphans::Orphan;
 use crate::tracking::watches::Watches;
+use crate::write::undo::UndoLog;
 
 /// Limits and bounds of a replica.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +105,7 @@ pub struct Replica {
     pub(crate) orphans: Vec<Orphan>,
     pub(crate) changes: ChangedKeys,
     pub(crate) watches: Watches,
+    pub(crate) undo: UndoLog,
     pub(crate) scratch: Scratch,
     #[cfg(feature = "mutation")]
     pub(crate) mutation: Option<crate::mutation::Mutation>,
@@ -175,6 +177,7 @@ impl Replica {
             orphans: Vec::new(),
             changes: ChangedKeys::default(),
             watches: Watches::default(),
+            undo: UndoLog::default(),
             scratch: Scratch::default(),
             #[cfg(feature = "mutation")]
             mutation: None,
@@ -280,8 +283,10 @@ impl Replica {
     /// Like [`Self::covers`], but ignores missing dots of retired actors, which can never arrive.
     #[must_use]
     pub fn covers_except_retired(&self, clock: &Clock) -> bool {
-        let missing = clock.difference(&self.state.whole_clock());
-        missing.iter().all(|(actor, _)| self.state.sealed.is_retired(actor))
+        clock.iter().all(|(actor, counters)| {
+            self.state.applied.get(actor).is_some_and(|known| known.covers(counters))
+                || self.state.sealed.is_retired(actor)
+        })
     }
 
     /// Returns whether an operation is unapplied and would still be accepted.

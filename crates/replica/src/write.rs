@@ -8,3 +8,4 @@ mod expiry_horizon;
 mod mint;
 pub(crate) mod overwrite;
 pub(crate) mod pending_clears;
+pub(crate) mod undo;

@@ -15,6 +15,7 @@ mod system;
 pub mod tls;
 
 pub use disk::identity::DirectoryError;
+pub use host::WITHDRAWN_FILE;
 pub use host::platform::Level;
 pub use log::{Format, Log};
 pub use serve::joining::{Join, JoinError, join_request};

@@ -3,6 +3,7 @@
 mod converged;
 mod equal;
 mod fallback_actors;
+mod late;
 mod ledger;
 mod levels;
 mod linearizable;
@@ -81,6 +82,7 @@ pub(crate) struct Checkers {
     /// A disk has lost data, and the owners have not been equal since.
     has_lost_data: bool,
     dots: names::UniqueDots,
+    starts: ledger::Starts,
     sessions: sessions::Sessions,
     monotonic: monotonic::Monotonic,
     transfers: transfers::Transfers,
@@ -89,7 +91,10 @@ pub(crate) struct Checkers {
 impl Checkers {
     pub(crate) fn observe(&mut self, world: &World<'_>, observed: Observed<'_>) -> CheckResult {
         match observed {
-            Observed::Started { at } => self.dots.started(world, at),
+            Observed::Started { at } => {
+                self.dots.started(world, at);
+                self.starts.note(world, at);
+            }
             Observed::Turned { at } => self.turned(world, at)?,
             Observed::Sent { at, message } => self.monotonic.sent(world, at, message),
             Observed::Arrived { from, at, message } => {
@@ -119,7 +124,7 @@ impl Checkers {
         if world.setup.has_changes() {
             world.judge(TRANSFERS, self.transfers.turned(world, at))?;
         } else if is_due(pair_count.max(64)) && !self.has_lost_data {
-            world.judge("ledger accuracy", ledger::check(world))?;
+            world.judge("ledger accuracy", ledger::check(world, &self.starts))?;
         }
         if is_due(8) {
             world.judge("quotas", quotas::check(world, at))?;

@@ -50,7 +50,7 @@ pub(crate) struct Machine {
     pub(crate) datacenter: usize,
     process: Option<Process>,
     pub(crate) clock: Clock,
-    files: Rc<Files>,
+    pub(crate) files: Rc<Files>,
     /// The machine is permanently lost.
     pub(crate) is_lost: bool,
     /// The number of active faults that keep the machine down.

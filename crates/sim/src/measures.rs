@@ -190,6 +190,7 @@ impl Meter {
                 shard,
                 request,
                 response: OpsResponse::Groups { groups, .. },
+                ..
             } => {
                 let path = if request.0 == 0 { Path::Exchange } else { Path::Read };
                 let members = groups.iter().flat_map(|group| &group.members);

@@ -133,8 +133,6 @@ pub enum Workload {
 /// A guarantee that is not given yet. Runs that demand one are expected to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// A write with an unknown end runs at one moment, under its condition, or never.
-    NoLateWrite,
     /// No datacenter sees half of another's transaction.
     WholeInEveryDatacenter,
 }

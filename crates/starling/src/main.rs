@@ -26,6 +26,7 @@ mod table;
 mod top;
 mod trace;
 mod up;
+mod withdrawn;
 
 use std::process::ExitCode;
 
@@ -68,6 +69,7 @@ enum Command {
     Bench(Box<bench::Bench>),
     Predict(predict::Predict),
     Repair(repair::Repair),
+    Withdrawn(withdrawn::Withdrawn),
     Config(config::Config),
     Cert(cert::Cert),
     Completions(completions::Completions),
@@ -115,6 +117,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Bench(bench) => bench.run(),
         Command::Predict(predict) => predict.run(),
         Command::Repair(repair) => repair.run(),
+        Command::Withdrawn(withdrawn) => withdrawn.run(),
         Command::Config(config) => config.run(),
         Command::Cert(cert) => cert.run(),
         Command::Completions(completions) => completions.run(),

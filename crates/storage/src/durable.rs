@@ -408,6 +408,10 @@ impl Store for DurableStore {
         self.log.forget(&mut *self.disk, shard, actor, through)
     }
 
+    fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
+        self.log.discard(shard, is_discarded);
+    }
+
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
         self.states.insert(shard, state.into());
         Ok(())

@@ -147,6 +147,14 @@ impl Log {
         }
     }
 
+    /// Takes entries out of the index. Nothing is written.
+    pub(crate) fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
+        let Some(held) = self.shards.get_mut(shard) else { return };
+        for at in held.index.discard(is_discarded) {
+            self.segments.entry(at.segment()).and_modify(|segment| segment.entries -= 1);
+        }
+    }
+
     /// Forgets the entries of an actor up to and including a counter.
     pub(crate) fn forget(
         &mut self,

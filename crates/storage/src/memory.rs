@@ -175,6 +175,12 @@ impl Store for MemoryStore {
         Ok(())
     }
 
+    fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool) {
+        if let Some(shard) = self.shards.get_mut(&shard) {
+            shard.log.retain(|id, _| !is_discarded(*id));
+        }
+    }
+
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
         self.shards.entry(shard).or_default().state = Some(state.to_vec());
         Ok(())

@@ -207,6 +207,9 @@ pub trait Store: fmt::Debug {
     /// Forgets the entries of an actor up to and including `through`.
     fn forget(&mut self, shard: u16, actor: u64, through: u64) -> Result<(), StoreError>;
 
+    /// Discards entries, so that their ids may be appended again. Recovery may find them again.
+    fn discard(&mut self, shard: u16, is_discarded: &dyn Fn(EntryId) -> bool);
+
     /// Replaces the state blob of a shard; it becomes durable with the rows at the next checkpoint.
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError>;
 

@@ -68,6 +68,9 @@ pub enum Message {
         shard: ShardId,
         /// Identifies the batch.
         request: RequestId,
+        /// The term of the primary that sends it, if it may still withdraw some of the operations;
+        /// otherwise 0.
+        term: u64,
         /// The operations; the messages to all owners share them.
         ops: Ops,
     },
@@ -148,6 +151,8 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
+        /// As in [`Message::Replicate`].
+        term: u64,
         /// The operations that the requester is missing.
         response: OpsResponse,
     },
@@ -345,13 +350,15 @@ pub struct ShardOps {
     pub shard: ShardId,
     /// Identifies the batch.
     pub request: RequestId,
+    /// As in [`Message::Replicate`].
+    pub term: u64,
     /// The operations.
     pub ops: Ops,
 }
 
 impl From<ShardOps> for Message {
-    fn from(ShardOps { shard, request, ops }: ShardOps) -> Self {
-        Self::Replicate { shard, request, ops }
+    fn from(ShardOps { shard, request, term, ops }: ShardOps) -> Self {
+        Self::Replicate { shard, request, term, ops }
     }
 }
 

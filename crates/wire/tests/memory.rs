@@ -64,7 +64,7 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let groups = [&first_group[..], &[7, 1, 3, 0xc0, 0].repeat(COUNT - 1)].concat();
     let members = |body: &[u8], column: u8, first: &[u8]| {
         let cell = [&head(2, COUNT as u64)[..], &key, &[1, column]].concat();
-        [&[0, 0, 0, 0, 1][..], &cell, first, &body.repeat(COUNT - 1)].concat()
+        [&[0, 0, 0, 0, 0, 1][..], &cell, first, &body.repeat(COUNT - 1)].concat()
     };
     let plain = [&[0][..], &stamp].concat();
     // Each a clear that covers a clock of one dot.
@@ -75,8 +75,8 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let runs = [&[0, 0, 0, 1, 1][..], &stamp[..10], &[3], &count, &[0].repeat(COUNT)].concat();
     let prefix = |bytes: &[u8], rest: Vec<u8>| [bytes, &rest].concat();
     vec![
-        ("operations", Kind::Replicate, prefix(&[&[0, 0][..], &count].concat(), ops)),
-        ("groups", Kind::OpsResponse, prefix(&[&[0, 0, 0, 0][..], &count].concat(), groups)),
+        ("operations", Kind::Replicate, prefix(&[&[0; 3][..], &count].concat(), ops)),
+        ("groups", Kind::OpsResponse, prefix(&[&[0; 5][..], &count].concat(), groups)),
         ("members", Kind::OpsResponse, members(&[0xc0, 0], 3, &plain)),
         ("clears", Kind::OpsResponse, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
         ("cells", Kind::CellsResponse, prefix(&[0, 0], cells)),

@@ -17,7 +17,6 @@ const BYTES_PER_MICRO: u64 = 10;
 pub(super) struct Delay {
     /// Until when its size explains the flush that is under way.
     flush_due: Option<Micros>,
-    is_write_stalled: bool,
     /// When to tell the peers, if the delay lasts.
     pub(super) report_at: Option<Micros>,
 }
@@ -31,14 +30,9 @@ impl Delay {
         (self.flush_due, self.report_at) = (None, None);
     }
 
-    /// Notes that the node takes no events, because it has much to write to its tables.
-    pub(super) const fn note_write_stall(&mut self) {
-        self.is_write_stalled = true;
-    }
-
-    /// Notes the end of a turn; returns whether a report is due.
-    pub(super) fn end_turn(&mut self, now: Micros) -> bool {
-        let is_write_stalled = std::mem::take(&mut self.is_write_stalled);
+    /// Notes the end of a turn; returns whether a report is due. In a write stall the node takes no
+    /// events, because it has much to write to its tables.
+    pub(super) fn end_turn(&mut self, now: Micros, is_write_stalled: bool) -> bool {
         if !is_write_stalled && self.flush_due.is_none_or(|due| due <= now) {
             self.report_at = None;
             return false;
@@ -57,7 +51,7 @@ mod tests {
     fn reports_count(size: u64) -> usize {
         let mut delay = Delay::default();
         delay.begin_flush(Micros(0), size);
-        (0..500).filter(|step| delay.end_turn(Micros(step * 10_000))).count()
+        (0..500).filter(|step| delay.end_turn(Micros(step * 10_000), false)).count()
     }
 
     #[test]

@@ -239,9 +239,9 @@ mod tests {
     #[test]
     fn a_heartbeat_overtakes_all_but_the_news_of_its_link() {
         let (inbox, [one, two]) = (inbox(), [NodeId(1), NodeId(2)]);
-        let beat = |from| Event::Received { from, message: Message::Busy };
+        let busy = |from| Event::Received { from, message: Message::Busy };
         let events =
-            [Event::Woken, Event::LinkUp(one), Event::Woken, beat(one), beat(one), beat(two)];
+            [Event::Woken, Event::LinkUp(one), Event::Woken, busy(one), busy(one), busy(two)];
         (0..).zip(events).for_each(|(at, event)| inbox.push_at(Micros(at), event));
         let order: Vec<u64> = inbox.events.borrow().iter().map(|(at, _)| at.0).collect();
         assert_eq!(order, [5, 0, 1, 3, 4, 2]);

@@ -20,6 +20,7 @@ impl Coordinator {
     ) {
         if is_ready(cx, &waiting) {
             note_level_met(cx, waiting.shard, request);
+            self.settle_request(cx, waiting.shard, request);
             self.finish(cx, waiting);
         } else {
             self.calls.insert(request, waiting);
@@ -48,6 +49,7 @@ impl Coordinator {
             && let Some(waiting) = self.reread_if_changed(cx, waiting)
         {
             note_level_met(cx, waiting.shard, request);
+            self.settle_request(cx, waiting.shard, request);
             let steady = cx.steady_time();
             self.calls.note_slow(&waiting, steady);
             self.finish(cx, waiting);

@@ -102,7 +102,9 @@ impl PendingCall {
     ) -> bool {
         self.requirement.is_met_among(|node| self.reply_to.is_sloppy || counts(node))
             && match (&self.phase, replica) {
-                (Phase::Reading { until: Some(clock), .. }, Some(here)) => here.covers(clock),
+                (Phase::Reading { until: Some(clock), .. }, Some(here)) => {
+                    here.covers_except_retired(clock)
+                }
                 _ => true,
             }
     }

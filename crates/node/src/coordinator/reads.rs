@@ -71,7 +71,7 @@ impl Coordinator {
             Needs::Clock(clock) => Some(clock),
             _ => awaited.cloned(),
         };
-        let until = until.filter(|clock| !cx.replicas[shard].covers(clock));
+        let until = until.filter(|clock| !cx.replicas[shard].covers_except_retired(clock));
         let is_sloppy = is_cut_off(cx, shard, &call);
         let reply_to = ReplyTo { requester, deadline, is_sloppy, ack_policy };
         if until.is_none() && is_one(level) {

@@ -82,6 +82,7 @@ impl Coordinator {
     /// have not run are parked for the next primary.
     pub(crate) fn abandon_primary_calls(&mut self, cx: &mut Context, shard: u16) {
         self.transactions.note_deposed(shard);
+        self.withdraw(cx, shard);
         let led: Vec<RequestId> = self.calls.led(shard).map(|(request, _)| request).collect();
         for request in led {
             let Some(waiting) = self.calls.remove(request) else { continue };

@@ -302,10 +302,11 @@ impl Coordinator {
         if !self.primaries.is_due(cx.now) {
             return;
         }
+        self.tick_tentative(cx);
         // A transaction that the driver has yet to run may write to any shard.
         let busy = match self.is_in_transaction() || !cx.out.commands.is_empty() {
             true => (0..cx.topology.shard_count()).collect(),
-            false => self.calls.led_shards().collect(),
+            false => self.calls.led_shards().chain(self.tentative.shards()).collect(),
         };
         self.primaries.run_elections(cx, &busy);
         self.retry_parked(cx);

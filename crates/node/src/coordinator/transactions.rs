@@ -16,6 +16,7 @@ use super::Coordinator;
 use super::replies::Queued;
 use super::routing::shard_of_call;
 use super::sessions::Touch;
+use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_under, tentatively};
 use super::writes::{admit_call, lack_of_space, writes_account};
 use crate::cluster::levels::{AckPolicy, implies_local_quorum};
 use crate::context::Context;
@@ -59,6 +60,19 @@ struct Admitted {
     refusal: Option<CallError>,
     /// Whether it has written an account of a shard that this node has since ceased to lead.
     is_deposed: bool,
+    finality: Finality,
+    /// A shard in which one of its writes has changed nothing, perhaps because of a tentative one.
+    rests_on: Option<u16>,
+}
+
+/// Whether a transaction's writes can be withdrawn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Finality {
+    Final,
+    Tentative,
+    /// It was admitted by a primary that has stepped down since, and fails. If it has written, it
+    /// runs to its end and is withdrawn then: a crash in between must not find half of it logged.
+    Deposed,
 }
 
 /// A transaction that waits for acknowledgements.
@@ -94,6 +108,18 @@ impl Transactions {
         running.is_deposed |= written.any(|((_, of), ops)| *of == shard && writes_account(ops));
     }
 
+    /// Notes, in the tentative transactions that may use a shard, that their primary is deposed.
+    pub(super) fn depose(&mut self, cx: &Context, shard: u16) {
+        let is_hit = |one: &&mut Admitted| one.at.0 == shard || has_one_primary(cx);
+        let tentative = self.admitted.iter_mut().filter(|one| one.finality == Finality::Tentative);
+        tentative.filter(is_hit).for_each(|one| one.finality = Finality::Deposed);
+    }
+
+    /// Whether a transaction is running, and has written.
+    pub(super) fn has_written(&self) -> bool {
+        self.admitted.front().is_some_and(|running| !running.written.is_empty())
+    }
+
     /// Whether calls that have given up the primary's order may run beside the running transaction:
     /// if a primary runs it, until it writes.
     pub(super) fn admits_unordered(&self) -> bool {
@@ -127,6 +153,9 @@ impl Admitted {
     /// and there is none. A script cannot say before what it will write, and one that only removes
     /// must run, since that is how room is made; what follows a removal uses the store's reserve.
     fn admit_write(&mut self, cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
+        if self.finality == Finality::Deposed && self.written.is_empty() {
+            return Err(CallError::NoPrimary);
+        }
         // A script that cannot be stored still runs, and storing it is not its first write.
         if call.keyspace == Keyspace::OWN {
             return admit_call(cx, shard, call);
@@ -140,9 +169,26 @@ impl Admitted {
         self.refusal.clone().map_or(Ok(()), Err)
     }
 
+    /// Whether some of its writes cannot be undone, or will not travel with the others.
+    fn is_irrevocable(&self, cx: &Context) -> bool {
+        let mut written = self.written.iter();
+        self.written_size > MESSAGE_SIZE_MAX
+            || self.written.len() > 1 && !has_one_primary(cx)
+            || written
+                .any(|((_, shard), ops)| !ops.iter().all(|op| is_tentative(cx, *shard, op.dot)))
+    }
+
+    fn packing(&self) -> Packing {
+        match self.written.len() {
+            0 | 1 => Packing::AsSent,
+            _ if self.written_size <= MESSAGE_SIZE_MAX => Packing::OneMessage,
+            _ => Packing::Pieces,
+        }
+    }
+
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
         let message = self.written_size / MESSAGE_SIZE_MAX;
-        self.written_size += ops.iter().map(size_of_op).sum::<usize>();
+        self.written_size += ops.iter().map(OwnedOp::size).sum::<usize>();
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
         }
@@ -172,6 +218,7 @@ impl Coordinator {
         }
         let (id, command, session) = (self.transactions.new_id(), command.clone(), call.session);
         cx.fallbacks.transactions_count += usize::from(kind == ReplicaKind::Fallback);
+        let is_tentative = self.is_tentative(cx, shard, call.write, reply_to.ack_policy);
         self.transactions.admitted.push_back(Admitted {
             id,
             at,
@@ -181,6 +228,8 @@ impl Coordinator {
             level: None,
             refusal: None,
             is_deposed: false,
+            finality: if is_tentative { Finality::Tentative } else { Finality::Final },
+            rests_on: None,
         });
         cx.out.commands.push(AtomicCommand { id, command, confined_to, session, reply_to });
     }
@@ -199,20 +248,32 @@ impl Coordinator {
         {
             return Outcome::Failed(error);
         }
-        if running.written.is_empty()
-            && call.operation.is_write()
-            && !cx.is_mutated(Mutation::UnfinishedReplayed)
-        {
+        let (shard, is_write) = (at.0, call.operation.is_write());
+        if running.written.is_empty() && is_write && !cx.is_mutated(Mutation::UnfinishedReplayed) {
             cx.store.begin_transaction();
         }
-        let executed = execute(cx, &self.primaries, at, call);
+        let is_tentative = is_write
+            && match running.finality {
+                Finality::Final => false,
+                Finality::Tentative => may_withdraw(cx, &self.primaries, shard),
+                Finality::Deposed => true,
+            };
+        let run = |cx: &mut Context| execute(cx, &self.primaries, at, call);
+        let executed = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
             cx.store.end_transaction();
         }
         match executed {
             Ok((outcome, ops)) => {
                 if !ops.is_empty() {
-                    running.keep(at.0, call, ops);
+                    running.keep(shard, call, ops);
+                } else if is_write && !is_tentative {
+                    settle_under(cx, shard, call);
+                } else if is_write
+                    && running.written.is_empty()
+                    && rests_on_tentative(cx, shard, call, &outcome)
+                {
+                    running.rests_on = Some(shard);
                 }
                 outcome
             }
@@ -247,13 +308,14 @@ impl Coordinator {
         }
         self.pipelines.end(reply_to.requester, cx.deadline());
         let running = self.transactions.admitted.pop_front().filter(|running| running.id == id);
-        let Admitted { at: (own, kind), written, written_size, level, is_deposed, .. } =
+        let running =
             running.expect("the driver runs every transaction, in the order of admission");
-        let packing = match written.len() {
-            0 | 1 => Packing::AsSent,
-            _ if written_size <= MESSAGE_SIZE_MAX => Packing::OneMessage,
-            _ => Packing::Pieces,
-        };
+        if running.finality != Finality::Final && running.is_irrevocable(cx) {
+            running.written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
+        }
+        let packing = running.packing();
+        let Admitted { at: (own, kind), written, level, is_deposed, finality, rests_on, .. } =
+            running;
         // Scripts and libraries are stored at this level.
         let level = level.unwrap_or(Level::LocalQuorum);
         if kind == ReplicaKind::Fallback {
@@ -269,9 +331,16 @@ impl Coordinator {
         cx.changes.hold(Some(requester));
         let outcome = match is_deposed && !cx.is_mutated(Mutation::BoundedWithoutPrimary) {
             true => Outcome::Failed(CallError::Unanswered),
+            // It may have read between the writes of the next primary.
+            false if finality == Finality::Deposed && written.is_empty() => {
+                Outcome::Failed(CallError::NoPrimary)
+            }
             false => Outcome::Value(reply),
         };
-        if written.is_empty() {
+        if let Some(shard) = rests_on.filter(|_| written.is_empty()) {
+            let reply = Queued { requester, outcome, is_sloppy: reply_to.is_sloppy };
+            self.reply_when_settled(shard, cx.deadline(), reply);
+        } else if written.is_empty() {
             self.reply(requester, outcome, reply_to.is_sloppy);
         } else {
             let shards = written.keys().map(|(_, shard)| *shard);
@@ -300,10 +369,6 @@ impl Coordinator {
     }
 }
 
-pub(crate) fn size_of_op(op: &OwnedOp) -> usize {
-    size_of::<OwnedOp>() + op.cell.key.len() + op.cell.column.len() + op.payload_size()
-}
-
 /// How a transaction's writes travel, so that if the primary dies, each owner has all or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Packing {
@@ -322,8 +387,8 @@ impl Packing {
         let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
         for (to, message) in out.sends.split_off(first) {
             match message {
-                Message::Replicate { shard, request, ops } => {
-                    by_owner.entry(to).or_default().push(ShardOps { shard, request, ops });
+                Message::Replicate { shard, request, term, ops } => {
+                    by_owner.entry(to).or_default().push(ShardOps { shard, request, term, ops });
                 }
                 other => out.sends.push((to, other)),
             }

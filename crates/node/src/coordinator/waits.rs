@@ -218,7 +218,10 @@ pub(crate) fn on_applied_request(
 fn applied(cx: &Context, clocks: &[MintedIn]) -> Vec<ShardId> {
     let is_applied = |one: &&MintedIn| {
         !cx.is_damaged(one.shard.0)
-            && cx.replicas.get(one.shard.0).is_some_and(|replica| replica.covers(&one.clock))
+            && cx
+                .replicas
+                .get(one.shard.0)
+                .is_some_and(|replica| replica.covers_except_retired(&one.clock))
     };
     clocks.iter().filter(is_applied).map(|one| one.shard).collect()
 }

@@ -13,7 +13,9 @@ use super::Coordinator;
 use super::call::{PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
 use super::fast_path::execute_point;
+use super::replies::Queued;
 use super::sessions::Touch;
+use super::tentative::{rests_on_tentative, settle_under, tentatively};
 use crate::cluster::levels::{AckPolicy, FallbackNode, Requirement, meet_level};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
@@ -24,6 +26,7 @@ use crate::fallbacks::{OpRef, ReplicaKind};
 use crate::ledger::tracking::track;
 use crate::mutation::Mutation;
 use crate::mutation::calls::{answered_level, promised_level};
+use crate::primaries::Primaries;
 
 impl Coordinator {
     /// Runs a call on the replica of an owner; returns false if it waits to run again.
@@ -45,19 +48,26 @@ impl Coordinator {
         }
         let withheld = self.rights.withheld(cx, shard, call);
         let call = withheld.as_ref().unwrap_or(call);
-        // A sole owner has tried the fast path before the command became a call.
-        let is_shared = !cx.topology.others(shard).is_empty();
-        let point_result =
-            is_shared.then(|| execute_point(cx, &self.primaries, shard, call)).flatten();
-        let done = point_result.unwrap_or_else(|| {
-            let done = execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call);
-            done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
-        });
+        let is_write = call.operation.is_write();
+        let is_tentative =
+            is_write && self.is_tentative(cx, shard, call.write, reply_to.ack_policy);
+        let run = |cx: &mut Context| execute_call(cx, &self.primaries, shard, call);
+        let done = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
         let is_changed = !done.1.is_empty();
         let touch = if is_changed { Touch::Written } else { Touch::Read };
         self.sessions.touch(call.session, shard, touch);
         if self.rights.hold(cx, reply_to, shard, call, &done.0) {
             return false;
+        }
+        if is_write && !is_changed && rests_on_tentative(cx, shard, call, &done.0) {
+            if is_tentative {
+                let ReplyTo { requester, is_sloppy, deadline, .. } = reply_to;
+                cx.changes.hold(Some(requester));
+                let reply = Queued { requester, outcome: done.0, is_sloppy };
+                self.reply_when_settled(shard, deadline, reply);
+                return true;
+            }
+            settle_under(cx, shard, call);
         }
         let level = answered_level(cx, call);
         if is_changed {
@@ -128,6 +138,7 @@ impl Coordinator {
         }
         waiting.size = ops.iter().map(|op| OpRef::of(op, shard, kind).size as usize).sum();
         let batch = Batch { shard: ShardId(shard), request };
+        self.tentative.list(cx, waiting.reply_to.requester, batch, &ops, waiting.size);
         let (fallback_nodes, deadline) =
             (waiting.fallback_nodes.clone(), waiting.reply_to.deadline);
         cx.emit(Effect::Replicate(Write { batch, kind, ops, fallback_nodes, deadline }));
@@ -154,6 +165,17 @@ impl Coordinator {
             _ => false,
         }
     }
+}
+
+#[inline]
+fn execute_call(cx: &mut Context, primaries: &Primaries, shard: u16, call: &Call) -> Executed {
+    // A sole owner has tried the fast path before the command became a call.
+    let is_shared = !cx.topology.others(shard).is_empty();
+    let point_result = is_shared.then(|| execute_point(cx, primaries, shard, call)).flatten();
+    point_result.unwrap_or_else(|| {
+        let done = execute(cx, primaries, (shard, ReplicaKind::Owned), call);
+        done.unwrap_or_else(|error| (Outcome::Failed(error), Vec::new()))
+    })
 }
 
 /// Whether operations change an account of a bounded counter.

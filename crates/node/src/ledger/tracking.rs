@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use causality::{Clock, Dot, NodeId};
+use causality::{Actor, Clock, Dot, NodeId};
 use cells::OwnedOp;
 use wire::RequestId;
 
@@ -34,22 +34,30 @@ pub(crate) fn track_unreplicated(cx: &mut Context, count: u64) {
 
 /// Tracks what earlier incarnations of this node have minted and not seen converge.
 pub(crate) fn track_after_restart(cx: &mut Context) {
-    for (shard, replica) in cx.replicas.iter() {
-        let mine = replica.clock().iter().filter(|(actor, _)| actor.node() == cx.config.me);
-        for (actor, counters) in mine {
-            let confirmed = replica.confirmed_through(actor);
-            for run in counters.spans().filter(|run| run.last > confirmed) {
-                let (first, last) = (run.first.max(confirmed + 1), run.last);
-                let dot = Dot::new(actor, first);
-                // If the log is truncated or unreadable, only the write's time is lost.
-                let time = replica.time_of(&mut cx.store, dot).ok().flatten();
-                let age_ms = time.map_or(0, |time| cx.time().minus(time.millis().0).0);
-                let at = Micros::from_millis(cx.now.minus(age_ms));
-                let minted = Minted { request: RequestId(0), last, count: last + 1 - first, at };
-                let owners = cx.topology.other_owners(shard);
-                cx.ledger.minted((shard, actor), owners.iter().copied(), minted);
-            }
-        }
+    let actors = cx
+        .replicas
+        .iter()
+        .flat_map(|(shard, replica)| replica.clock().iter().map(move |(actor, _)| (shard, actor)));
+    let mine: Vec<_> = actors.filter(|(_, actor)| actor.node() == cx.config.me).collect();
+    mine.into_iter().for_each(|(shard, actor)| track_again(cx, shard, actor));
+}
+
+/// Tracks an actor's writes by what its replica holds, in place of what the ledger has.
+pub(crate) fn track_again(cx: &mut Context, shard: u16, actor: Actor) {
+    cx.ledger.lost((shard, actor));
+    let Some(replica) = cx.replicas.get(shard) else { return };
+    let Some(counters) = replica.clock().get(actor) else { return };
+    let confirmed = replica.confirmed_through(actor);
+    for run in counters.spans().filter(|run| run.last > confirmed) {
+        let (first, last) = (run.first.max(confirmed + 1), run.last);
+        let dot = Dot::new(actor, first);
+        // If the log is truncated or unreadable, only the write's time is lost.
+        let time = replica.time_of(&mut cx.store, dot).ok().flatten();
+        let age_ms = time.map_or(0, |time| cx.time().minus(time.millis().0).0);
+        let at = Micros::from_millis(cx.now.minus(age_ms));
+        let minted = Minted { request: RequestId(0), last, count: last + 1 - first, at };
+        let owners = cx.topology.other_owners(shard);
+        cx.ledger.minted((shard, actor), owners.iter().copied(), minted);
     }
 }
 

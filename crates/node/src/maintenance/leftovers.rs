@@ -284,7 +284,9 @@ pub(super) fn mint_unawaited(
     draft: Draft,
 ) -> usize {
     let time = cx.time();
-    let Some(replica) = cx.replicas.get_mut(shard).filter(|_| !draft.is_empty()) else {
+    // A write would settle the key's tentative ones.
+    let is_due = |replica: &&mut replica::Replica| !draft.is_empty() && !replica.has_tentative(key);
+    let Some(replica) = cx.replicas.get_mut(shard).filter(is_due) else {
         return 0;
     };
     // On failure, a later scan retries.

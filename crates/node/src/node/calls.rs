@@ -25,6 +25,8 @@ impl Node<dyn Store> {
             let packing = node.coordinator.commit(&mut node.cx, command, reply);
             node.run_effects();
             packing.pack(first_send, &mut node.cx.out);
+            node.coordinator.withdraw_if_due(&mut node.cx);
+            node.run_effects();
             node.run_deferred();
         });
     }

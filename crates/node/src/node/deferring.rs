@@ -9,7 +9,6 @@ use storage::Store;
 use wire::{ControlMessage, Message};
 
 use super::Node;
-use crate::coordinator::transactions::size_of_op;
 use crate::mutation::Mutation;
 
 /// The most bytes of messages that wait. Others are dropped, as by an overloaded link.
@@ -121,6 +120,6 @@ fn may_change_view(message: &Message) -> bool {
 fn size_of_message(message: &Message) -> usize {
     match message {
         Message::OpsResponse { .. } | Message::CellsResponse { .. } => RESPONSE_SIZE,
-        _ => MESSAGE_SIZE + message.ops().map(|(_, op)| size_of_op(op)).sum::<usize>(),
+        _ => MESSAGE_SIZE + message.ops().map(|(_, op)| op.size()).sum::<usize>(),
     }
 }

@@ -6,6 +6,7 @@ use super::Node;
 use crate::effect::Effect;
 use crate::maintenance::orphans::remove_orphans;
 use crate::replication::apply::acknowledge;
+use crate::withdrawn::revive;
 
 impl Node<dyn Store> {
     /// Delivers the effects that were emitted, each with those that it causes.
@@ -30,9 +31,14 @@ impl Node<dyn Store> {
                 if !anti_entropy.snapshot_syncs.is_under_way(shard) {
                     replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
                 }
+                revive(cx, shard);
                 remove_orphans(cx, shard);
                 self.say_applied(shard);
                 self.coordinator.on_applied(&mut self.cx, shard);
+            }
+            Effect::Revived { shard } => {
+                coordinator.primaries.resync_followers(cx);
+                cx.emit(Effect::Applied { shard });
             }
             Effect::Acknowledge { origin, batch, outcome } => {
                 acknowledge(cx, origin, batch, outcome);
@@ -64,7 +70,10 @@ impl Node<dyn Store> {
                 coordinator.primaries.resync_followers(cx);
                 maintenance.walk.forget_orphans();
             }
-            Effect::OwnersChanged => replication.hints.retarget_hints(cx),
+            Effect::OwnersChanged => {
+                coordinator.settle_all(cx);
+                replication.hints.retarget_hints(cx);
+            }
             Effect::ViewChanged => {
                 coordinator.primaries.on_view_changed(cx);
                 self.run_effects();
@@ -76,11 +85,8 @@ impl Node<dyn Store> {
                 coordinator.lose_forwards_of(cx, former, shard);
             }
             Effect::FollowerInSync { owner, shard, claim, acknowledged } => {
-                for request in
-                    coordinator.primary_writes_before(shard, claim).into_iter().chain(acknowledged)
-                {
-                    coordinator.owner_answered(cx, owner, request);
-                }
+                let writes = coordinator.primary_writes_before(shard, claim).into_iter();
+                writes.chain(acknowledged).for_each(|id| coordinator.owner_answered(cx, owner, id));
             }
         }
         self.run_effects();

@@ -4,7 +4,7 @@ use causality::{Instant, NodeId};
 use replica::SealedDetail;
 use storage::{LogPosition, Store};
 use wire::shard::OpsResponse;
-use wire::{Batch, ControlMessage, Message, Outcome};
+use wire::{Batch, ControlMessage, Message, Outcome, ShardId};
 
 use super::Node;
 use crate::anti_entropy::exchange::send_digest;
@@ -14,7 +14,7 @@ use crate::cluster::settings::{Verdict, on_blank_peer, on_settled_peer, send_set
 use crate::cluster::shard_reports::{on_reports, on_reports_request, request_reports_from};
 use crate::cluster::views::{on_roster, on_views, send_view};
 use crate::coordinator::waits::on_applied_request;
-use crate::fetch::{Fetch, UNAWAITED};
+use crate::fetch::{Fetch, Fetched, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_delay_ms;
 use crate::replication::relays::relay_to;
@@ -28,12 +28,16 @@ impl Node<dyn Store> {
         };
         peer.last_heard = self.cx.now;
         let Some(message) = self.defer(from, message) else { return };
+        if self.is_of_deposed(from, &message) {
+            return;
+        }
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
         let Some(message) = anti_entropy.snapshot_syncs.delay(from, message) else { return };
         let primaries = &mut coordinator.primaries;
         match message {
-            Message::Replicate { shard, request, ops } => {
-                replication.on_replicate(cx, primaries, from, Batch { shard, request }, &ops);
+            Message::Replicate { shard, request, term, ops } => {
+                let batch = Batch { shard, request };
+                replication.on_replicate(cx, primaries, (from, term), batch, &ops);
             }
             Message::Transaction { parts } => {
                 parts.into_iter().for_each(|part| self.receive(from, part.into()));
@@ -44,10 +48,11 @@ impl Node<dyn Store> {
             }
             Message::Relay { shard, request, targets, ops } => {
                 relay_to(cx, &targets, from, Batch { shard, request }, &ops);
-                replication.on_replicate(cx, primaries, from, Batch { shard, request }, &ops);
+                replication.on_replicate(cx, primaries, (from, 0), Batch { shard, request }, &ops);
             }
             Message::Relayed { shard, request, origin, ops } => {
-                replication.on_replicate(cx, primaries, origin, Batch { shard, request }, &ops);
+                let batch = Batch { shard, request };
+                replication.on_replicate(cx, primaries, (origin, 0), batch, &ops);
             }
             Message::Hints { shard, request, target, ops } => {
                 replication.on_hints(cx, from, Batch { shard, request }, target, &ops);
@@ -58,7 +63,7 @@ impl Node<dyn Store> {
             Message::Sealing { shard, sealing, .. } => {
                 maintenance.sealing.on_step(cx, from, shard.0, &sealing);
             }
-            Message::OpsResponse { shard, request, response } => {
+            Message::OpsResponse { shard, request, response, .. } => {
                 self.on_ops_response(from, Batch { shard, request }, response);
             }
             Message::Forward { request, user, bytes } => {
@@ -83,6 +88,30 @@ impl Node<dyn Store> {
         self.run_effects();
     }
 
+    /// Whether a message has tentative writes of a term that is over, so that it must be dropped.
+    #[inline]
+    fn is_of_deposed(&mut self, from: NodeId, message: &Message) -> bool {
+        let Self { coordinator, anti_entropy, cx, .. } = self;
+        let mut is_stale = |shard: ShardId, term| {
+            coordinator.primaries.note_stamp(cx, shard.0, from, term);
+            coordinator.primaries.is_stale(cx, shard.0, from, term)
+        };
+        let is_stale = match message {
+            Message::Replicate { shard, term, .. } | Message::OpsResponse { shard, term, .. } => {
+                is_stale(*shard, *term)
+            }
+            Message::Transaction { parts } => parts.iter().any(|it| is_stale(it.shard, it.term)),
+            _ => return false,
+        };
+        if is_stale && let Message::OpsResponse { shard, request: UNAWAITED, .. } = message {
+            let fetch = Fetch::new(from, shard.0, UNAWAITED);
+            anti_entropy.exchange.on_fetched(cx, fetch, Fetched::Failed);
+        }
+        // A primary that has stepped down withdraws before the message changes its rows.
+        self.run_effects();
+        is_stale
+    }
+
     fn on_acknowledged(&mut self, from: NodeId, batch: Batch, outcome: Outcome) {
         let Batch { shard, request } = batch;
         let Self { coordinator, replication, cx, .. } = self;
@@ -90,6 +119,7 @@ impl Node<dyn Store> {
         if !is_applied && !cx.is_mutated(Mutation::BusyCounts) {
             return;
         }
+        coordinator.settle_applied(cx, from, batch);
         let last = replication.settle_write(cx, from, request);
         if let Some(last) = last.filter(|_| outcome == Outcome::Applied) {
             coordinator.primaries.note_acknowledged(from, shard.0, last);
@@ -210,6 +240,7 @@ impl Node<dyn Store> {
         startup.request_history(cx, peer);
         send_view(cx, peer);
         coordinator.primaries.on_link_up(cx, peer);
+        coordinator.resend_tentative(cx, peer);
         replication.hints.link_up(cx.now, peer, hint_delay_ms(cx));
         if cx.has_unfinished_writes() {
             self.deferred.linked.push(peer);

@@ -33,6 +33,7 @@ use crate::replication::Replication;
 use crate::startup::Startup;
 use crate::time::Clocks;
 use crate::time::cluster_clock::ClusterClock;
+use crate::withdrawn::Withdrawn;
 
 impl<S: Store + 'static> Node<S> {
     /// Opens a node over its store, and replays the log since the store's last checkpoint.
@@ -88,6 +89,7 @@ impl<S: Store + 'static> Node<S> {
             unstable,
             unfinished: BTreeMap::new(),
             ledger: Ledger::default(),
+            withdrawn: Withdrawn::default(),
             changes: Changes::default(),
             counts: Counts::default(),
             mutation: None,
@@ -184,6 +186,7 @@ fn replay(
         }
         part.clear();
     }
+    replicas.values().for_each(|replica| replica.discard_withdrawn(store));
     Ok(fallback)
 }
 

@@ -7,6 +7,7 @@ use super::Node;
 use crate::cluster::{clock_sync, gossiping, shard_reports, views};
 use crate::ledger::tracking;
 use crate::maintenance::tasks::TaskKind;
+use crate::withdrawn::forget_withdrawn;
 
 type Task = fn(&mut Node<dyn Store>);
 
@@ -26,6 +27,7 @@ const EACH_ROUND: &[Task] = &[
         maintenance.begin_round(cx, &anti_entropy.snapshot_syncs);
     },
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
+    |Node { cx, .. }| forget_withdrawn(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { maintenance, anti_entropy, cx, .. }| {
         maintenance.pruning.expire_and_prune(cx, &anti_entropy.snapshot_syncs);

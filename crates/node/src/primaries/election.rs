@@ -2,8 +2,8 @@
 //! operations that it lacks from them.
 //!
 //! The owners of a datacenter have an order. The first that can be reached asks at once, the others
-//! a little later, so that votes are rarely split. One that is behind comes last, and asks only when
-//! the others have failed.
+//! a little later, so that votes are rarely split. One that is behind comes last, and asks only
+//! when the others have failed.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +13,7 @@ use smallvec::smallvec;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
+use super::route::is_responsive;
 use super::{
     Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
 };
@@ -33,9 +34,13 @@ const BEHIND_MS: u64 = 1_000;
 const VOTES_TIMEOUT_MS: u64 = 100;
 const ANSWERS_TIMEOUT_MS: u64 = 500;
 
+/// How long a candidate waits for more answers than a majority.
+const ALL_ANSWERS_MS: u64 = 200;
+
 impl Primaries {
     /// Asks for votes in the shards that have no primary, when it is this node's turn.
     pub(super) fn stand_for_election(&mut self, cx: &mut Context) {
+        self.lead_without_stragglers(cx);
         self.time_out_elections(cx);
         if self.is_leaving || cx.is_starting() || !self.has_vote(cx.now) {
             return;
@@ -85,6 +90,18 @@ impl Primaries {
         let free = state.free_from(cx).max(self.sure_from);
         let free = if state.term.node == me { state.heard } else { free };
         free.plus(wait_ms) <= cx.now
+    }
+
+    fn lead_without_stragglers(&mut self, cx: &mut Context) {
+        for shard in self.shards_where(|state| matches!(state.role, Role::CatchingUp { .. })).iter()
+        {
+            if let Some(&Role::CatchingUp { since, .. }) =
+                self.state(shard).map(|state| &state.role)
+                && self.is_caught_up(cx, shard)
+            {
+                self.lead(cx, shard, since);
+            }
+        }
     }
 
     /// Ends the elections that have timed out. A winner that has too much to fetch gives way.
@@ -208,10 +225,10 @@ impl Primaries {
             if !has_own_vote || !is_majority(cx, shard, has_voted) {
                 continue;
             }
-            let answered = smallvec![cx.config.me];
+            let (answered, former) = (smallvec![cx.config.me], state.term.node);
             self.follow(cx, shard, term);
             if let Some(state) = self.state_mut(shard) {
-                state.role = Role::CatchingUp { since, answered };
+                state.role = Role::CatchingUp { since, answered, former };
             }
             if self.is_caught_up(cx, shard) || cx.is_mutated(Mutation::PrimaryNotCaughtUp) {
                 self.lead(cx, shard, since);
@@ -226,13 +243,25 @@ impl Primaries {
         }
     }
 
-    /// Whether a majority of the owners in this datacenter has sent what was missing here.
+    /// Whether a majority of the owners in this datacenter has sent what was missing here. For a
+    /// moment the others are awaited too: a write that only one of them has would merge late.
     fn is_caught_up(&self, cx: &Context, shard: u16) -> bool {
         let state = self.state(shard);
-        let Some(Role::CatchingUp { answered, .. }) = state.map(|state| &state.role) else {
+        let Some(Role::CatchingUp { since, answered, former }) = state.map(|state| &state.role)
+        else {
             return false;
         };
-        let requirement = Requirement::new(Level::LocalQuorum, &cx.topology.owners(shard));
+        let owners = cx.topology.owners(shard);
+        let is_awaited =
+            |node| node != *former && !answered.contains(&node) && is_responsive(cx, node);
+        let is_early = cx.now < since.plus(ALL_ANSWERS_MS);
+        if is_early
+            && near(&owners).any(is_awaited)
+            && !cx.is_mutated(Mutation::CaughtUpFromFirstMajority)
+        {
+            return false;
+        }
+        let requirement = Requirement::new(Level::LocalQuorum, &owners);
         requirement.can_be_met(|node| answered.contains(&node) && cx.shares_view(node))
     }
 
@@ -253,7 +282,7 @@ impl Primaries {
             return;
         }
         let Some(state) = self.state_mut(shard) else { return };
-        let Role::CatchingUp { since, answered } = &mut state.role else { return };
+        let Role::CatchingUp { since, answered, .. } = &mut state.role else { return };
         answered.push(from);
         let since = *since;
         if self.is_caught_up(cx, shard) {

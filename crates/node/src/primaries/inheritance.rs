@@ -12,11 +12,6 @@ use crate::cluster::levels::meet_level;
 use crate::context::Context;
 
 impl Primaries {
-    /// The count of the term under which this node is primary of a shard.
-    pub(crate) fn own_term(&self, shard: u16) -> Option<u64> {
-        self.state(shard).filter(|state| state.is_primary()).map(|state| state.term.count)
-    }
-
     /// Whether this node began its term with all that a former primary had at some moment of its
     /// own, and no third primary has written in between. `None` if this node is not primary.
     pub(crate) fn has_inherited(

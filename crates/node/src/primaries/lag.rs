@@ -5,7 +5,7 @@
 //! since it is needed when the primary is gone. A node that has heard no claim can still tell that
 //! it fetches much.
 //!
-//! All this only chooses among candidates. Whoever wins still fetches what a majority has.
+//! All this only chooses among candidates. The winner still fetches what a majority has.
 
 use std::collections::{BTreeMap, BTreeSet};
 

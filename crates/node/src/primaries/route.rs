@@ -167,7 +167,7 @@ pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
 }
 
 /// Whether a linked peer has sent a message recently.
-fn is_responsive(cx: &Context, node: NodeId) -> bool {
+pub(super) fn is_responsive(cx: &Context, node: NodeId) -> bool {
     let pause_ms = cx.config.exchange_interval_ms.max(cx.config.gossip.interval_ms);
     is_heard_within(cx, node, 2 * pause_ms)
 }

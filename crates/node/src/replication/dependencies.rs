@@ -38,6 +38,8 @@ pub(crate) struct WaitingOps {
 #[derive(Debug)]
 struct WaitingBatch {
     origin: NodeId,
+    /// The term of its stamp, which may end while it waits.
+    term: u64,
     batch: Batch,
     ops: Ops,
     /// When to request the missing operations from the coordinator; `None` once that is done.
@@ -80,7 +82,7 @@ impl WaitingOps {
     pub(super) fn wait_for_dependencies(
         &mut self,
         cx: &mut Context,
-        origin: NodeId,
+        (origin, term): (NodeId, u64),
         batch: Batch,
         ops: &Ops,
     ) -> bool {
@@ -105,7 +107,7 @@ impl WaitingOps {
         let timeout_ms = cx.config.request_timeout_ms;
         let asks_at = Some(cx.now.plus(timeout_ms / TIMEOUT_PART));
         let (ops, deadline) = (ops.clone(), cx.now.plus(timeout_ms));
-        self.push(WaitingBatch { origin, batch, ops, asks_at, deadline });
+        self.push(WaitingBatch { origin, term, batch, ops, asks_at, deadline });
         true
     }
 
@@ -116,7 +118,10 @@ impl WaitingOps {
                 of_shard.iter().position(|one| !lacks_dependencies(cx, shard, &one.ops))
             && let Some(of_shard) = self.waiting.get_mut(&shard)
         {
-            let WaitingBatch { origin, batch, ops, .. } = of_shard.remove(index);
+            let WaitingBatch { origin, term, batch, ops, .. } = of_shard.remove(index);
+            if primaries.is_stale(cx, shard, origin, term) {
+                continue;
+            }
             let outcome = apply_in_order(cx, primaries, origin, shard, &ops);
             acknowledge(cx, origin, batch, outcome);
         }

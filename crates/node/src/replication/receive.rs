@@ -13,15 +13,16 @@ use crate::primaries::Primaries;
 
 impl Replication {
     /// Applies a coordinator's operations, sent directly or by a relay, and acknowledges them.
+    /// `sender` is the coordinator, and the term of its stamp.
     pub(crate) fn on_replicate(
         &mut self,
         cx: &mut Context,
         primaries: &mut Primaries,
-        origin: NodeId,
+        sender @ (origin, _): (NodeId, u64),
         batch: Batch,
         ops: &Ops,
     ) {
-        if self.waiting_ops.wait_for_dependencies(cx, origin, batch, ops) {
+        if self.waiting_ops.wait_for_dependencies(cx, sender, batch, ops) {
             return;
         }
         let outcome = apply_in_order(cx, primaries, origin, batch.shard.0, ops);
@@ -42,7 +43,7 @@ impl Replication {
         let outcome = if target == cx.config.me {
             // An owner can supply missing dependencies; a fallback node may have no more than this.
             let is_of_owner = cx.topology.is_reader(shard.0, from);
-            if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, from, batch, ops) {
+            if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, (from, 0), batch, ops) {
                 return;
             }
             let outcome = apply_hints(cx, shard.0, ops);

@@ -179,5 +179,5 @@ fn relay_of(cx: &Context, nodes: &[NodeId], request: RequestId) -> NodeId {
 
 fn replicate_to(cx: &mut Context, owner: NodeId, Batch { shard, request }: Batch, ops: &Ops) {
     let ops = sent_ops(cx, ops);
-    cx.send(owner, Message::Replicate { shard, request, ops });
+    cx.send(owner, Message::Replicate { shard, request, term: 0, ops });
 }

@@ -27,6 +27,18 @@ pub struct Introspection {
 }
 
 impl Node<dyn Store> {
+    /// Returns the number of the latest term that this node knows of a shard.
+    #[must_use]
+    pub fn term_of(&self, shard: u16) -> u64 {
+        self.coordinator.primaries.term_of(shard)
+    }
+
+    /// Returns the number of the term under which this node is primary of a shard.
+    #[must_use]
+    pub fn own_term(&self, shard: u16) -> Option<u64> {
+        self.coordinator.primaries.own_term(shard)
+    }
+
     /// Returns the recent conflicts between concurrent writes, latest first.
     #[must_use]
     pub fn last_conflicts(&self) -> Vec<Conflict> {

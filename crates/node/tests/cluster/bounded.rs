@@ -192,6 +192,13 @@ fn fallback_nodes_do_not_count() {
     assert_eq!(rights(&mut net), [10]);
 }
 
+/// Has node 1 open a snapshot, after which it cannot withdraw what it has written.
+fn prevent_withdrawal(net: &mut Net) {
+    let (shard, request) = (wire::ShardId(net.shard_of(KEY)), wire::RequestId(1));
+    let message = wire::Message::SnapshotRequest { shard, request, horizon: Millis(0) };
+    net.event(id(1), Event::Received { from: id(2), message });
+}
+
 /// A long script takes the whole stock, while its node is replaced as primary. Returns its outcome.
 fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
     let mut net = start(&[3], 10);
@@ -208,6 +215,7 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
         needs_room: false,
         reads: api::Reads::Shard,
     });
+    // At this level its writes are not withdrawn.
     let call = Call { write: Level::One, ..call };
     primary.handle(now, Event::Called { request: RequestId(1 << 40), call }, &mut out);
     let script = out.commands.pop().expect("node 1 is primary");
@@ -244,8 +252,10 @@ fn value_in_debt(mutation: Option<Mutation>) -> Outcome {
     net.ask(id(1), add(10));
     net.run(1_000);
     (2..=6).for_each(|other| net.drop_between(id(1), id(other)));
-    assert!(matches!(net.ask(id(1), take(5)), Outcome::Failed(_)));
+    net.ask_later(id(1), take(5));
+    prevent_withdrawal(&mut net);
     net.run(10_000);
+    assert!(matches!(net.take_replies()[..], [(_, Outcome::Failed(_), _)]));
     assert_eq!(net.ask(id(4), take(10)), TAKEN);
     net.stop_dropping();
     net.run(20_000);
@@ -277,6 +287,7 @@ fn unacknowledged_gift(mutation: Option<Mutation>) -> (Net, Call) {
     let give = ordered(BoundedOperation::Give { generation, to, amount: 5, beside: id(1) });
     net.ask_later(id(1), give.clone());
     net.run(10);
+    prevent_withdrawal(&mut net);
     (net, give)
 }
 

@@ -41,6 +41,7 @@ mod verification;
 mod views;
 mod waits;
 mod windows;
+mod withdrawals;
 
 // Use the server's allocator: with the system one, a fifth of the test time goes to allocation.
 #[global_allocator]

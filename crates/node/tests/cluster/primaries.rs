@@ -368,8 +368,8 @@ fn a_primary_that_only_seems_dead_is_not_replaced_within_its_lease() {
     assert_eq!(stale, Outcome::Value(b"1".to_vec()));
 }
 
-/// A busy primary hears nobody and is replaced. Then it reaches a voter that has restarted, and no
-/// longer reaches the successor. Returns the ids that the successor and then the former one issue.
+/// A busy primary hears no owner and is replaced. Then it reaches a voter that has restarted, and
+/// not the successor. Returns the ids that the successor and then the former one issue.
 fn ids_around_a_forgotten_vote(mutation: Option<Mutation>) -> [Outcome; 2] {
     let mut net = Net::start_with(&[3], 1, |config| {
         (config.request_timeout_ms, config.exchange_interval_ms) = (2_000, 10_000_000);

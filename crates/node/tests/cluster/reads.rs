@@ -94,7 +94,10 @@ pub fn a_moved_session_reads_all_its_writes(
     seed: u64,
     mutation: Option<Mutation>,
 ) -> Result<(), String> {
-    let mut net = without_exchange(seed, mutation);
+    let mut net =
+        Net::start_without_elections(&[3], seed, |config| config.exchange_interval_ms = 10_000_000);
+    net.mutate(mutation);
+    net.run(100);
     let session = SessionId(1);
     net.mute(id(3));
     for key in ["{shard}1", "{shard}2"] {

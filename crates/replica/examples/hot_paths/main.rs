@@ -300,7 +300,7 @@ fn replicate(step: u64) -> Message {
     let (dot, time) = (dot(step + KEY_COUNT), time(step));
     let op = Op { dot, time, cell, removed: &removed, body: insert(&PAYLOAD) };
     let ops = std::iter::once(cells::OwnedOp::from(&op)).collect();
-    Message::Replicate { shard: ShardId(SHARD), request: RequestId(200_000_000), ops }
+    Message::Replicate { shard: ShardId(SHARD), request: RequestId(200_000_000), term: 0, ops }
 }
 
 fn encode(encoder: &mut Encoder, message: &Message, out: &mut Vec<u8>) {

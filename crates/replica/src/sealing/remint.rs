@@ -56,6 +56,7 @@ impl Replica {
         derive_dot: impl Fn(Dot) -> Option<Dot>,
     ) -> Result<Reminted, ReplicaError> {
         self.check_serving()?;
+        self.undo.settle_all();
         let mut live = self.unlogged_versions(store, uncounted)?;
         let (mut reminted, orphan_count) = (Reminted::default(), self.orphans.len());
         for (actor, counters) in uncounted.iter() {
@@ -95,7 +96,7 @@ impl Replica {
         }
         // A superseded touch is repeated as a removal, which is no deletion of its value.
         self.orphans.truncate(orphan_count);
-        // This is the only place where a clock shrinks, so caches derived from it are invalid.
+        // The clock has shrunk, so caches derived from it are invalid.
         self.cached_hash = None;
         self.drop_index();
         Ok(reminted)

@@ -122,6 +122,7 @@ impl Replica {
             Err(ReplicaError::Fetching) => {}
             other => other?,
         }
+        self.undo.settle_all();
         self.adopt_horizon(store, now, opened.horizon)?;
         if self.state.horizon != opened.horizon {
             return Err(ReplicaError::Unexpected("snapshot behind this replica's horizon"));

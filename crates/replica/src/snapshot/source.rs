@@ -44,6 +44,8 @@ impl Replica {
         if !self.is_mutated(Mutation::SourceUnverified) && self.scrub(store)? != Scrubbed::Sound {
             return Err(ReplicaError::Quarantined);
         }
+        // The receiver of a snapshot cannot tell which of its operations are tentative.
+        self.undo.settle_all();
         let tree = self.tree_with_gone(store)?;
         let session = self.snapshots.open(tree, self.settings.snapshot_bytes_max);
         let column = Family::Clear.column(&[]);

@@ -109,6 +109,7 @@ impl Replica {
         let appended = store.append(self.shard, id, &record);
         self.scratch.record = record;
         appended?;
+        self.undo.note_op(op, before);
         // The operation is logged: if it does not reach the rows, the replica must stop serving.
         let done = self.apply_logged(store, now, op, before);
         done.inspect_err(|error| self.note_failure(error, op))
@@ -118,8 +119,15 @@ impl Replica {
     /// the replica; peers can still fetch the operation from the log.
     pub(crate) fn note_failure(&mut self, error: &ReplicaError, op: &Op<'_>) {
         if error.is_damage() {
-            self.condition = Condition::Quarantined;
             self.state.applied.insert(op.dot);
+        }
+        self.stop_serving(error);
+    }
+
+    /// Stops serving, because a change has reached only some of the rows.
+    pub(crate) fn stop_serving(&mut self, error: &ReplicaError) {
+        if error.is_damage() {
+            self.condition = Condition::Quarantined;
             // Invalidate the digest, so that the quarantine survives a restart.
             self.state.gone_digest = self.state.gone_digest.wrapping_add(1);
         } else {

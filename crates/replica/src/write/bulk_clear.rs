@@ -47,6 +47,7 @@ impl Replica {
             return Ok(false);
         };
 
+        self.undo.settle_all();
         let mut survivors = Vec::new();
         for (column, bytes) in &scanned.others {
             let address = CellAddress { key, column };

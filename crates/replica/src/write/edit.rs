@@ -154,6 +154,7 @@ impl Replica {
         if edit.is_nothing() && old.gone == new.gone {
             return Ok(());
         }
+        self.undo.note_row(address, old);
         let mut row = std::mem::take(&mut self.scratch.row);
         let mut group = std::mem::take(&mut self.scratch.group);
         encode_cell(new, &mut row);

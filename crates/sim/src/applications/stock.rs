@@ -130,7 +130,8 @@ impl Stock {
         match job {
             StockJob::Add(_, count) => books.added += count,
             StockJob::Count(_) => books.left = Some(number),
-            StockJob::Drain(..) if number == 1 => books.left = Some(0),
+            // Two attempts may overlap, and another datacenter still shows what one has just taken.
+            StockJob::Drain(..) if number == 1 || books.left == Some(0) => books.left = Some(0),
             // An earlier attempt with an unknown end may have taken them.
             StockJob::Drain(..) => books.left = None,
             StockJob::Overdraw(_) => books.is_closed = true,

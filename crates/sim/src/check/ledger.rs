@@ -3,8 +3,9 @@
 //! equal again.
 
 use std::cell::Ref;
+use std::collections::BTreeMap;
 
-use causality::{Clock, NodeId};
+use causality::{Clock, Dot, Incarnation, NodeId};
 
 use crate::machine::SimStore;
 use crate::world::World;
@@ -12,14 +13,35 @@ use crate::world::World;
 /// A node, and its clocks in shard order.
 type NodeClocks<'a> = (Ref<'a, node::Node<SimStore>>, Vec<(u16, Clock)>);
 
-pub(super) fn check(world: &World<'_>) -> Result<(), String> {
+/// The incarnation and the clocks with which each node last started.
+#[derive(Default)]
+pub(super) struct Starts(BTreeMap<NodeId, (Incarnation, BTreeMap<u16, Clock>)>);
+
+impl Starts {
+    pub(super) fn note(&mut self, world: &World<'_>, at: usize) {
+        let machine = &world.machines[at];
+        let clocks = machine.node().into_iter().flat_map(|node| node.open_clocks()).collect();
+        self.0.insert(machine.id, (Incarnation(machine.files.incarnation.get()), clocks));
+    }
+
+    /// Whether its minter started without an operation, as after withdrawing it. If it comes back,
+    /// the ledger does not track it: it was never acknowledged.
+    fn is_forgotten(&self, shard: u16, dot: Dot) -> bool {
+        self.0.get(&dot.actor.node()).is_some_and(|(incarnation, clocks)| {
+            let was_held = clocks.get(&shard).is_none_or(|clock| clock.contains(dot));
+            dot.actor.incarnation() < *incarnation && !was_held
+        })
+    }
+}
+
+pub(super) fn check(world: &World<'_>, starts: &Starts) -> Result<(), String> {
     let up: Vec<NodeClocks<'_>> =
         world.processes().map(|process| (Ref::clone(&process), process.open_clocks())).collect();
     for mine in &up {
         let me = mine.0.id();
         for theirs in up.iter().filter(|(peer, _)| peer.id() != me) {
             let peer = theirs.0.id();
-            let (lacking, behind) = (lacking(mine, theirs), mine.0.writes_behind(peer));
+            let (lacking, behind) = (lacking(mine, theirs, starts), mine.0.writes_behind(peer));
             if lacking > behind {
                 let (me, peer) = (me.0, peer.0);
                 return Err(format!(
@@ -32,7 +54,11 @@ pub(super) fn check(world: &World<'_>) -> Result<(), String> {
 }
 
 /// Counts the node's own operations that a peer lacks, in the shards that both own.
-fn lacking((process, mine): &NodeClocks<'_>, (peer, theirs): &NodeClocks<'_>) -> u64 {
+fn lacking(
+    (process, mine): &NodeClocks<'_>,
+    (peer, theirs): &NodeClocks<'_>,
+    starts: &Starts,
+) -> u64 {
     let me: NodeId = process.id();
     let mut count = 0;
     for (shard, clock) in mine {
@@ -42,8 +68,9 @@ fn lacking((process, mine): &NodeClocks<'_>, (peer, theirs): &NodeClocks<'_>) ->
                 continue;
             }
             // An actor that the peer has retired is not in its open clock.
-            let dots = counters.iter().map(|counter| causality::Dot::new(actor, counter));
+            let dots = counters.iter().map(|counter| Dot::new(actor, counter));
             let dots = dots.filter(|dot| !process.is_unfinished(*shard, *dot));
+            let dots = dots.filter(|dot| !starts.is_forgotten(*shard, *dot));
             count += dots.filter(|dot| !peer.has_applied(*shard, *dot)).count() as u64;
         }
     }

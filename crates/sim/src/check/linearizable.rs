@@ -2,6 +2,8 @@
 //! have run them, whatever the faults. `histories` searches it; this says what faults excuse.
 //!
 //! - A call that ran without a primary may read stale data.
+//! - A write with an unknown end takes effect whole or not at all, unless [`super::late`] has seen
+//!   why it may merge.
 //! - An acknowledged write is on a majority of the datacenter's owners. It may be gone if as many
 //!   disks are emptied before they are equal again, or if one goes back in time unnoticed.
 
@@ -15,9 +17,10 @@ use resp::Reply;
 use storage::FlushPolicy;
 
 use super::Observed;
+use super::late::LateWrites;
 use crate::actions::{Action, Seen};
 use crate::history::Record;
-use crate::setup::Goal;
+use crate::setup::Workload;
 use crate::world::{START, World};
 
 /// A forwarded call that has waited so long for a primary may run without one.
@@ -27,6 +30,7 @@ const PRIMARY_TIMEOUT: Duration = Duration::from_millis(1_500);
 #[derive(Debug, Default)]
 pub(crate) struct Order {
     pub(crate) history: History,
+    late: LateWrites,
     /// By machine: how many calls it has let run without a primary, and when.
     unordered: BTreeMap<usize, (u64, Vec<Duration>)>,
     /// The machines that have lost data since all owners were last equal.
@@ -40,7 +44,9 @@ pub(crate) const fn since_start(time: Millis) -> Duration {
 
 impl World<'_> {
     pub(crate) fn watch_order(&mut self, observed: Observed<'_>) {
-        let now = since_start(self.now);
+        let (now, mut late) = (since_start(self.now), std::mem::take(&mut self.order.late));
+        late.observe(self, observed);
+        self.order.late = late;
         match observed {
             Observed::Turned { at } => {
                 let Some(node) = self.machines[at].node() else { return };
@@ -77,7 +83,13 @@ impl World<'_> {
         if self.setup.datacenters.len() == 1 && self.setup.order == CallOrder::Primary {
             history.calls.extend(self.history.records().iter().filter_map(|one| self.call_of(one)));
         }
+        let excuses = std::mem::take(&mut self.order.late).excuses();
         for call in &mut history.calls {
+            // The calls of the older workloads do not spell their keys.
+            call.may_merge = match self.setup.workload {
+                Workload::Calls => excuses.overlap(call),
+                _ => excuses.concern(call),
+            };
             let ended = call.ended.unwrap_or(call.begun);
             let times = self.order.unordered.get(&(call.node - 1)).map_or(&[][..], |(_, all)| all);
             let next = times.get(times.partition_point(|time| *time < call.begun));
@@ -85,10 +97,7 @@ impl World<'_> {
                 next.is_some_and(|time| *time <= ended) || ended >= call.begun + PRIMARY_TIMEOUT;
         }
         history.clock_error = Duration::from_millis(self.setup.clock_error_ms(self.now));
-        let verdict = history.judge(match self.setup.goal {
-            Some(Goal::NoLateWrite) => OpenCalls::RunWhole,
-            _ => OpenCalls::Merge,
-        });
+        let verdict = history.judge(OpenCalls::RunWhole);
         if let Some(text) = verdict.failure() {
             self.fail("linearizability", text.to_owned());
         }
@@ -133,6 +142,7 @@ impl World<'_> {
             commands: vec![command],
             replies: record.succeeded_at().map(|_| reply).into_iter().collect(),
             is_unordered: record.is_sloppy || is_low && may_fail_over && !record.action.is_read(),
+            may_merge: false,
         })
     }
 }

@@ -38,14 +38,6 @@ impl Expected {
     }
 }
 
-const NO_ORDER: &str = "linearizability: no order has";
-
-#[test]
-fn a_deposed_primarys_write_arrives_after_its_condition_has_changed() {
-    let (goal, says) = (Goal::NoLateWrite, &[NO_ORDER]);
-    Expected { goal, datacenters: &[3], faults: &["split"], says, seed: 0 }.check();
-}
-
 #[test]
 fn another_datacenter_sees_half_a_transfer() {
     let (goal, says) = (Goal::WholeInEveryDatacenter, &["the accounts hold"]);

@@ -64,6 +64,16 @@ impl ShardIndex {
         }
     }
 
+    /// Removes some entries, and returns their positions.
+    pub(crate) fn discard(&mut self, is_discarded: &dyn Fn(EntryId) -> bool) -> Vec<Position> {
+        let mut positions = Vec::new();
+        self.for_each(|id, at| positions.extend(is_discarded(id).then_some(at)));
+        if !positions.is_empty() {
+            std::mem::take(self).for_each(|id, at| _ = is_discarded(id) || self.insert(id, at));
+        }
+        positions
+    }
+
     /// Visits every entry, by actor: first its window, then its stragglers, each by counter.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(EntryId, Position)) {
         for (actor, held) in &self.actors {

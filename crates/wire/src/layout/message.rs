@@ -59,12 +59,12 @@ messages! {
     3 => Gossip(bytes),
     4 => Forward { request, user, bytes },
     5 => Forwarded { request, bytes },
-    6 => Replicate { shard, request, ops },
+    6 => Replicate { shard, request, term, ops },
     7 => Acknowledged { shard, request, outcome, clock },
     8 => RootDigest { now, handed_over, root },
     9 => ShardDigests { now, shards },
     10 => OpsRequest { shard, request, query },
-    11 => OpsResponse { shard, request, response },
+    11 => OpsResponse { shard, request, term, response },
     12 => SnapshotRequest { shard, request, horizon },
     13 => SnapshotOpened { shard, request, opened },
     14 => CellsRequest { shard, request, query },
@@ -95,7 +95,7 @@ messages! {
     40 => Busy,
 }
 
-fields!(ShardOps { shard, request, ops } at least 3);
+fields!(ShardOps { shard, request, term, ops } at least 4);
 
 impl Layout for ClientMessage {
     fn write(&self, writer: &mut BodyWriter<'_>) {

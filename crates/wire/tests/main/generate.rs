@@ -72,16 +72,18 @@ impl Generator {
             Kind::StatusResponse => Message::StatusResponse { request, bytes: self.bytes(300) },
             Kind::Transaction => {
                 let ops: wire::Ops = (0..self.small()).map(|_| self.op()).collect();
-                Message::Transaction { parts: vec![wire::ShardOps { shard, request, ops }; 2] }
+                Message::Transaction {
+                    parts: vec![wire::ShardOps { shard, request, term: 3, ops }; 2],
+                }
             }
             Kind::Piece => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
-                let part = wire::ShardOps { shard, request, ops };
+                let part = wire::ShardOps { shard, request, term: 0, ops };
                 Message::Piece { transaction: request, count: 2, part }
             }
             Kind::Replicate => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
-                Message::Replicate { shard, request, ops }
+                Message::Replicate { shard, request, term: 3, ops }
             }
             Kind::Acknowledged => {
                 let outcome = Outcome::ALL[self.rng.usize(..Outcome::ALL.len())];
@@ -103,7 +105,7 @@ impl Generator {
                 Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query }
             }
             Kind::OpsResponse => {
-                Message::OpsResponse { shard, request, response: self.ops_response() }
+                Message::OpsResponse { shard, request, term: 3, response: self.ops_response() }
             }
             Kind::SnapshotRequest => {
                 Message::SnapshotRequest { shard, request, horizon: self.millis() }

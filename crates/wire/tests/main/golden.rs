@@ -112,7 +112,7 @@ fn sample(kind: Kind) -> Message {
             Message::Refused { request, reason: Reason::NotOwner, text: "no".to_owned() }
         }
         Kind::Gossip => Message::Gossip(Box::from(*b"gossip")),
-        Kind::Heartbeat => Message::Heartbeat(Box::from(*b"beat")),
+        Kind::Heartbeat => Message::Heartbeat(Box::from(*b"claim")),
         Kind::Busy => Message::Busy,
         Kind::Primaries => Message::Primaries(Box::from(*b"mine")),
         Kind::Receipts => Message::Receipts(Box::from(*b"mine")),
@@ -131,13 +131,13 @@ fn sample(kind: Kind) -> Message {
         Kind::StatusRequest => Message::StatusRequest { request, bytes: Box::from(*b"you?") },
         Kind::StatusResponse => Message::StatusResponse { request, bytes: Box::from(*b"{}") },
         Kind::Transaction => Message::Transaction {
-            parts: vec![wire::ShardOps { shard, request, ops: ops().into() }],
+            parts: vec![wire::ShardOps { shard, request, term: 3, ops: ops().into() }],
         },
         Kind::Piece => {
-            let part = wire::ShardOps { shard, request, ops: ops().into() };
+            let part = wire::ShardOps { shard, request, term: 0, ops: ops().into() };
             Message::Piece { transaction: request, count: 2, part }
         }
-        Kind::Replicate => Message::Replicate { shard, request, ops: ops().into() },
+        Kind::Replicate => Message::Replicate { shard, request, term: 3, ops: ops().into() },
         Kind::Acknowledged => {
             Message::Acknowledged { shard, request, outcome: Outcome::Busy, clock: Some(clock()) }
         }
@@ -166,7 +166,7 @@ fn sample(kind: Kind) -> Message {
         Kind::OpsResponse => {
             let (groups, rest, sealed) = (groups(), Remaining::More, Some(sealed()));
             let response = OpsResponse::Groups { groups, rest, horizon, sealed };
-            Message::OpsResponse { shard, request, response }
+            Message::OpsResponse { shard, request, term: 3, response }
         }
         Kind::SnapshotRequest => Message::SnapshotRequest { shard, request, horizon },
         Kind::SnapshotOpened => {
@@ -275,9 +275,9 @@ fn rare_variants_match_their_golden_bytes() {
         assert_eq!(body, expected, "{message:?}");
     };
     let (shard, request, session) = (ShardId(1), RequestId(2), SnapshotId(3));
-    let response = |response| Message::OpsResponse { shard, request, response };
-    check(response(OpsResponse::SnapshotNeeded), "010201");
-    check(response(OpsResponse::SealedNeeded), "010202");
+    let response = |response| Message::OpsResponse { shard, request, term: 0, response };
+    check(response(OpsResponse::SnapshotNeeded), "01020001");
+    check(response(OpsResponse::SealedNeeded), "01020002");
     let query = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";
     check(

@@ -148,7 +148,7 @@ fn invalid_operations_are_refused() {
 
     // One operation: cell (keyspace 0, key "k"), head, actor, counter, time, payload.
     let op = |column: u8, head: u8, counter: &[u8], tail: &[u8]| {
-        join(&[&[0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
+        join(&[&[0, 0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
     };
     assert!(decode(Kind::Replicate, &op(3, 1, &[10], &[0, 1, b'v'])).is_ok(), "valid baseline");
     let check = |body: &[u8], expected| check(Kind::Replicate, body, expected);
@@ -163,14 +163,14 @@ fn invalid_operations_are_refused() {
     check(&op(3, 4, &[10], &[0, 5]), Inconsistent("expiry"));
     let counted = op(3, 1 | 3 << 3, &[10], &[0, 1, 1, 2, 1, b'v']);
     check(&counted, Inconsistent("count of removed dots"));
-    let no_column = join(&[&[0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let no_column = join(&[&[0, 0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_column, Inconsistent("column"));
-    let no_key_before = join(&[&[0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let no_key_before = join(&[&[0, 0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_key_before, Inconsistent("cell"));
-    let marked = join(&[&[0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let marked = join(&[&[0, 0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&marked, Unknown("mark of a cell"));
-    check(&[0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
-    let no_actor_before = [0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
+    check(&[0, 0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
+    let no_actor_before = [0, 0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
     check(&no_actor_before, Inconsistent("actor of a stamp"));
     check(&op(3, 1 | 1 << 5, &[10], &[0, 0, 1, b'v']), Inconsistent("time"));
     check(&op(3, 1, &[10], &[1, 1, b'v']), Inconsistent("time"));
@@ -203,7 +203,7 @@ fn broken_lists_are_refused() {
     let join = |parts: &[&[u8]]| parts.concat();
     // Two members, or versions, with one dot.
     let twice = join(&[&[0], &full_actor, &[10, 0], &[1 << 6, 0, 0]]);
-    let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 1], cell, members]);
+    let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 0, 1], cell, members]);
     check(Kind::OpsResponse, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
     check(Kind::OpsResponse, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));
     let cells = |cell: &[u8], rest: &[u8]| join(&[&[0; 20], &[1], cell, rest]);
@@ -217,7 +217,7 @@ fn broken_lists_are_refused() {
     check(Kind::TreeRequest, &[0, 0, 0, 1, 0xff, 0xff, 0xff, 0xff, 0x0f], Truncated);
     check(
         Kind::OpsResponse,
-        &[0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
+        &[0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1],
         Truncated,
     );
 }
@@ -234,7 +234,7 @@ fn unknown_forms_are_refused() {
     check(Kind::TreeRequest, &[0, 0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
     check(Kind::TreeRequest, &[0, 0, 0, 2], Unknown("WalkRequest"));
     check(Kind::OpsRequest, &[0, 0, 2], Unknown("form of a sealed clock"));
-    check(Kind::OpsResponse, &[0, 0, 5], Unknown("form of an ops response"));
+    check(Kind::OpsResponse, &[0, 0, 0, 5], Unknown("form of an ops response"));
     check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("Sealing"));
     check(Kind::CellsRequest, &[[0; 5].as_slice(), &[2]].concat(), Unknown("Detail"));
     check(Kind::SnapshotClosed, &[0, 0, 0], Trailing);

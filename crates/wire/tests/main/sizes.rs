@@ -186,7 +186,7 @@ fn an_operation_has_at_most_24_bytes_of_overhead() {
         let mut out = Vec::new();
         let ops = ops.to_vec().into();
         encoder
-            .message(&Message::Replicate { shard: SHARD, request: REQUEST, ops }, &mut out)
+            .message(&Message::Replicate { shard: SHARD, request: REQUEST, term: 0, ops }, &mut out)
             .unwrap();
         out.len()
     };
@@ -243,7 +243,7 @@ fn query(budget: u32) -> Message {
 fn response(groups: Vec<Group>) -> Message {
     let (rest, horizon) = (Remaining::More, Millis(NOW));
     let response = OpsResponse::Groups { groups, rest, horizon, sealed: None };
-    Message::OpsResponse { shard: SHARD, request: REQUEST, response }
+    Message::OpsResponse { shard: SHARD, request: REQUEST, term: 0, response }
 }
 
 #[test]

@@ -1,0 +1,372 @@
+//! Tentative writes: what a primary has written for a local majority, and no other owner is known
+//! to have. A primary that is deposed withdraws them ([`super::withdrawal`]), so that they cannot
+//! merge on top of what its successor does.
+//!
+//! A write *settles*, with all before it in its list, when an owner in this datacenter has it, or
+//! when its replica can no longer undo it. There is one list where one node is primary of all
+//! shards, and otherwise one for each shard.
+//!
+//! Invariants: no write is answered while it, or a write on whose effect it has relied, is
+//! tentative. A tentative operation leaves this node only for an owner in this datacenter, and only
+//! with the term, so that an owner which knows a later term can drop it.
+
+use std::collections::VecDeque;
+
+use api::{Call, CallError, Level, Operation, Outcome};
+use causality::{Dot, Instant, NodeId};
+use cells::{KeyAddress, OwnedOp};
+use wire::shard::OpsResponse;
+use wire::{Batch, Message, Ops, ShardOps};
+
+use super::Coordinator;
+use super::fallback_nodes::fallback_nodes;
+use super::replies::Queued;
+use crate::cluster::levels::{AckPolicy, implies_local_quorum};
+use crate::context::Context;
+use crate::event::Requester;
+use crate::mutation::Mutation;
+use crate::primaries::{Primaries, has_one_primary};
+use crate::shard_set::ShardSet;
+
+/// The most bytes of tentative operations; beyond that a list settles.
+const SIZE_MAX: usize = 64 << 20;
+
+/// After how long a write settles although no owner has acknowledged it. The owners have confirmed
+/// claims since, or this node would have stepped down: they are refusing the write.
+const AGE_MS_MAX: u64 = 2_000;
+
+/// The tentative writes, and what waits for them.
+#[derive(Debug, Default)]
+pub(crate) struct Tentative {
+    pub(super) lists: Vec<VecDeque<Part>>,
+    /// Whether there is one list for all shards.
+    pub(super) is_united: bool,
+    /// The bytes of their operations.
+    pub(super) size: usize,
+    /// The shards that this node has ceased to lead while the running transaction had written.
+    pub(super) deposed: ShardSet,
+}
+
+/// What a call or a transaction has written to one shard.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) batch: Batch,
+    pub(super) ops: Ops,
+    requester: Requester,
+    since: Instant,
+    size: usize,
+    /// Messages that leave when it has settled.
+    held: Vec<(NodeId, Message)>,
+    /// The replies of later writes that changed nothing, with their deadlines.
+    pub(super) replies: Vec<(Instant, Queued)>,
+}
+
+impl Part {
+    /// Whether both belong to one transaction.
+    pub(super) fn is_with(&self, other: &Self) -> bool {
+        self.requester == other.requester && matches!(self.requester, Requester::Transaction(_))
+    }
+}
+
+impl Tentative {
+    /// Lists a write that is being replicated, if it is tentative.
+    #[inline]
+    pub(super) fn list(
+        &mut self,
+        cx: &Context,
+        by: Requester,
+        batch: Batch,
+        ops: &Ops,
+        size: usize,
+    ) {
+        let shard = batch.shard.0;
+        if !ops.last().is_some_and(|op| is_tentative(cx, shard, op.dot)) {
+            return;
+        }
+        if self.size == 0 {
+            self.is_united = has_one_primary(cx);
+        }
+        let index = self.index_of(shard);
+        if self.lists.len() <= index {
+            self.lists.resize_with(index + 1, VecDeque::new);
+        }
+        let (ops, since, size) = (ops.clone(), cx.now, size + size_of::<Part>());
+        let (held, replies) = (Vec::new(), Vec::new());
+        self.size += size;
+        self.lists[index].push_back(Part { batch, ops, requester: by, since, size, held, replies });
+    }
+
+    /// The shards that have tentative writes, with repetitions.
+    pub(super) fn shards(&self) -> impl Iterator<Item = u16> + '_ {
+        self.lists.iter().flatten().map(|part| part.batch.shard.0)
+    }
+
+    fn index_of(&self, shard: u16) -> usize {
+        if self.is_united { 0 } else { usize::from(shard) }
+    }
+
+    fn last_of(&mut self, shard: u16) -> Option<&mut Part> {
+        let index = self.index_of(shard);
+        self.lists.get_mut(index)?.back_mut()
+    }
+}
+
+impl Coordinator {
+    /// Whether what a call writes is tentative.
+    #[inline]
+    pub(super) fn is_tentative(
+        &self,
+        cx: &Context,
+        shard: u16,
+        level: Level,
+        ack_policy: AckPolicy,
+    ) -> bool {
+        ack_policy == AckPolicy::WithPrimary
+            && (level == Level::LocalQuorum || implies_local_quorum(level, cx.write_sets(shard)))
+            && may_withdraw(cx, &self.primaries, shard)
+    }
+
+    /// Answers a write that has changed nothing once the writes before it have settled.
+    pub(super) fn reply_when_settled(&mut self, shard: u16, deadline: Instant, reply: Queued) {
+        match self.tentative.last_of(shard) {
+            Some(last) => last.replies.push((deadline, reply)),
+            None => self.reply(reply.requester, reply.outcome, reply.is_sloppy),
+        }
+    }
+
+    /// Settles a write that an owner has applied, if that is in this datacenter.
+    #[inline]
+    pub(crate) fn settle_applied(&mut self, cx: &mut Context, owner: NodeId, batch: Batch) {
+        if self.tentative.size > 0 && is_local_owner(cx, batch.shard.0, owner) {
+            self.settle_request(cx, batch.shard.0, batch.request);
+        }
+    }
+
+    /// Settles the write of a request, if it is tentative.
+    #[inline]
+    pub(super) fn settle_request(&mut self, cx: &mut Context, shard: u16, id: wire::RequestId) {
+        let index = self.tentative.index_of(shard);
+        let Some(list) = self.tentative.lists.get(index) else { return };
+        let at = match list.front() {
+            Some(first) if first.batch.request == id => Ok(0),
+            Some(first) if first.batch.request < id => {
+                list.binary_search_by_key(&id, |part| part.batch.request)
+            }
+            _ => return,
+        };
+        if let Ok(at) = at {
+            self.settle(cx, index, at + 1);
+        }
+    }
+
+    /// Settles all tentative writes to a shard, also those of the running transaction.
+    pub(super) fn settle_shard(&mut self, cx: &mut Context, shard: u16) {
+        self.settle(cx, self.tentative.index_of(shard), usize::MAX);
+        if let Some(replica) = cx.replicas.get_mut(shard) {
+            replica.settle_key(ANY_KEY);
+        }
+    }
+
+    /// Settles all tentative writes.
+    pub(crate) fn settle_all(&mut self, cx: &mut Context) {
+        (0..cx.topology.shard_count()).for_each(|shard| self.settle_shard(cx, shard));
+    }
+
+    /// Settles the writes that cannot be undone, or that an owner has reported in its clock: it may
+    /// have pruned them from its log, on this node's word.
+    pub(super) fn settle_irrevocable(&mut self, cx: &mut Context) {
+        self.settle_where(cx, |cx, Part { batch, ops, .. }| {
+            let Some(replica) = cx.replicas.get(batch.shard.0) else { return true };
+            let owners = cx.topology.all_owners(batch.shard.0);
+            let is_reported = |op: &OwnedOp| {
+                owners.iter().any(|one| one.is_local && replica.is_reported(one.node, op.dot))
+            };
+            ops.iter().any(|op| !replica.is_tentative(op.dot) || is_reported(op))
+        });
+    }
+
+    /// The periodic work: settles what no acknowledgement will, and fails overdue replies.
+    pub(super) fn tick_tentative(&mut self, cx: &mut Context) {
+        if self.tentative.size == 0 {
+            return;
+        }
+        self.settle_irrevocable(cx);
+        let is_full = self.tentative.size > SIZE_MAX;
+        if self.tentative.deposed.is_empty() {
+            let is_old = |cx: &Context, part: &Part| cx.due(part.since.plus(AGE_MS_MAX)) <= cx.now;
+            self.settle_where(cx, |cx, part| is_full || is_old(cx, part));
+        }
+        let parts = self.tentative.lists.iter_mut().flatten();
+        let is_late = |(at, _): &mut (Instant, Queued)| cx.due(*at) <= cx.now;
+        let late = parts.flat_map(|part| part.replies.extract_if(.., is_late));
+        for (_, reply) in late.collect::<Vec<_>>() {
+            self.fail(reply.requester, CallError::Unanswered);
+        }
+    }
+
+    /// Sends the tentative writes again on a new link. Otherwise the owner would fetch those that
+    /// the old link has lost shard by shard, and might end up with half of a transaction.
+    pub(crate) fn resend_tentative(&self, cx: &mut Context, peer: NodeId) {
+        for list in &self.tentative.lists {
+            let is_its = |part: &&Part| is_local_owner(cx, part.batch.shard.0, peer);
+            let parts: Vec<&Part> = list.iter().filter(is_its).collect();
+            for write in parts.chunk_by(|one, next| one.is_with(next)) {
+                let parts = write.iter().map(|Part { batch, ops, .. }| {
+                    let Batch { shard, request } = *batch;
+                    ShardOps { shard, request, term: 0, ops: ops.clone() }
+                });
+                cx.send(peer, Message::Transaction { parts: parts.collect() });
+            }
+        }
+    }
+
+    /// Of the messages from index `first` on that carry tentative operations, stamps those for
+    /// owners in this datacenter with the term, and holds the others back.
+    #[inline]
+    pub(crate) fn guard_sends(&mut self, cx: &mut Context, first: usize) {
+        if cx.out.sends.len() <= first || self.tentative.size == 0 {
+            return;
+        }
+        let (mut sends, primaries) = (std::mem::take(&mut cx.out.sends), &self.primaries);
+        let shard_of = |message: &Message| find_op(message, |at, dot| is_tentative(cx, at, dot));
+        let is_held = |(to, message): &mut (NodeId, Message)| {
+            shard_of(message).is_some_and(|shard| {
+                let is_stamped = is_local_owner(cx, shard, *to)
+                    && primaries.own_term(shard).is_some()
+                    && stamp(primaries, message);
+                !is_stamped && !cx.is_mutated(Mutation::TentativeNotHeld)
+            })
+        };
+        for held in sends.extract_if(first.., is_held).collect::<Vec<_>>() {
+            match shard_of(&held.1).and_then(|shard| self.tentative.last_of(shard)) {
+                Some(last) => last.held.push(held),
+                None => sends.push(held),
+            }
+        }
+        cx.out.sends = sends;
+    }
+
+    /// Settles each list up to its last write for which `holds` does.
+    fn settle_where(&mut self, cx: &mut Context, holds: impl Fn(&Context, &Part) -> bool) {
+        for index in 0..self.tentative.lists.len() {
+            if let Some(at) = self.tentative.lists[index].iter().rposition(|part| holds(cx, part)) {
+                self.settle(cx, index, at + 1);
+            }
+        }
+    }
+
+    /// Settles the first `count` parts of a list, and the rest of the last one's transaction.
+    fn settle(&mut self, cx: &mut Context, index: usize, mut count: usize) {
+        while count > 0
+            && let Some(list) = self.tentative.lists.get_mut(index)
+            && let Some(part) = list.pop_front()
+        {
+            let is_continued = list.front().is_some_and(|next| next.is_with(&part));
+            count = (count - 1).max(usize::from(is_continued));
+            self.tentative.size -= part.size;
+            if let Some((replica, op)) =
+                cx.replicas.get_mut(part.batch.shard.0).zip(part.ops.last())
+            {
+                replica.settle_through(op.dot);
+            }
+            for (to, message) in part.held {
+                cx.send(to, message);
+            }
+            for (_, Queued { requester, outcome, is_sloppy }) in part.replies {
+                self.reply(requester, outcome, is_sloppy);
+            }
+        }
+    }
+}
+
+/// Stands for every key of a shard.
+const ANY_KEY: KeyAddress<'static> = KeyAddress { keyspace: cells::Keyspace::OWN, key: &[] };
+
+/// Whether this node is primary of a shard, and needs other owners of its datacenter for that.
+#[inline]
+pub(super) fn may_withdraw(cx: &Context, primaries: &Primaries, shard: u16) -> bool {
+    let owners = cx.topology.all_owners(shard);
+    primaries.own_term(shard).is_some()
+        && owners.iter().any(|owner| owner.is_local && owner.node != cx.config.me)
+        && fallback_nodes(cx, shard).is_empty()
+}
+
+/// Runs a write, so that what it mints is tentative.
+#[inline]
+pub(super) fn tentatively<T>(
+    cx: &mut Context,
+    shard: u16,
+    run: impl FnOnce(&mut Context) -> T,
+) -> T {
+    cx.replicas.get_mut(shard).map(replica::Replica::begin_tentative);
+    let done = run(cx);
+    cx.replicas.get_mut(shard).map(replica::Replica::end_tentative);
+    done
+}
+
+/// Whether a write that has changed nothing may have done so because of a tentative one.
+pub(super) fn rests_on_tentative(cx: &Context, shard: u16, call: &Call, outcome: &Outcome) -> bool {
+    let replica = cx.replicas.get(shard);
+    replica.is_some_and(|replica| replica.has_tentative(key_of(call)))
+        && !matches!(outcome, Outcome::Failed(_))
+        && !cx.is_mutated(Mutation::UnchangedAnsweredAtOnce)
+}
+
+/// Settles what a write that is not tentative itself may rely on, even if it changes nothing.
+#[inline]
+pub(super) fn settle_under(cx: &mut Context, shard: u16, call: &Call) {
+    if let Some(replica) = cx.replicas.get_mut(shard) {
+        replica.settle_key(key_of(call));
+    }
+}
+
+/// The shard of a message's first operation for which `holds` does.
+#[inline]
+pub(super) fn find_op(message: &Message, holds: impl Fn(u16, Dot) -> bool) -> Option<u16> {
+    let among = |shard: u16, ops: &Ops| ops.iter().any(|op| holds(shard, op.dot)).then_some(shard);
+    match message {
+        Message::Replicate { shard, ops, .. }
+        | Message::Relay { shard, ops, .. }
+        | Message::Hints { shard, ops, .. } => among(shard.0, ops),
+        Message::Transaction { parts } => parts.iter().find_map(|it| among(it.shard.0, &it.ops)),
+        Message::OpsResponse { shard, response: OpsResponse::Groups { groups, .. }, .. } => {
+            let mut members = groups.iter().flat_map(|group| &group.members);
+            members.any(|member| holds(shard.0, member.dot)).then_some(shard.0)
+        }
+        _ => None,
+    }
+}
+
+/// Writes this node's terms into a message; returns false if it has no room for them.
+#[inline]
+fn stamp(primaries: &Primaries, message: &mut Message) -> bool {
+    let term_of = |shard: wire::ShardId| primaries.own_term(shard.0).unwrap_or(0);
+    match message {
+        Message::Replicate { shard, term, .. } | Message::OpsResponse { shard, term, .. } => {
+            *term = term_of(*shard);
+        }
+        Message::Transaction { parts } => {
+            parts.iter_mut().for_each(|part| part.term = term_of(part.shard));
+        }
+        _ => return false,
+    }
+    true
+}
+
+fn key_of(call: &Call) -> KeyAddress<'_> {
+    match call.operation {
+        Operation::Batch(_) | Operation::OnShard { .. } => ANY_KEY,
+        _ => KeyAddress { keyspace: call.keyspace, key: &call.key },
+    }
+}
+
+#[inline]
+pub(super) fn is_tentative(cx: &Context, shard: u16, dot: Dot) -> bool {
+    cx.replicas.get(shard).is_some_and(|replica| replica.is_tentative(dot))
+}
+
+#[inline]
+fn is_local_owner(cx: &Context, shard: u16, node: NodeId) -> bool {
+    shard < cx.topology.shard_count()
+        && cx.topology.all_owners(shard).iter().any(|owner| owner.is_local && owner.node == node)
+}
