@@ -255,6 +255,10 @@ impl Replica {
     fn raise_truncation_points(&mut self, theirs: &Clock) {
         let mine = self.state.whole_clock();
         for (actor, counters) in theirs.difference(&mine).iter() {
+            // This node's own operations may come back, and other owners still lack them.
+            if actor.node() == self.me.node() {
+                self.state.unconfirmed.insert(actor, self.confirmed_through(actor));
+            }
             self.state.raise_floor(actor, counters.highest());
         }
     }

@@ -108,6 +108,14 @@ fn an_orphan_that_is_renewed_in_the_same_batch_is_removed() {
     }
 }
 
+/// A withdrawn write came back, after a restart and by a snapshot, and the ledger missed it.
+#[test]
+fn a_withdrawn_write_comes_back() {
+    for seed in [1, 61_000_002] {
+        pass("sessions", seed);
+    }
+}
+
 #[test]
 fn stock() {
     check("stock", 12, 40);
