@@ -126,6 +126,16 @@ fn an_application_is_correct_while_the_primary_is_cut_off_from_one_node() {
 }
 
 #[test]
+fn an_application_is_correct_while_the_operator_moves_the_primary() {
+    let up = start::up(&[]);
+    race(&up.addresses(), Slots::Many, || {
+        for node in [3, 2, 1] {
+            assert_eq!(ask(&mut up.client(node), "CLUSTER FAILOVER"), "OK");
+        }
+    });
+}
+
+#[test]
 fn every_node_names_the_primary_that_it_has_voted_for() {
     let mut cluster = start::cluster();
     assert!(cluster.client(3).set("k", "v"));

@@ -16,14 +16,9 @@ const TRANSFER: &str = "if redis.call('GET', 'a') ~= '100' then return 0 end
     return 1";
 
 fn open_accounts(client: &mut Client) {
-    until("there is a primary", TIMEOUT, || {
-        client
-            .call(&["MSET", "a", "100", "b", "0", "c", "0"])
-            .unwrap()
-            .as_bytes()
-            .filter(|it| it == b"OK")
-            .map(drop)
-    });
+    assert_eq!(ask(client, "STARLING DOUBT error"), "OK");
+    until("it is the primary", TIMEOUT, || (ask(client, "CLUSTER FAILOVER") == "OK").then_some(()));
+    assert_eq!(ask(client, "MSET a 100 b 0 c 0"), "OK");
     assert_eq!(client.call(&["WAIT", "2", "0"]).unwrap(), Reply::Integer(2));
 }
 

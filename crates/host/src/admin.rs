@@ -1,6 +1,7 @@
 //! Status, diagnosis and membership changes for operators, shared by the Redis and HTTP ports.
 
 mod convergence;
+mod failover;
 pub(crate) mod members;
 pub(crate) mod peer_queries;
 pub(crate) mod prediction;

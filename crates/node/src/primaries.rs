@@ -192,6 +192,8 @@ pub(crate) struct Primaries {
     reconciling_until: Instant,
     fetches: BTreeMap<RequestId, (u16, Purpose)>,
     covering: BTreeMap<u16, CatchUpTarget>,
+    /// The owner that has asked to take over, and when it last did.
+    wanted: Option<(NodeId, Instant)>,
     /// Whether this node is about to stop.
     is_leaving: bool,
     /// Changes whenever a shard gets another primary.
@@ -281,7 +283,7 @@ impl Primaries {
     }
 
     /// Whether this node runs the calls on all shards.
-    fn leads_all(&self, now: Instant) -> bool {
+    pub(crate) fn leads_all(&self, now: Instant) -> bool {
         self.shards.iter().all(|state| now < state.lease_end)
     }
 

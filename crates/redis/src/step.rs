@@ -122,6 +122,8 @@ pub enum Query {
         /// True for `FUNCTION KILL`, false for `SCRIPT KILL`.
         is_function: bool,
     },
+    /// Make this node the primary: `OK` once it is, or an error.
+    TakeOver,
     /// Generate a random password: a bulk string.
     Password {
         /// Its length in hexadecimal digits.

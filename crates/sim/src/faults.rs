@@ -13,8 +13,8 @@ use crate::operator::Change;
 use crate::setup::Setup;
 use crate::world::{STARTUP, World};
 
-/// The faults that are enabled by default; `members`, `date`, `kill`, `split`, `low`, `work` and
-/// `primary` are opt-in.
+/// The faults that are enabled by default; `members`, `date`, `kill`, `split`, `low`, `work`,
+/// `move` and `primary` are opt-in.
 pub(crate) const DEFAULT_FAULTS: [&str; 13] = [
     "cut", "crash", "tear", "pause", "jump", "slow", "clog", "wipe", "restore", "double", "rot",
     "full", "flush",
@@ -49,6 +49,8 @@ pub(crate) enum Fault {
     Pause { node: usize, span_ms: u64 },
     /// A long turn: a process is paused, but says that it is busy.
     Work { node: usize, span_ms: u64 },
+    /// An operator asks a node to take over as primary.
+    Move { node: usize },
     /// A second process is started on a directory that is in use.
     Double { node: usize },
     /// A wall clock is moved ahead or back by seconds.
@@ -111,6 +113,7 @@ impl Fault {
             "tear" => Self::Tear { node: node(rng), changes: rng.u64(1..40) },
             "pause" => Self::Pause { node: node(rng), span_ms: span(rng) },
             "work" => Self::Work { node: node(rng), span_ms: rng.u64(200..3_000) },
+            "move" => Self::Move { node: node(rng) },
             "double" => Self::Double { node: node(rng) },
             "jump" => {
                 let by_ms = rng.i64(-JUMP_MS_MAX.cast_signed()..=JUMP_MS_MAX.cast_signed());
@@ -165,7 +168,7 @@ impl Fault {
             | Self::Full { span_ms, .. }
             | Self::Aimed { span_ms, .. }
             | Self::Flush { span_ms, .. } => span_ms,
-            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => 0,
+            Self::Tear { .. } | Self::Move { .. } | Self::Double { .. } | Self::Members { .. } => 0,
         }
     }
 
@@ -197,6 +200,7 @@ impl Fault {
                 Self::Pause { node, span_ms }.inject(world);
                 world.keep_busy(node, world.now.plus(span_ms));
             }
+            Self::Move { node } => world.machines[node].take_over(world.now),
             Self::Double { node } => {
                 let machine = &mut world.machines[node];
                 if machine.is_up() && machine.starts_twice(world.setup) {
@@ -282,7 +286,7 @@ impl Fault {
             Self::Rot { node, .. } => world.release(node),
             Self::Aimed { aim, seed, .. } => world.aim(aim, &mut Rng::with_seed(seed)),
             Self::Full { node, .. } | Self::Flush { node, .. } => world.machines[node].heal(),
-            Self::Tear { .. } | Self::Double { .. } | Self::Members { .. } => {}
+            Self::Tear { .. } | Self::Move { .. } | Self::Double { .. } | Self::Members { .. } => {}
         }
     }
 }

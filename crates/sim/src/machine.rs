@@ -299,6 +299,14 @@ impl Machine {
         Some(self.process.as_ref()?.host.node())
     }
 
+    /// Has its node ask once to become primary.
+    pub(crate) fn take_over(&self, now: Millis) {
+        if let Some(process) = self.awake(now) {
+            let instant = Micros::from_millis(self.clock.monotonic(now)).instant();
+            process.host.node_mut().take_over(instant);
+        }
+    }
+
     /// The process, with its clocks set to `now`.
     pub(crate) fn awake(&self, now: Millis) -> Option<&Process> {
         let process = self.process.as_ref()?;

@@ -133,11 +133,6 @@ impl<'a> Load<'a> {
         self.world.processes().map(|node| node.primary_counts().won).sum()
     }
 
-    fn check_first_has_not_won(&self) -> Checked {
-        let won_count = self.world.machines[0].node().expect("it is up").primary_counts().won;
-        if won_count > 0 { Err("the node that is behind has won".into()) } else { Ok(()) }
-    }
-
     /// Checks that nothing has failed, and that no primary has changed since `won_count`.
     fn check_undisturbed(&self, won_count: u64) -> Checked {
         match (self.failed_count, self.won_count() - won_count) {
@@ -195,13 +190,14 @@ fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
         CoordinationConfig { spreads_primaries: seed % 2 == 1, ..Default::default() };
     let setup = Setup { coordination, ..few_shards(3, mutation) };
     let mut load = Load::start(seed, &setup);
+    // From now on the others hand shards to each other at once, and not during the catch-up.
+    load.run_for(10_000)?;
     load.return_far_behind()?;
     load.add_clients([1, 2]);
+    let won_count = load.won_count();
     // One shard is complete long before the others.
     load.run_for(30_000)?;
-    load.check_first_has_not_won()?;
-    // The others may hand shards to each other.
-    load.check_undisturbed(load.won_count())
+    load.check_undisturbed(won_count)
 }
 
 /// The primary fails while the first node catches up: for good among five, and among three, where
@@ -221,7 +217,37 @@ fn fault_during_return(seed: u64, mutation: Option<M>) -> Checked {
         _ => load.world.inject(Fault::Pause { node: 1, span_ms: 1_250 }.into()),
     }
     load.run_for(4_000)?;
-    load.check_first_has_not_won()
+    let won_count = load.world.machines[0].node().expect("it is up").primary_counts().won;
+    if won_count > 0 { Err("the node that is behind has won".into()) } else { Ok(()) }
+}
+
+/// An operator moves the primary from node to node, and last to one that is far behind.
+fn moves(seed: u64, mutation: Option<M>) -> Checked {
+    let count = if seed.is_multiple_of(2) { 3 } else { 5 };
+    let setup = few_shards(count, mutation);
+    let mut load = Load::start(seed, &setup);
+    load.add_clients(1..count.into());
+    let move_to = |load: &mut Load<'_>, at: usize| {
+        let mut operator = load.connect(at);
+        load.ask(&mut operator, "CLUSTER FAILOVER");
+        load.run_for(5_500)?;
+        Ok::<_, String>(operator.connection.reply().is_some_and(|reply| !reply.is_error()))
+    };
+    load.wait_ms_max = 300;
+    for at in [2, 1, 0, 2] {
+        let is_moved = move_to(&mut load, at)?;
+        let is_primary = |shard| load.world.machines[at].node()?.own_term(shard);
+        if !is_moved || (0..8).any(|shard| is_primary(shard).is_none()) {
+            return Err(format!("n{} has not taken over", at + 1));
+        }
+    }
+    load.return_far_behind()?;
+    let won_count = load.won_count();
+    load.run_for(100)?;
+    if move_to(&mut load, 0)? {
+        return Err("the node that is behind has taken over".into());
+    }
+    load.check_undisturbed(won_count)
 }
 
 /// A value that takes five seconds to reach each owner, through the primary or a follower.
@@ -279,6 +305,11 @@ fn a_node_that_catches_up_slowly_takes_nothing_over() {
 #[test]
 fn a_node_that_catches_up_slowly_delays_no_election() {
     check(fault_during_return, 3, &[M::LaggardStands]);
+}
+
+#[test]
+fn an_operator_moves_the_primary_and_no_command_fails() {
+    check(moves, 2, &[]);
 }
 
 #[test]

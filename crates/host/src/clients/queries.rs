@@ -66,6 +66,7 @@ pub(super) async fn answer_later(
         Query::KillScript { is_function } => {
             clients.kill_script(is_function).await.map(|()| Answer::Done)
         }
+        Query::TakeOver => shared.take_over().await.map(|()| Answer::Done),
         Query::Login { user, password } => {
             let connection = (from, last_login);
             Ok(Answer::Login(accounts.log_in(connection, &user, password.bytes()).await))

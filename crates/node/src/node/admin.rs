@@ -152,6 +152,14 @@ impl Node<dyn Store> {
         self.coordinator.primaries.resign();
     }
 
+    /// Asks the primary of all shards to hand them to this node. Returns whether it has them;
+    /// until then the request must be repeated.
+    pub fn take_over(&mut self, now: Instant) -> bool {
+        let primaries = &mut self.coordinator.primaries;
+        primaries.note_wanted(now, self.cx.config.me);
+        primaries.leads_all(now)
+    }
+
     /// Whether peers still depend on this node as primary, and another owner could succeed it.
     #[must_use]
     pub fn is_awaited_as_primary(&self) -> bool {

@@ -42,6 +42,7 @@ impl Primaries {
             PrimaryMessage::Covered { number, shards } => {
                 self.on_covered(cx, from, number, &shards);
             }
+            PrimaryMessage::Wanted => self.note_wanted(cx.now, from),
             PrimaryMessage::Terms { terms } => self.on_terms(cx, from, terms),
             PrimaryMessage::Released { count, to, shards } => {
                 self.on_released(cx.now, Term { count, node: from }, to, &shards);
@@ -51,6 +52,7 @@ impl Primaries {
 
     /// Hands shards over, apart from the `busy` ones, stands for election, and renews claims.
     pub(crate) fn run_elections(&mut self, cx: &mut Context, busy: &ShardSet) {
+        self.announce_wanted(cx);
         self.hand_over(cx, busy);
         self.stand_for_election(cx);
         self.give_up_on_silent(cx);

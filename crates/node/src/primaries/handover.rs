@@ -3,7 +3,8 @@
 //!
 //! A node that stops gives all its shards away, and so does one that cannot serve them or no longer
 //! owns them. Where each shard has its own primary, the first owner in the order of candidates gets
-//! it back, to spread the load, when it has kept up for a while. A primary of all shards stays.
+//! it back, to spread the load, when it has kept up for a while. A primary of all shards stays,
+//! unless an operator asks another owner to take over.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,30 @@ const FAILBACK_MS: u64 = 10_000;
 /// The time by which an owner must have been healthy for that long, when there is no time to wait.
 const AT_ONCE: Instant = Instant(u64::MAX);
 
+/// For how long an owner that has asked to take over goes first: until all shards have followed.
+const WANTED_MS: u64 = 1_000;
+
 impl Primaries {
+    /// Notes that an owner asks to take over. Of two that do, the first keeps its place.
+    pub(crate) fn note_wanted(&mut self, now: Instant, node: NodeId) {
+        if self.wanted(now).is_none_or(|first| first == node) {
+            self.wanted = Some((node, now));
+            self.schedule_now();
+        }
+    }
+
+    fn wanted(&self, now: Instant) -> Option<NodeId> {
+        self.wanted.filter(|(_, asked)| now < asked.plus(WANTED_MS)).map(|(node, _)| node)
+    }
+
+    /// Tells the others if this node has just been asked to take over.
+    pub(super) fn announce_wanted(&self, cx: &mut Context) {
+        if self.wanted.is_some_and(|(node, asked)| node == cx.config.me && self.last_tick <= asked)
+        {
+            near_peers(cx).into_iter().for_each(|to| send_message(cx, to, &PrimaryMessage::Wanted));
+        }
+    }
+
     /// Begins to hand the primary role of every shard over, because this node is about to stop.
     pub(crate) const fn resign(&mut self) {
         self.is_leaving = true;
@@ -45,9 +69,12 @@ impl Primaries {
             let candidates = cx.topology.candidates(shard).iter().copied();
             return Some(candidates.min_by_key(is_behind).unwrap_or(NO_NODE));
         }
-        if has_one_primary(cx) && !is_urgent && !is_mutated {
+        let wanted = self.wanted(cx.now).filter(|_| has_one_primary(cx));
+        let is_choosy = has_one_primary(cx) && !is_urgent && !is_mutated;
+        if is_choosy && wanted.is_none() {
             return None;
         }
+        let now = if is_choosy { AT_ONCE } else { now };
         let is_eligible = |node: &NodeId| {
             if *node == me {
                 let is_catching_up = is_urgent && self.lag.is_fetching_much(cx.now);
@@ -64,7 +91,8 @@ impl Primaries {
         // Where one node is primary of all shards, it should be one that serves them all.
         let is_degraded = |node: &NodeId| has_one_primary(cx) && self.is_degraded(*node);
         let eligible = cx.topology.candidates(shard).iter().copied().filter(is_eligible);
-        eligible.min_by_key(is_degraded).filter(|node| *node != me)
+        let best = eligible.min_by_key(|node| (is_degraded(node), Some(*node) != wanted));
+        best.filter(|node| *node != me && (!is_choosy || best == wanted))
     }
 
     /// Whether another owner could take a shard over at once.

@@ -39,6 +39,8 @@ pub(crate) enum PrimaryMessage {
     /// The sender is not, or no longer, primary of shards under a term of this count; `to` is its
     /// successor, or [`NO_NODE`].
     Released { count: u64, to: NodeId, shards: ShardSet },
+    /// An operator wants the sender to be primary of all shards.
+    Wanted,
 }
 
 coded_enum!(PrimaryMessage {
@@ -50,6 +52,7 @@ coded_enum!(PrimaryMessage {
     5 => Released { count, to, shards },
     6 => Terms { terms },
     12 => Clocks { number, terms, clocks },
+    13 => Wanted,
 });
 
 impl PrimaryMessage {
@@ -72,7 +75,7 @@ impl PrimaryMessage {
             }
             Self::Confirmed { lost, .. } => lost.iter().all(|(_, term)| is_valid(term.count)),
             Self::Terms { terms } => terms.iter().all(|(term, _)| is_valid(term.count)),
-            Self::Covered { .. } => true,
+            Self::Covered { .. } | Self::Wanted => true,
         }
     }
 }

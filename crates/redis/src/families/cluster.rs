@@ -15,7 +15,7 @@ use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ANYTIME_FAST, Row, row};
-use crate::step::Step;
+use crate::step::{Query, Step};
 
 const STALE: &[Flag] = &[Flag::Stale];
 
@@ -37,6 +37,9 @@ pub(crate) const COMMANDS: &[Row] = &[
             "Return the number of local keys in the specified hash slot",
         )
         .run(count_keys_in_slot),
+        subcommand("failover", -2, "3.0.0", "Make this node the primary of its datacenter")
+            .flags(&[Flag::Admin, Flag::Stale])
+            .run(failover),
         subcommand(
             "getkeysinslot",
             4,
@@ -95,6 +98,16 @@ fn read_at_primary(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// `ASKING` has no effect: every node accepts every key.
 fn accept(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.ok()
+}
+
+fn failover(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    if request.args_after_name().is_empty() {
+        return Ok(Step::Query(Query::TakeOver));
+    }
+    request
+        .writer
+        .error("ERR CLUSTER FAILOVER takes no options: a lost primary is replaced anyway");
+    Ok(Step::Reply)
 }
 
 fn key_slot(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

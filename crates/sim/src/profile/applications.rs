@@ -36,8 +36,8 @@ pub(super) fn applications(rng: &mut Rng) -> Setup {
 /// The same applications under every fault there is.
 pub(super) fn ordeal(rng: &mut Rng) -> Setup {
     let setup = applications(rng);
-    let mut faults = swarm(rng, &["cut", "kill", "pause", "split", "primary"]);
-    let others = [DEFAULT_FAULTS.as_slice(), &["date", "members", "low"]].concat();
+    let mut faults = swarm(rng, &["cut", "kill", "pause", "split", "primary", "move"]);
+    let others = [DEFAULT_FAULTS.as_slice(), &["date", "members", "low", "work"]].concat();
     faults.extend((0..rng.u8(1..=4)).map(|_| *pick(rng, &others)));
     let datacenters = [vec![3], vec![3], vec![3], vec![5], vec![3, 3], vec![4, 3], vec![3, 2, 1]];
     let datacenters = pick(rng, &datacenters).clone();
@@ -65,7 +65,8 @@ pub(super) fn failover(rng: &mut Rng) -> Setup {
         duration_ms: 12_000,
         ask_every_ms: 4,
         fault_every_ms: Some(*pick(rng, &[400, 1_000])),
-        faults: [vec!["primary"; 4], swarm(rng, &["split", "cut", "clog", "work"])].concat(),
+        faults: [vec!["primary"; 4], swarm(rng, &["split", "cut", "clog", "work", "move"])]
+            .concat(),
         noise: Noise { lost_permille: *pick(rng, &[0, 0, 20, 150]), ..noise(rng) },
         near: Delay::between(1, *pick(rng, &[2, 10])),
         ..applications(rng)
@@ -75,7 +76,7 @@ pub(super) fn failover(rng: &mut Rng) -> Setup {
 /// Clients that keep their connections. Every other run has no faults, and is predicted exactly.
 pub(super) fn connections(rng: &mut Rng) -> Setup {
     let datacenters = [vec![1], vec![3], vec![3], vec![3], vec![4], vec![3, 3], vec![1, 1]];
-    let others = ["cut", "crash", "crash", "kill", "pause", "slow", "clog", "primary"];
+    let others = ["cut", "crash", "crash", "kill", "pause", "slow", "clog", "primary", "move"];
     Setup {
         workload: Workload::Connections,
         datacenters: pick(rng, &datacenters).clone(),
