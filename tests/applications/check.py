@@ -4,7 +4,8 @@ Usage: check.py PORT STARLING [NAME...], where the nodes listen on PORT and the 
 
 Each program gets a new cluster. Each of the two non-primary nodes gets a client, which turns each
 number on its stdin into a job or a request, and for queues also a worker. This script retries
-nothing and restarts no client or worker: one that exits early is a failure.
+nothing and restarts no client or worker: one that exits early is a failure. Only under many kills
+are the workers of RQ and arq restarted, since they exit whenever a connection ends.
 """
 
 import contextlib
@@ -46,6 +47,13 @@ def primaries():
     with redis.Redis("127.0.0.1", PORTS[1], protocol=2) as client:
         owners = json.loads(client.execute_command("STARLING", "TRACE", "any"))["owners"]
     return {owner["node"] for owner in owners if owner["is_primary"]}
+
+
+def take_over():
+    """Asks node 1 to become primary; false if it cannot yet."""
+    with contextlib.suppress(redis.RedisError), redis.Redis("127.0.0.1", PORT) as client:
+        return client.execute_command("CLUSTER", "FAILOVER")
+    return False
 
 
 class Run:
@@ -106,9 +114,7 @@ class Run:
         unanswered = self.noted("unanswered")
         require(len(unanswered) <= 2, f"more failed than were in flight: {unanswered}")
         self.control("start")
-        while self.fed_count < 260 and primaries() != {1}:
-            self.feed(1)
-            time.sleep(0.15)
+        self.feed(60)
         self.wait_for_first_node()
         self.feed(300 - self.fed_count)
         self.wait_for_answers()
@@ -152,13 +158,16 @@ class Run:
             time.sleep(0.01)
 
     def wait_for_first_node(self):
-        self.wait("node 1 is the primary", lambda: primaries() == {1})
+        self.wait("node 1 is the primary", lambda: take_over() and primaries() == {1})
 
     def wait_for_answers(self):
         self.wait("the clients are answered", lambda: self.answered_count() == self.fed_count)
 
-    def wait_for_jobs(self):
-        missing = lambda: sorted(set(self.noted("acknowledged")) - set(self.noted("ran")), key=int)
+    def wait_for_jobs(self, kept=set):
+        def missing():
+            unrun = set(self.noted("acknowledged")) - set(self.noted("ran"))
+            return sorted(unrun - kept(), key=int)
+
         try:
             self.wait("every acknowledged job runs", lambda: not missing())
         except Failure as failure:
@@ -203,22 +212,38 @@ def node_queue(run, source):
     return judge_jobs(run)
 
 
-def laravel(run):
+def abandoned_in_rq():
+    """The jobs that a worker has taken. If it exits, RQ lists them as failed a minute later."""
+    with redis.Redis("127.0.0.1", PORTS[1], decode_responses=True) as client:
+        taken = client.lrange("rq:queue:default:intermediate", 0, -1)
+        for registry in ("rq:wip:default", "rq:failed:default"):
+            taken += [entry.split(":")[0] for entry in client.zrange(registry, 0, -1)]
+        calls = [client.hget(f"rq:job:{job}", "description") for job in taken]
+    return {call.removeprefix("journal.double(").removesuffix(")") for call in calls}
+
+
+def restarted(command):
+    return ["sh", "-c", f"while true; do {command}; done"]
+
+
+def many_kills(run, client, worker, jobs_count, kept=set):
     """Kills the primary again and again under load. A job may run twice, as with Redis."""
-    source = SOURCES / "with_laravel.php"
-    run.begin(["php", source], ["php", source, "worker"])
+    run.begin(client, worker)
     for kill in range(KILLS):
         run.wait_for_first_node()
-        run.feed(600)
-        run.wait("work is under way", lambda: run.answered_count() >= run.fed_count - 590)
+        enough = run.fed_count + 10
+        run.feed(jobs_count)
+        run.wait("work is under way", lambda: run.answered_count() >= enough)
         # What a paused primary has not read is lost; other writes may have reached a follower.
         if kill % 2 == 0:
             run.control("pause")
         run.control("kill")
         run.wait_for_answers()
         run.control("start")
-    run.wait_for_jobs()
-    return f"{len(set(run.noted('ran')))} jobs ran, through {KILLS} kills"
+        run.wait_for_jobs(kept)
+    ran = set(run.noted("ran"))
+    left = set(run.noted("acknowledged")) - ran
+    return f"{len(ran)} jobs ran and {len(left)} are still held, through {KILLS} kills"
 
 
 def lock(run):
@@ -252,6 +277,11 @@ def limiter(run):
 
 
 CELERY_WORKER = ["sh", "-c", 'exec celery -A with_celery worker --concurrency 1 -n "at$PORT"']
+RQ = ["python", SOURCES / "with_rq.py"]
+RQ_WORKER = restarted("rq worker --worker-class rq.worker.SimpleWorker")
+ARQ = [Path(os.environ["ARQ"]) / "python", SOURCES / "with_arq.py"]
+ARQ_WORKER = restarted('"$ARQ/arq" with_arq.WorkerSettings')
+LARAVEL = ["php", SOURCES / "with_laravel.php"]
 PROGRAMS = {
     "celery": lambda run: python_queue(run, "with_celery.py", CELERY_WORKER),
     "bull": lambda run: node_queue(run, "with_bull.cjs"),
@@ -259,7 +289,9 @@ PROGRAMS = {
     "limiter": limiter,
     "rq": lambda run: python_queue(run, "with_rq.py", ["rq", "worker"]),
     "bullmq": lambda run: node_queue(run, "with_bullmq.cjs"),
-    "laravel": laravel,
+    "laravel": lambda run: many_kills(run, LARAVEL, [*LARAVEL, "worker"], 600),
+    "rq-kills": lambda run: many_kills(run, RQ, RQ_WORKER, 200, abandoned_in_rq),
+    "arq": lambda run: many_kills(run, ARQ, ARQ_WORKER, 300),
 }
 
 
