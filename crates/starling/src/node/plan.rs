@@ -27,7 +27,9 @@ pub(super) fn show(
     output::line(table.text())?;
     output::line(copies(forecast))?;
     output::line(summary(forecast))?;
-    for line in consequences(forecast).into_iter().chain(stranded(forecast)) {
+    for line in
+        consequences(forecast).into_iter().chain(stranded(forecast)).chain(outgrown(forecast))
+    {
         output::line(line)?;
     }
     output::line(if is_begun {
@@ -86,11 +88,24 @@ fn stranded(forecast: &Value) -> Vec<String> {
     emptied.map(warning).collect()
 }
 
+/// A reminder if the copies grow, where reads and writes at fixed levels have overlapped so far.
+fn outgrown(forecast: &Value) -> Option<String> {
+    let datacenters = || forecast["datacenters"].as_array().into_iter().flatten();
+    let total = |key: &str| datacenters().filter_map(|one| one[key].as_u64()).sum::<u64>();
+    let (before, after) = (total("copies_before"), total("copies_after"));
+    (before < after && (3..6).contains(&before)).then(|| {
+        format!(
+            "levels such as `two` and `three` stay as they are: a read sees a write only if \
+             together they count more than {after} copies. The quorum levels grow by themselves"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
-    use super::{stranded, summary};
+    use super::{outgrown, stranded, summary};
 
     #[test]
     fn a_plan_warns_when_a_datacenter_loses_its_last_node() {
@@ -100,6 +115,17 @@ mod tests {
         ] });
         let [warning] = &stranded(&plan)[..] else { panic!("one warning") };
         assert!(warning.contains("west has no node left"));
+    }
+
+    #[test]
+    fn a_plan_says_when_fixed_levels_may_stop_overlapping() {
+        let plan = |before, after| {
+            outgrown(
+                &json!({ "datacenters": [{ "copies_before": before, "copies_after": after }] }),
+            )
+        };
+        assert!(plan(3, 4).unwrap().contains("more than 4 copies"));
+        assert_eq!((plan(3, 3), plan(4, 3)), (None, None));
     }
 
     #[test]
