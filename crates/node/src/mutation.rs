@@ -178,6 +178,10 @@ pub enum Mutation {
     FloorsForgotten,
     /// A value whose expiry was changed survives its concurrent removal.
     OrphansKept,
+    /// The link on which a write is stuck stays when the write is given up.
+    SilentLinkKept,
+    /// A tentative write settles with age although its primary has no lease.
+    SettledWithoutLease,
     /// A deposed primary keeps the writes that no owner has acknowledged.
     NothingWithdrawn,
     /// An owner applies the tentative writes of a term that is over.

@@ -266,6 +266,11 @@ impl Primaries {
         self.state(shard).is_some_and(|state| now < state.lease_end)
     }
 
+    /// The shards on which this node runs the calls.
+    pub(crate) fn leased(&self, now: Instant) -> ShardSet {
+        self.shards_where(|state| now < state.lease_end)
+    }
+
     /// Notes an owner's acknowledgement. One that was overtaken moves the mark back, which only
     /// delays the readers of streams until the next.
     pub(crate) fn note_acknowledged(&mut self, owner: NodeId, shard: u16, dot: Dot) {

@@ -31,8 +31,8 @@ use crate::shard_set::ShardSet;
 /// The most bytes of tentative operations; beyond that a list settles.
 const SIZE_MAX: usize = 64 << 20;
 
-/// After how long a write settles although no owner has acknowledged it. The owners have confirmed
-/// claims since, or this node would have stepped down: they are refusing the write.
+/// After how long a write settles although no owner has acknowledged it, if the primary has a
+/// lease: then the owners have confirmed claims since, and are refusing the write.
 const AGE_MS_MAX: u64 = 2_000;
 
 /// The tentative writes, and what waits for them.
@@ -193,7 +193,14 @@ impl Coordinator {
         self.settle_irrevocable(cx);
         let is_full = self.tentative.size > SIZE_MAX;
         if self.tentative.deposed.is_empty() {
-            let is_old = |cx: &Context, part: &Part| cx.due(part.since.plus(AGE_MS_MAX)) <= cx.now;
+            // A busy primary stays in office for a while, also when it is cut off.
+            let leased: ShardSet = match cx.is_mutated(Mutation::SettledWithoutLease) {
+                true => self.tentative.shards().collect(),
+                false => self.primaries.leased(cx.now),
+            };
+            let is_old = |cx: &Context, part: &Part| {
+                cx.due(part.since.plus(AGE_MS_MAX)) <= cx.now && leased.contains(part.batch.shard.0)
+            };
             self.settle_where(cx, |cx, part| is_full || is_old(cx, part));
         }
         let parts = self.tentative.lists.iter_mut().flatten();

@@ -39,6 +39,12 @@ impl Node<dyn Store> {
         self.coordinator.primaries.own_term(shard)
     }
 
+    /// Returns whether this node had the lease of a shard at its last event.
+    #[must_use]
+    pub fn has_lease(&self, shard: u16) -> bool {
+        self.coordinator.primaries.leads(self.cx.now, shard)
+    }
+
     /// Returns the recent conflicts between concurrent writes, latest first.
     #[must_use]
     pub fn last_conflicts(&self) -> Vec<Conflict> {

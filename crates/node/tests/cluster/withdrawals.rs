@@ -116,6 +116,22 @@ fn a_failed_transfer_does_not_come_after_the_next_primarys() {
 }
 
 #[test]
+fn a_primary_that_is_busy_while_it_is_cut_off_still_withdraws() {
+    let balances = |mutation| {
+        let mut net = start(&[3], mutation);
+        transfer(&mut net);
+        net.run(300);
+        let now = net.instant();
+        net.nodes.get_mut(&id(1)).unwrap().note_busy(now);
+        net.run(1_000);
+        fail_over(&mut net);
+        heal(&mut net, &["a", "b"])
+    };
+    assert_eq!(balances(None), ["100", "-"]);
+    assert_eq!(balances(Some(Mutation::SettledWithoutLease)), ["0", "100"]);
+}
+
+#[test]
 fn overwritten_and_deleted_values_come_back_and_the_actor_is_retired() {
     let mut net = start(&[3], None);
     let members = ["x", "y"].map(Into::into).into();

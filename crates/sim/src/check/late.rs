@@ -7,7 +7,7 @@
 //!   election or refused it, or a message before it was lost;
 //! - the primary has died with it in its log;
 //! - its key has had a write that was not tentative, or its shard a snapshot or other owners;
-//! - the primary has stayed in office for seconds, while no owner got it.
+//! - the primary has kept its lease for seconds, while no owner got it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -165,7 +165,7 @@ impl LateWrites {
             let oldest = left.next().filter(|(id, _)| **id <= (actor, last));
             if let Some((id, write)) = oldest
                 && write.is_in_office(world)
-                && (write.sent + AGE_MAX <= since_start(world.now)
+                && (write.sent + AGE_MAX <= since_start(world.now) && node.has_lease(write.stamp.0)
                     || world.setup.has_changes() && world.change_under_way().is_some())
             {
                 self.keep(if world.setup.has_changes() { (actor, last) } else { *id });
