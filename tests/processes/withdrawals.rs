@@ -63,7 +63,7 @@ fn a_transfer_that_no_follower_has_got_is_withdrawn_and_listed() {
     let listed = cluster.starling().arg("withdrawn").arg(cluster.data(1)).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
     println!("{listed}");
-    assert!(["withdrawn 1 \"a\"", "withdrawn 1 \"b\""].iter().all(|it| listed.contains(it)));
+    assert!(["withdrawn db0 \"a\"", "withdrawn db0 \"b\""].iter().all(|it| listed.contains(it)));
     cluster.kill(1);
     cluster.start_node(1);
     check_balances(cluster.client(1));

@@ -164,7 +164,9 @@ fn tell(cx: &mut Context, fate: &str, writes: &[WithdrawnWrite]) {
             OwnedBody::Remove | OwnedBody::Dead { .. } => "remove".to_owned(),
         };
         let family = cell.family().map(|family| format!("{family:?}")).unwrap_or_default();
-        let (keyspace, key, subkey) = (cell.key.keyspace.0, shown(cell.key.key), cell.subkey());
+        let name = api::keyspaces().find(|(keyspace, _)| *keyspace == cell.key.keyspace);
+        let keyspace = name.map_or_else(|| "-".to_owned(), |(_, name)| name);
+        let (key, subkey) = (shown(cell.key.key), cell.subkey());
         format!("{time} {fate} {keyspace} {key} {family} {} {change}", shown(subkey))
     };
     let room = LINES_COUNT_MAX.saturating_sub(cx.out.withdrawn.len());

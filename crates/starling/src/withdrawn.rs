@@ -23,7 +23,8 @@ pub(crate) struct Withdrawn {
 
 impl Withdrawn {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        ensure!(self.directory.is_dir(), "{} is not a directory", self.directory.display());
+        let is_of_node = self.directory.join("identity.toml").exists();
+        ensure!(is_of_node, "{} is not a node's data directory", self.directory.display());
         let path = self.directory.join(server::WITHDRAWN_FILE);
         if !path.exists() {
             return Ok(Exit::Done);

@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: &[Row] = &[
         )
         .run(count_keys_in_slot),
         subcommand("failover", -2, "3.0.0", "Make this node the primary of its datacenter")
-            .flags(&[Flag::Admin, Flag::Stale])
+            .flags(&[Flag::Admin, Flag::Stale, Flag::NoMulti])
             .run(failover),
         subcommand(
             "getkeysinslot",
