@@ -83,6 +83,8 @@ pub trait Directory {
 pub trait Links {
     /// Sends messages, with one write for each peer. Those without a connection are dropped.
     fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>);
+    /// Ends the connection to a peer, and discards what has not reached it. It is dialled again.
+    fn reset(&self, peer: NodeId);
     /// Tells the peers nearby that this node lives, but that its messages are late.
     fn report_busy(&self);
     /// Notes that a turn begins. Returns whether the peers have been told since the last one that

@@ -295,6 +295,7 @@ impl<'a> Turns<'a> {
         }
         out.refused.take().map_or(Ok(()), Err)?;
         withdrawn::list_withdrawn(self.shared, &out.withdrawn);
+        out.resets.drain(..).for_each(|peer| self.shared.peers.reset(peer));
         if let Some(incarnation) = out.incarnation {
             self.shared.directory.save_incarnation(incarnation).map_err(HostError::Incarnation)?;
             self.shared.peers.set_incarnation(incarnation);
@@ -302,9 +303,8 @@ impl<'a> Turns<'a> {
         if let Some(kept) = out.saved_time
             && let Err(error) = self.shared.directory.save_time(kept)
         {
-            self.shared
-                .platform
-                .debug(format_args!("cluster time was not saved for the next start: {error}"));
+            let platform = &self.shared.platform;
+            platform.debug(format_args!("cluster time was not saved for the next start: {error}"));
         }
         self.owes_checkpoint |= out.is_checkpoint_due;
         Ok(())

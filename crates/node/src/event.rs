@@ -89,6 +89,8 @@ pub struct WaitProgress {
 pub struct Outbox {
     /// Messages to peers; those to a peer without a link are dropped by the driver.
     pub sends: Vec<(NodeId, Message)>,
+    /// Peers whose links the driver must reset, discarding what it has not delivered.
+    pub resets: Vec<NodeId>,
     /// Answers to clients.
     pub replies: Vec<Reply>,
     /// Updated counts of waits. Like replies, they are valid only once the turn is flushed.
@@ -119,6 +121,7 @@ impl Outbox {
     pub fn clear(&mut self, count_max: usize) {
         let Self {
             sends,
+            resets,
             replies,
             waits,
             changes,
@@ -140,6 +143,7 @@ impl Outbox {
         changes.clear();
         changes.shrink_to(count_max);
         notices.clear();
+        resets.clear();
         withdrawn.clear();
         *refused = None;
         (*incarnation, *is_checkpoint_due, *saved_time, *failed_shard) = (None, false, None, None);

@@ -433,6 +433,10 @@ impl Links for PeerLinks {
         self.0.send(messages);
     }
 
+    fn reset(&self, peer: NodeId) {
+        self.0.link(peer).inspect(|link| link.reset());
+    }
+
     fn report_busy(&self) {
         self.0.heartbeats.report_busy();
     }

@@ -53,6 +53,11 @@ impl World<'_> {
         }
     }
 
+    pub(crate) fn reset_link(&mut self, left: usize, right: usize) {
+        self.break_link(left, right);
+        self.after(CONNECT_MS, Due::Connect(left, right));
+    }
+
     /// Connects two nodes, resetting a half-open link first.
     pub(crate) fn connect(&mut self, left: usize, right: usize) {
         let ends = [(left, right), (right, left)];

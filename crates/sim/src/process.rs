@@ -27,6 +27,7 @@ pub(crate) struct Process {
 #[derive(Default)]
 pub(crate) struct Output {
     pub(crate) sends: Vec<(NodeId, Message)>,
+    pub(crate) resets: Vec<NodeId>,
     pub(crate) replies: Vec<Reply>,
     /// Whether the node has handled an event.
     pub(crate) has_turned: bool,
@@ -137,6 +138,10 @@ impl Directory for Files {
 impl Links for SimLinks {
     fn send_all(&self, messages: &mut dyn Iterator<Item = (NodeId, Message)>) {
         self.0.output.borrow_mut().sends.extend(messages);
+    }
+
+    fn reset(&self, peer: NodeId) {
+        self.0.output.borrow_mut().resets.push(peer);
     }
 
     fn report_busy(&self) {

@@ -250,6 +250,29 @@ fn moves(seed: u64, mutation: Option<M>) -> Checked {
     load.check_undisturbed(won_count)
 }
 
+/// A write is stuck on its way to the primary until long after its client has given it up, and has
+/// written the key again at another node.
+fn stuck_write(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = setup(3, mutation);
+    let mut load = Load::start(seed, &setup);
+    for (from, to) in [(0, 2), (2, 0), (1, 2), (2, 1)] {
+        load.world.inject(Fault::Clog { from, to, span_ms: 5_000 }.into());
+    }
+    // Later the write goes to a proxy.
+    load.run_for(seed % 2 * 600)?;
+    load.wait_ms_max = 2_500;
+    load.set(2, "key", 1)?;
+    load.set(1, "key", 2)?;
+    load.run_for(6_000)?;
+    let mut reader = load.connect(1);
+    load.ask(&mut reader, "STRLEN key");
+    load.run_for(100)?;
+    match reader.connection.reply() {
+        Some(resp::Reply::Integer(2)) => Ok(()),
+        other => Err(format!("the first write has run last: {other:?}")),
+    }
+}
+
 /// A value that takes five seconds to reach each owner, through the primary or a follower.
 fn large_value(seed: u64, mutation: Option<M>) -> Checked {
     let setup = few_shards(3, mutation);
@@ -310,6 +333,11 @@ fn a_node_that_catches_up_slowly_delays_no_election() {
 #[test]
 fn an_operator_moves_the_primary_and_no_command_fails() {
     check(moves, 2, &[]);
+}
+
+#[test]
+fn a_write_that_was_given_up_does_not_run_when_its_link_heals() {
+    check(stuck_write, 4, &[M::SilentLinkKept]);
 }
 
 #[test]

@@ -50,6 +50,8 @@ pub(crate) enum Due {
     Notice(usize, usize),
     /// Two nodes try to connect.
     Connect(usize, usize),
+    /// A node resets its link to another.
+    Reset(usize, usize),
     /// A process says that it is busy, again and again until this time.
     Busy(usize, Millis),
     /// A machine loses power, and all that it has not flushed.
@@ -334,6 +336,7 @@ impl<'a> World<'a> {
             }
             Due::Notice(left, right) => self.notice(left, right),
             Due::Connect(left, right) => self.connect(left, right),
+            Due::Reset(left, right) => self.reset_link(left, right),
             Due::Busy(at, until) => self.report_busy(at, until),
             Due::PowerCut(at) => {
                 self.crash(at, Crash::PowerLosesAll);
@@ -411,6 +414,9 @@ impl<'a> World<'a> {
             let is_near = self.machines[at].datacenter == self.machines[to].datacenter;
             let delay = if is_near { &self.setup.near } else { &self.setup.far };
             self.network.send(self.now, delay, Arrival { from: at, to, message });
+        }
+        for peer in out.resets {
+            self.after(0, Due::Reset(at, self.index(peer)));
         }
         if let Some(until) = self.network.large_until.remove(&at) {
             self.keep_busy(at, until);

@@ -9,7 +9,6 @@
 
 use std::collections::BTreeMap;
 
-use api::CallError;
 use causality::{Instant, NodeId};
 use codec::{Coded, coded_enum};
 use wire::{Message, RequestId};
@@ -107,7 +106,7 @@ impl Coordinator {
     /// Takes a call that may have run at a node which will not tell. Only primaries leave receipts.
     pub(super) fn doubt(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         (former, request): (NodeId, RequestId),
         forwarded: Box<Forwarded>,
     ) {
@@ -115,7 +114,7 @@ impl Coordinator {
             (forwarded.incoming.requester, &forwarded.incoming.call.operation);
         let has_receipt = matches!(forwarded.role, Role::Primary(_)) && operation.is_write();
         if !has_receipt || matches!(requester, Requester::Mover(_)) {
-            return self.fail(requester, CallError::Unanswered);
+            return self.give_up(cx, &forwarded);
         }
         let lost_at = cx.peers.get(&former).map_or(cx.now, |peer| peer.last_heard);
         let deadline = lost_at.plus(SEARCH_MS).max(cx.now.plus(SEARCH_MS_MIN));
@@ -155,7 +154,7 @@ impl Coordinator {
                 }
             }
         }
-        unknown.into_iter().for_each(|request| self.end_doubt(request, false));
+        unknown.into_iter().for_each(|request| self.end_doubt(cx, request, false));
         for ((to, former, is_final), requests) in wanted {
             self.send_inquiry(cx, to, Inquiry::Wanted { former, is_final, requests });
         }
@@ -207,7 +206,7 @@ impl Coordinator {
             }
             Inquiry::Verdicts { verdicts } => {
                 for (request, is_inherited) in verdicts {
-                    self.end_doubt(request, is_inherited);
+                    self.end_doubt(cx, request, is_inherited);
                 }
             }
         }
@@ -232,7 +231,7 @@ impl Coordinator {
     }
 
     /// Answers a write from its receipt, if it has one that is true.
-    fn end_doubt(&mut self, request: u64, is_true: bool) {
+    fn end_doubt(&mut self, cx: &mut Context, request: u64, is_true: bool) {
         let Some(Doubt { forwarded, receipt, .. }) = self.doubts.open.remove(&request) else {
             return;
         };
@@ -241,7 +240,7 @@ impl Coordinator {
                 let answer = ForwardedAnswer { outcome, seen: None, written, is_sloppy: false };
                 self.take_answer(&forwarded.incoming, answer);
             }
-            None => self.fail(forwarded.incoming.requester, CallError::Unanswered),
+            None => self.give_up(cx, &forwarded),
         }
     }
 }

@@ -22,6 +22,9 @@ use crate::context::Context;
 use crate::event::Requester;
 use crate::mutation::Mutation;
 
+/// A peer that has sent nothing for this long is silent: a little less than a primary is allowed.
+const SILENT_MS: u64 = 900;
+
 impl Coordinator {
     /// Forwards a call to the nearest owner, or to a fallback node if there is none.
     pub(super) fn forward(&mut self, cx: &mut Context, incoming: IncomingCall) {
@@ -184,13 +187,31 @@ impl Coordinator {
     }
 
     /// Fails the calls whose owner has not responded in time. A write may have been done.
-    pub(crate) fn time_out_forwards(&mut self, cx: &Context) {
+    pub(crate) fn time_out_forwards(&mut self, cx: &mut Context) {
         while let Some((deadline, request)) = self.forwards.deadlines.first()
             && cx.due(deadline) <= cx.now
         {
             let forwarded = self.forwards.remove(request).expect("its deadline is noted");
-            self.fail(forwarded.incoming.requester, CallError::Unanswered);
+            self.give_up(cx, &forwarded);
         }
+    }
+
+    /// Ends a call whose result is unknown. A write may be stuck on the link to a silent peer, and
+    /// would run when that heals, on top of what its client has done since. So that link is reset.
+    pub(super) fn give_up(&mut self, cx: &mut Context, forwarded: &Forwarded) {
+        let is_silent = |to: &&NodeId| {
+            let peer = cx.peers.get(to).filter(|peer| peer.is_linked);
+            peer.is_some_and(|peer| peer.last_heard.plus(SILENT_MS) <= cx.now)
+        };
+        if let Some(to) = forwarded.tried.last().filter(is_silent)
+            && cx.topology.is_near(*to)
+            && forwarded.incoming.call.operation.is_write()
+            && !cx.out.resets.contains(to)
+            && !cx.is_mutated(Mutation::SilentLinkKept)
+        {
+            cx.out.resets.push(*to);
+        }
+        self.fail(forwarded.incoming.requester, CallError::Unanswered);
     }
 
     /// Handles a lost link to an owner. Reads are retried; writes are in doubt.

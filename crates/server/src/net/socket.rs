@@ -228,6 +228,11 @@ impl Socket {
         SockRef::from(&self.tcp).shutdown(Shutdown::Write)
     }
 
+    /// Keeps the kernel from sending anything more once the socket is closed.
+    pub(crate) fn discard_on_close(&self) -> io::Result<()> {
+        SockRef::from(&self.tcp).set_linger(Some(std::time::Duration::ZERO))
+    }
+
     pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.tcp.peer_addr()
     }

@@ -41,6 +41,7 @@ pub(crate) struct Link {
     /// When the current connection was established.
     since: Cell<Option<Instant>>,
     is_cut: Cell<bool>,
+    is_reset: Cell<bool>,
     dropped_count: Cell<u64>,
     /// Whether a part of a large message has left since this was last asked.
     pub(super) has_sent_large: Cell<bool>,
@@ -70,6 +71,8 @@ pub(super) enum LinkEnd {
     Wire(#[from] WireError),
     #[error("a newer connection took its place")]
     Replaced,
+    #[error("it was silent while a write waited for it")]
+    Reset,
     #[error("it was cut")]
     Cut,
 }
@@ -83,6 +86,7 @@ impl Link {
             connection: RefCell::default(),
             since: Cell::new(None),
             is_cut: Cell::new(false),
+            is_reset: Cell::new(false),
             dropped_count: Cell::new(0),
             has_sent_large: Cell::new(false),
             heartbeats_ended: Notify::new(),
@@ -104,6 +108,7 @@ impl Link {
             self.heartbeats_ended.notify_waiters();
         }
         self.since.set(Some(Instant::now()));
+        self.is_reset.set(false);
         inbox.push(Event::LinkUp(self.peer));
         let receiver = Receiver { link: self, inbox, decoder, input };
         let Err(end) = self.run_io(&socket, receiver).await;
@@ -182,6 +187,12 @@ impl Link {
         }
     }
 
+    /// Ends the connection, and with it what has not reached the peer.
+    pub(super) fn reset(&self) {
+        self.is_reset.set(true);
+        self.changed.notify_waiters();
+    }
+
     /// Starts or ends a simulated partition.
     pub(super) fn set_cut(&self, is_cut: bool) {
         if self.is_cut.replace(is_cut) != is_cut {
@@ -218,6 +229,10 @@ impl Link {
             }
             if self.is_cut() {
                 return Err(LinkEnd::Cut);
+            }
+            if self.is_reset.get() {
+                socket.discard_on_close()?;
+                return Err(LinkEnd::Reset);
             }
             receiver.inbox.room().await;
             let (due, now) = (self.next_due(), Instant::now());
