@@ -92,6 +92,7 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
     }
     let scripts = std::mem::take(&mut planner.scripts);
+    let only_reads = !planner.may_write && !planner.has_run;
     let mut pieces = planner.end(checks);
     if let Some(Piece::Decide(units)) = pieces.front()
         && units.len() == 1
@@ -106,7 +107,8 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     // The calls of each command were checked as it started, or will be where it runs.
     request.permissions = None;
     let (hub, answers) = (Rc::clone(&request.session.hub), BTreeMap::new());
-    let progress = Progress { pieces, count, answers, replies: Vec::new(), hub, client, database };
+    let replies = Vec::new();
+    let progress = Progress { pieces, count, only_reads, answers, replies, hub, client, database };
     let next = match scripts.is_empty() {
         true => progress.next(request.writer),
         false => scripts.run(|brought, writer| progress.bringing(&brought).next(writer)),
@@ -250,6 +252,7 @@ const fn is_of_key(call: &Call) -> bool {
 struct Progress {
     pieces: VecDeque<Piece>,
     count: usize,
+    only_reads: bool,
     /// The replies of the units that were sent last, from the next one on.
     answers: BTreeMap<Place, Result<VecDeque<Vec<u8>>, CallError>>,
     replies: Vec<u8>,
@@ -309,6 +312,17 @@ impl Progress {
     ) -> Next {
         let places: Vec<Place> = units.keys().copied().collect();
         let then = Then::next_any(move |outcomes, writer| {
+            // Putting the rest together would take several times the limit, for a useless reply.
+            let is_dropped = |one: &&Outcome| {
+                matches!(
+                    one,
+                    Outcome::Failed(CallError::TooLarge { .. } | CallError::AnswerNotKept)
+                )
+            };
+            if let Some(dropped) = outcomes.iter().find(is_dropped).filter(|_| self.only_reads) {
+                let stop = check_failures(std::slice::from_ref(dropped)).err().map(Stop::Failed);
+                return Ok(self.decide(stop, writer));
+            }
             let mut stop = check_failures(outcomes).err().map(Stop::Failed);
             for (place, outcome) in places.into_iter().zip(outcomes) {
                 let replies = match outcome {

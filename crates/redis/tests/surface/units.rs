@@ -1,7 +1,8 @@
 //! What travels to the primary of all shards as one unit, and what its call says of it.
 
-use api::{Call, Level, Operation, Reads};
+use api::{Call, CallError, Level, Operation, Outcome, Reads};
 use cells::Keyspace;
+use resp::{Protocol, Writer};
 
 use crate::client::{Begun, Client, NOW};
 use crate::lone::Lone;
@@ -116,4 +117,18 @@ fn a_select_that_outlives_an_abort_is_noticed() {
         client.execute(line, &mut node);
     }
     assert!(client.local("CLIENT INFO").contains("db=1"));
+}
+
+#[test]
+fn reads_in_parts_get_one_error_when_an_answer_is_too_large() {
+    let reply = |last: &str| {
+        let mut client = Client::new();
+        ["MULTI", "GET a", last].into_iter().for_each(|line| _ = client.begin(line));
+        let Begun::Called(calls, pending) = client.begin("EXEC") else { panic!("no calls") };
+        let outcomes = vec![Outcome::Failed(CallError::AnswerNotKept); calls.len()];
+        let mut out = Vec::new();
+        _ = redis::finish(pending, &outcomes, &mut Writer::new(&mut out, Protocol::Resp2));
+        out[0]
+    };
+    assert_eq!((reply("GET b"), reply("GETDEL b")), (b'-', b'*'));
 }
