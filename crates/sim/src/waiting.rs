@@ -327,7 +327,7 @@ fn a_node_that_catches_up_slowly_takes_nothing_over() {
 
 #[test]
 fn a_node_that_catches_up_slowly_delays_no_election() {
-    check(fault_during_return, 3, &[M::LaggardStands]);
+    check(fault_during_return, 3, &[M::LaggardStands, M::HeartbeatsQueued]);
 }
 
 #[test]
