@@ -48,6 +48,13 @@ impl UndoLog {
     /// Notes an operation that is about to be applied; `before` is its cell if it is minted here.
     #[inline]
     pub(crate) fn note_op(&mut self, op: &Op<'_>, before: Option<&Cell<'_>>) {
+        if self.is_recording || !self.rows.is_empty() {
+            self.record_op(op, before);
+        }
+    }
+
+    #[inline(never)]
+    fn record_op(&mut self, op: &Op<'_>, before: Option<&Cell<'_>>) {
         match before.filter(|_| self.is_recording && !op.cell.key.key.is_empty()) {
             Some(_) if matches!(op.body, Body::Clear(_)) => self.push(op.dot, op.cell, None),
             Some(_) => self.push(op.dot, op.cell, before),
@@ -56,10 +63,12 @@ impl UndoLog {
     }
 
     /// Notes a row that a clear, expiry or repair is about to change.
+    #[inline]
     pub(crate) fn note_row(&mut self, address: CellAddress<'_>, old: &Cell<'_>) {
         match self.rows.back() {
+            None => {}
             Some(clear) if self.is_recording => self.push(clear.dot, address, Some(old)),
-            _ => self.settle_key(address.key),
+            Some(_) => self.settle_key(address.key),
         }
     }
 
