@@ -179,7 +179,6 @@ impl<'a> Search<'_, 'a> {
         horizon: Duration,
     ) -> Vec<State<'a>> {
         let (operation, now) = (&self.answered[call], self.ended(call));
-        let all_merge = self.open.iter().all(|write| write.merges);
         let is_relevant = |write: &OpenWrite<'a>, state: &State<'a>| {
             let ((name, late), absent) = (&write.steps[0], Key::default());
             let key = state.keys.get(name).unwrap_or(&absent);
@@ -190,28 +189,28 @@ impl<'a> Search<'_, 'a> {
         };
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         let mut queue = VecDeque::from([(from.clone(), true)]);
-        while let Some((state, may_grow)) = queue.pop_front().filter(|_| self.work <= WORK_MAX) {
+        while let Some((state, may_merge)) = queue.pop_front().filter(|_| self.work <= WORK_MAX) {
             let after = state.after(&operation.steps, now);
             let fits = after.is_some();
             found.extend(after);
             if fits && !operation.is_write() {
                 break;
             }
-            if fits && all_merge || !may_grow {
-                continue;
-            }
+            // Only a write that runs whole may have to come before a call that fits without it.
+            let may_merge = may_merge && !fits;
             for (index, write) in self.open.iter().enumerate() {
                 let is_next = write.twin.is_none_or(|twin| state.used.contains(&twin));
-                if state.used.contains(&index) || !is_next || !is_relevant(write, &state) {
+                let is_tried = is_next && (may_merge || !write.merges);
+                if state.used.contains(&index) || !is_tried || !is_relevant(write, &state) {
                     continue;
                 }
-                // A late value covers the others, so nothing is gained by a write after it.
-                let may_grow = !(all_merge && matches!(write.steps[0].1, Step::Write(..)));
+                // A late value covers the others, so nothing is gained by merging after it.
+                let may_merge = !(write.merges && matches!(write.steps[0].1, Step::Write(..)));
                 for mut next in write.results(&state, now) {
                     self.work += 1;
                     next.used.insert(index);
                     if seen.insert(next.clone()) {
-                        queue.push_back((next, may_grow));
+                        queue.push_back((next, may_merge));
                     }
                 }
             }
