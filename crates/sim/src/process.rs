@@ -45,6 +45,14 @@ pub(crate) struct Files {
     texts: RefCell<BTreeMap<String, String>>,
 }
 
+impl Files {
+    /// Whether the operator's list has a withdrawn write to a key.
+    pub(crate) fn lists_withdrawn(&self, key: impl std::fmt::Display) -> bool {
+        let texts = self.texts.borrow();
+        texts.get(host::WITHDRAWN_FILE).is_some_and(|text| text.contains(&format!(" \"{key}\" ")))
+    }
+}
+
 #[derive(Default)]
 struct Outside {
     output: RefCell<Output>,

@@ -1,6 +1,7 @@
 //! Monotonic reads: an item once returned by a node that owns every shard, or to a session by any
-//! node, is returned again until a client tries to remove it or a disk loses data. A node that is
-//! far behind on a shard forwards reads, so its replies do not count as its own.
+//! node, is returned again until a client tries to remove it, its failed write is withdrawn, or a
+//! disk loses data. A node that is far behind on a shard forwards reads, so its replies do not
+//! count as its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,12 +79,16 @@ fn is_fetching(world: &World<'_>, at: usize) -> bool {
     })
 }
 
-/// Returns whether an item may have been removed or may have expired.
+/// Returns whether an item may have been removed, may have expired, or was withdrawn.
 fn may_go(world: &World<'_>, place: Place, item: u64) -> bool {
     world.history.of(place).any(|record| match record.action {
         Action::Remove { item: removed, .. } => removed == item,
         Action::Clear { .. } => true,
-        Action::Put { item: put, .. } => put == item && shows::may_expire(world, record, world.now),
+        Action::Put { item: put, .. } if put == item => {
+            let has_failed = record.succeeded_at().is_none();
+            shows::may_expire(world, record, world.now)
+                || has_failed && world.machines.iter().any(|one| one.files.lists_withdrawn(place))
+        }
         _ => false,
     })
 }

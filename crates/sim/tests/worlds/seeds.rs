@@ -117,6 +117,16 @@ fn a_withdrawn_write_comes_back() {
 }
 
 #[test]
+fn a_read_may_have_seen_a_write_that_is_withdrawn() {
+    pass("small", 121);
+}
+
+#[test]
+fn the_search_ends_with_many_late_values_beside_a_whole_write() {
+    pass("failover", 112);
+}
+
+#[test]
 fn stock() {
     check("stock", 12, 40);
 }
