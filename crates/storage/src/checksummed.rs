@@ -26,7 +26,7 @@ pub(crate) enum Found<T> {
     Valid(T, Copies),
 }
 
-pub(crate) const HEAD_BYTES: usize = 20;
+const HEAD_BYTES: usize = 20;
 
 /// Reads a file and decodes its payload.
 pub(crate) fn read<T>(
@@ -58,7 +58,7 @@ pub(crate) fn seal(magic: [u8; 8], payload: &[u8]) -> Vec<u8> {
 }
 
 /// Begins the checksum of a copy; the payload follows.
-pub(crate) fn checksum_of_head(magic: [u8; 8], payload_len: u64) -> crc32fast::Hasher {
+fn checksum_of_head(magic: [u8; 8], payload_len: u64) -> crc32fast::Hasher {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&magic);
     hasher.update(&payload_len.to_le_bytes());
@@ -66,7 +66,7 @@ pub(crate) fn checksum_of_head(magic: [u8; 8], payload_len: u64) -> crc32fast::H
 }
 
 /// Builds the header of a copy.
-pub(crate) fn head(magic: [u8; 8], payload_len: u64, checksum: u32) -> [u8; HEAD_BYTES] {
+fn head(magic: [u8; 8], payload_len: u64, checksum: u32) -> [u8; HEAD_BYTES] {
     let mut head = [0; HEAD_BYTES];
     head[..8].copy_from_slice(&magic);
     head[8..16].copy_from_slice(&payload_len.to_le_bytes());

@@ -33,6 +33,9 @@ pub enum LockOutcome {
 /// Syncs one file; it may run later and on any thread.
 pub type SyncTask = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
+/// Reads a part of one file; it may run later and on any thread.
+pub type ReadTask = Box<dyn FnOnce() -> io::Result<Vec<u8>> + Send>;
+
 /// Files by name within one directory.
 pub trait Disk: std::fmt::Debug {
     /// Appends bytes to a file, creating it first when it is not there. After an error any prefix
@@ -60,6 +63,16 @@ pub trait Disk: std::fmt::Debug {
     /// # Errors
     /// `NotFound` when there is no such file, or any other IO error.
     fn read_at(&mut self, name: &str, offset: u64, into: &mut [u8]) -> io::Result<usize>;
+
+    /// Fills `into` from an offset if that needs no wait for the device; returns whether it did.
+    fn read_if_cached(&mut self, name: &str, offset: u64, into: &mut [u8]) -> bool;
+
+    /// Returns a task that reads exactly `len` bytes at an offset, even if the file is removed
+    /// meanwhile.
+    ///
+    /// # Errors
+    /// As `read_at`.
+    fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask>;
 
     /// Returns the length of a file.
     ///

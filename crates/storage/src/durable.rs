@@ -11,31 +11,38 @@ mod budget;
 mod checkpoint;
 mod compaction;
 mod last_lookup;
+mod loads;
+mod lookup;
 mod open;
+mod pins;
 mod range_delete;
+mod read_ahead;
 mod scan;
 mod seek_cache;
 mod tombstone_runs;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::disk::Disk;
 use crate::identity::Identity;
 use crate::log::{FlushResult, Log, PendingFlush, Replay};
 use crate::manifest::Manifest;
-use crate::memtable::{HashSeed, Hashed, InTables, Memtable, RowLookup};
+use crate::memtable::{HashSeed, Hashed, Memtable};
 use crate::options::{Millis, Options};
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{
-    Entry, EntryId, FirstRows, LogPosition, Prefetched, Row, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,
+    ScanControl, Store, StoreError,
 };
-use crate::table::{Blocks, Cache, Direction, Table, row_hash};
+use crate::table::{Caches, Direction, Table};
 use checkpoint::Checkpointing;
 use compaction::Compaction;
-use last_lookup::{Found, LastLookup};
+use last_lookup::LastLookup;
+use lookup::below;
 
 pub use checkpoint::Work;
+pub use read_ahead::{PendingRead, ReadResult};
 
 /// A log position that covers everything appended before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,9 +67,9 @@ impl Ticket {
 pub struct Usage {
     /// Bytes of the memtable.
     pub rows_bytes: usize,
-    /// Bytes of the block cache.
+    /// Bytes of the cached blocks, indexes and filters.
     pub cache_bytes: usize,
-    /// Bytes of table indexes and filters, the log's index and buffer, and unfinished tables.
+    /// Bytes of the tables' outlines, the log's index and buffer, and unfinished tables.
     pub other_bytes: usize,
     /// Bytes of the rows changed since the last checkpoint began.
     pub changed_bytes: usize,
@@ -94,7 +101,10 @@ pub struct DurableStore {
     memtable: Memtable,
     /// Newest first.
     tables: Vec<Arc<Table>>,
-    cache: Cache,
+    caches: Caches,
+    reads: read_ahead::Reads,
+    pins: pins::Pins,
+    loads: BTreeMap<u16, loads::Load>,
     range_tombstones: RangeTombstones,
     tombstone_runs: tombstone_runs::TombstoneRuns,
     seek_cache: seek_cache::SeekCache,
@@ -111,7 +121,8 @@ pub struct DurableStore {
     has_new_range_tombstone: bool,
     /// The number of the newest table when a compaction last ran out of space.
     failed_compaction_at: Option<u64>,
-    compaction: Option<Compaction>,
+    /// They take turns, so that a long one does not let new tables pile up.
+    compactions: VecDeque<Compaction>,
     /// The memtable's budget.
     rows_bytes_max: usize,
     /// A row that was read and does not fit into memory.
@@ -242,79 +253,42 @@ impl DurableStore {
         Hashed { row, hash: self.hash_seed.hash(row.shard, row.group) }
     }
 
-    /// Returns the tables that may have rows of a shard, newest first.
+    /// Whether a table has rows of a shard, or the one that is being written may.
+    fn may_be_in_tables(&self, shard: u16) -> bool {
+        self.checkpointing.is_some() || self.tables_of(shard).next().is_some()
+    }
+
+    /// Returns the tables that have rows of a shard, newest first.
     fn tables_of(&self, shard: u16) -> impl Iterator<Item = &Arc<Table>> {
         let age_min = self.range_tombstones.of_shard(shard);
-        self.tables.iter().take_while(move |table| table.info.age >= age_min)
-    }
-
-    fn find_in_tables(&mut self, at: Hashed<'_>) -> Result<Option<Vec<u8>>, StoreError> {
-        let hash = row_hash(at.hash, at.row.column);
-        let age_min = self.range_tombstones.of_group(at.row.shard, at.row.group);
-        let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
-        for table in self.tables.iter().take_while(|table| table.info.age >= age_min) {
-            if table.may_contain(hash)
-                && let Some(found) = table.get(&mut blocks, at.row)?
-            {
-                return Ok(found);
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns whether any table may have rows of a group.
-    fn below(
-        tables: &[Arc<Table>],
-        range_tombstones: &RangeTombstones,
-        at: Hashed<'_>,
-    ) -> InTables {
-        let age_min = range_tombstones.of_group(at.row.shard, at.row.group);
-        let mut tables = tables.iter().take_while(|table| table.info.age >= age_min);
-        if tables.any(|table| table.may_contain(at.hash)) {
-            InTables::Possible
-        } else {
-            InTables::Absent
-        }
+        let tables = self.tables.iter().take_while(move |table| table.info.age >= age_min);
+        tables.filter(move |table| table.has_shard(shard))
     }
 }
 
 impl Store for DurableStore {
     fn get(&mut self, row: Row<'_>) -> Result<Option<&[u8]>, StoreError> {
-        match self.last_lookup.of(row) {
-            Some(Found::Value) => return Ok(Some(&self.scratch)),
-            Some(Found::Nothing) => return Ok(None),
-            Some(Found::Live(slot)) => return Ok(self.memtable.value(row, slot)),
-            None => {}
-        }
-        let at = self.hashed(row);
-        let (known, mut slot) = self.memtable.known(at, &mut self.scratch);
-        match known {
-            RowLookup::Copied => {
-                self.last_lookup.remember(row, Found::Value);
-                return Ok(Some(&self.scratch));
-            }
-            RowLookup::Missing => {
-                self.last_lookup.remember(row, Found::Nothing);
-                return Ok(None);
-            }
-            RowLookup::Removed => return Ok(None),
-            RowLookup::Nothing => {
-                let Some(value) = self.find_in_tables(at)? else { return Ok(None) };
-                self.make_room(value.len());
-                if self.memtable.bytes() > self.rows_bytes_max {
-                    self.last_lookup.forget();
-                    self.scratch = value;
-                    return Ok(Some(&self.scratch));
-                }
-                slot = self.memtable.load(at, &value);
-            }
-            RowLookup::Live => self.last_lookup.remember(row, Found::Live(slot)),
-        }
-        Ok(self.memtable.value(row, slot))
+        self.look_up(row)
     }
 
     fn opening(&mut self, shard: u16, group: &[u8]) -> Option<FirstRows<'_>> {
-        self.memtable.opening(self.hashed(Row { shard, group, column: &[] }))
+        let at = self.hashed(Row { shard, group, column: &[] });
+        if !self.memtable.knows_group(at) && self.load_group(at).ok()? == lookup::Loaded::Absent {
+            return Some([None, None]);
+        }
+        self.memtable.opening(at)
+    }
+
+    fn has_any_rows_on_disk(&self) -> bool {
+        !self.memtable.has_kept_all()
+    }
+
+    fn has_rows_on_disk(&self, shard: u16) -> bool {
+        !self.memtable.is_resident(shard)
+    }
+
+    fn read_ahead(&mut self, row: Row<'_>) -> Option<ReadId> {
+        self.begin_reads(self.hashed(row))
     }
 
     fn prefetched(&self, row: Row<'_>) -> Option<Prefetched> {
@@ -331,7 +305,7 @@ impl Store for DurableStore {
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
         self.tombstone_runs.split(at.hash, row);
-        self.memtable.put(at, value, || Self::below(tables, range_tombstones, at));
+        self.memtable.put(at, value, || below(tables, range_tombstones, &self.caches, at));
         Ok(())
     }
 
@@ -339,7 +313,7 @@ impl Store for DurableStore {
         self.last_lookup.forget();
         let at = self.hashed(row);
         let (tables, range_tombstones) = (&self.tables, &self.range_tombstones);
-        self.memtable.delete(at, || Self::below(tables, range_tombstones, at));
+        self.memtable.delete(at, || below(tables, range_tombstones, &self.caches, at));
         Ok(())
     }
 
@@ -431,15 +405,59 @@ impl Store for DurableStore {
     }
 
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
-        self.last_lookup.forget();
         self.log.drop_shard(&mut *self.disk, shard)?;
-        self.memtable.drop_shard(shard);
         self.states.remove(&shard);
         if let Some(checkpointing) = &mut self.checkpointing {
             checkpointing.drop_shard(shard);
         }
-        self.range_tombstones.drop_shard(shard, self.next_age);
-        self.dropped_bytes = None;
+        self.drop_rows(shard);
         Ok(())
+    }
+
+    fn drop_rows(&mut self, shard: u16) {
+        self.last_lookup.forget();
+        self.cancel_load(shard);
+        self.memtable.drop_shard(shard);
+        if self.may_be_in_tables(shard) {
+            self.range_tombstones.drop_shard(shard, self.next_age);
+            self.dropped_bytes = None;
+        }
+    }
+
+    fn pin(&mut self) -> Pin {
+        self.pins.ask()
+    }
+
+    fn unpin(&mut self, pin: Pin) {
+        self.pins.end(&mut *self.disk, pin);
+    }
+
+    fn pinned(&self, pin: Pin, shard: u16) -> Pinned {
+        self.pins.state(pin, shard)
+    }
+
+    fn scan_pinned(
+        &mut self,
+        pin: Pin,
+        from: Row<'_>,
+        size: usize,
+        visit: &mut dyn FnMut(Row<'_>, &[u8]),
+    ) -> Result<Option<RowKey>, StoreError> {
+        self.pins.scan(&mut *self.disk, pin, from, size, visit)
+    }
+
+    fn begin_load(&mut self, shard: u16, size: u64) {
+        self.open_load(shard, size);
+    }
+
+    fn load(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
+        match self.loads.get_mut(&row.shard) {
+            Some(loads::Load::Writing(writer)) => writer.add(&mut *self.disk, row, Some(value)),
+            _ => self.put(row, value),
+        }
+    }
+
+    fn end_load(&mut self, shard: u16) -> Result<(), StoreError> {
+        self.close_load(shard)
     }
 }

@@ -56,13 +56,15 @@ mod table;
 
 pub use by_shard::ByShard;
 pub use disk::{
-    BackgroundTask, Crash, Disk, LockOutcome, RealDisk, SimDisk, SyncFault, SyncTask, give_back,
+    BackgroundTask, Crash, Disk, LockOutcome, ReadTask, RealDisk, SimDisk, SyncFault, SyncTask,
+    give_back,
 };
-pub use durable::{DurableStore, Ticket, Usage, Work};
+pub use durable::{DurableStore, PendingRead, ReadResult, Ticket, Usage, Work};
 pub use log::{FlushResult, GroupCommit, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
-    Entry, EntryId, FirstRows, LogPosition, Prefetched, Row, ScanControl, Store, StoreError,
+    Entry, EntryId, FirstRows, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,
+    ScanControl, Store, StoreError,
 };

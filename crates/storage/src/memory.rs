@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
-use crate::store::{EntryId, FirstRows, Row, ScanControl, Store, StoreError};
+use crate::store::{EntryId, FirstRows, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError};
 
 type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -11,6 +12,8 @@ type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
     shards: BTreeMap<u16, Shard>,
+    pins: BTreeMap<Pin, Arc<BTreeMap<u16, Shard>>>,
+    last_pin: u64,
     do_reads_fail: bool,
     is_log_too_large: bool,
 }
@@ -37,6 +40,12 @@ impl MemoryStore {
     /// Makes the log count as too large from now on.
     pub const fn limit_log(&mut self) {
         self.is_log_too_large = true;
+    }
+
+    /// Counts the pins that have not ended.
+    #[must_use]
+    pub fn pin_count(&self) -> usize {
+        self.pins.len()
     }
 
     /// Counts the entries that the log of a shard holds.
@@ -200,5 +209,51 @@ impl Store for MemoryStore {
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
         self.shards.remove(&shard);
         Ok(())
+    }
+
+    fn drop_rows(&mut self, shard: u16) {
+        self.shards.entry(shard).and_modify(|shard| shard.groups.clear());
+    }
+
+    fn pin(&mut self) -> Pin {
+        let unlogged = |(number, Shard { groups, state, .. }): (&u16, &Shard)| {
+            (*number, Shard { groups: groups.clone(), state: state.clone(), log: BTreeMap::new() })
+        };
+        self.last_pin += 1;
+        self.pins.insert(Pin(self.last_pin), Arc::new(self.shards.iter().map(unlogged).collect()));
+        Pin(self.last_pin)
+    }
+
+    fn unpin(&mut self, pin: Pin) {
+        self.pins.remove(&pin);
+    }
+
+    fn pinned(&self, pin: Pin, shard: u16) -> Pinned {
+        let state = self.pins.get(&pin).and_then(|shards| shards.get(&shard)?.state.clone());
+        state.map_or(Pinned::Gone, Pinned::State)
+    }
+
+    fn scan_pinned(
+        &mut self,
+        pin: Pin,
+        from: Row<'_>,
+        mut size: usize,
+        visit: &mut dyn FnMut(Row<'_>, &[u8]),
+    ) -> Result<Option<RowKey>, StoreError> {
+        let shards = self.pins.get(&pin).ok_or(StoreError::Unpinned)?;
+        let Some(held) = shards.get(&from.shard) else { return Ok(None) };
+        let range = (Bound::Included(from.group), Bound::Unbounded);
+        for (group, columns) in held.groups.range::<[u8], _>(range) {
+            let first = if group == from.group { from.column } else { &[] };
+            let range = (Bound::Included(first), Bound::Unbounded);
+            for (column, value) in columns.range::<[u8], _>(range) {
+                if size == 0 {
+                    return Ok(Some((group.clone(), column.clone())));
+                }
+                visit(Row { shard: from.shard, group, column }, value);
+                size = size.saturating_sub(1 + group.len() + column.len() + value.len());
+            }
+        }
+        Ok(None)
     }
 }

@@ -37,6 +37,9 @@ use shard::ShardRows;
 pub(crate) use freeze::Slice;
 pub(crate) use group::RowLookup;
 
+/// Sorting this many groups takes about 15 ms.
+const UNSORTED_COUNT_MAX: usize = 1 << 16;
+
 /// Whether the tables may have rows of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InTables {
@@ -79,6 +82,8 @@ struct Shards {
     rows: ByShard<ShardRows>,
     /// There were no tables at open, so a shard that is not in `rows` is empty.
     are_resident: bool,
+    /// Some shard has ceased to be resident.
+    has_lost_rows: bool,
 }
 
 impl Shards {
@@ -103,6 +108,8 @@ pub(crate) struct Memtable {
     changed_bytes: usize,
     changed_count: usize,
     eviction: Eviction,
+    /// The rows of dropped shards, which are freed in slices and count until then.
+    dropped: Vec<ShardRows>,
 }
 
 impl Memtable {
@@ -110,7 +117,11 @@ impl Memtable {
     pub(crate) fn new(seed: HashSeed, below: InTables) -> Self {
         Self {
             seed,
-            shards: Shards { rows: ByShard::default(), are_resident: below == InTables::Absent },
+            shards: Shards {
+                rows: ByShard::default(),
+                are_resident: below == InTables::Absent,
+                has_lost_rows: false,
+            },
             epoch: LOADED + 1,
             flushed: LOADED,
             freeze: None,
@@ -118,6 +129,7 @@ impl Memtable {
             changed_bytes: 0,
             changed_count: 0,
             eviction: Eviction::default(),
+            dropped: Vec::new(),
         }
     }
 
@@ -164,7 +176,7 @@ impl Memtable {
         if let Some(freeze) = &mut self.freeze {
             freeze.keep(slot, rows.group(slot), at.row);
         }
-        let group = rows.group_mut(slot);
+        let group = rows.changing(slot, self.epoch);
         let before = group.bytes();
         let changed = group.set(self.seed, at.row.column, Some(value), self.epoch);
         self.bytes = self.bytes + group.bytes() - before;
@@ -204,19 +216,38 @@ impl Memtable {
         self.insert(at, Some(value), LOADED, InTables::Possible)
     }
 
-    /// Removes everything of a shard.
-    pub(crate) fn drop_shard(&mut self, shard: u16) {
-        if let Some(freeze) = &mut self.freeze {
-            freeze.drop_shard(shard);
+    /// Caches all live rows of a group that is not in memory.
+    pub(crate) fn load_group(&mut self, at: Hashed<'_>, rows: &[(Vec<u8>, Vec<u8>)]) {
+        let of = |column| Hashed { row: Row { column, ..at.row }, ..at };
+        if let Some(slot) = rows.iter().map(|(column, value)| self.load(of(column), value)).last() {
+            self.shards.shard_mut(at.row.shard).group_mut(slot).is_complete = true;
         }
-        let Some(rows) = self.shards.rows.remove(shard) else { return };
-        let slots = 0..u32::try_from(rows.slot_count()).expect("slots are counted in 32 bits");
-        for group in slots.map(|slot| rows.group(slot)).filter(|group| !group.is_gone()) {
-            self.bytes -= group.bytes();
-        }
-        self.bytes -= rows.overhead_bytes();
-        self.eviction.fruitless_rounds = 0;
-        self.shards.shard_mut(shard).is_resident = true;
+    }
+
+    /// Notes that a table has rows of a shard that never were in memory.
+    pub(crate) fn note_loaded(&mut self, shard: u16) {
+        self.shards.shard_mut(shard).is_resident = false;
+        self.shards.has_lost_rows = true;
+    }
+
+    /// Returns whether anything of a group is in memory, or its absence is certain.
+    pub(crate) fn knows_group(&self, at: Hashed<'_>) -> bool {
+        let rows = self.shards.rows.get(at.row.shard);
+        self.is_resident(at.row.shard)
+            || rows.is_some_and(|rows| rows.find(at.hash, at.row.group).is_some())
+    }
+
+    /// Returns whether a lookup of a row needs no table.
+    pub(crate) fn knows_row(&self, at: Hashed<'_>) -> bool {
+        let rows = self.shards.rows.get(at.row.shard);
+        let group = rows.and_then(|rows| Some(rows.group(rows.find(at.hash, at.row.group)?)));
+        self.is_resident(at.row.shard)
+            || group.is_some_and(|group| group.is_complete || group.row(at.row.column).is_some())
+    }
+
+    /// Returns whether all live rows of the store have always been in memory.
+    pub(crate) const fn has_kept_all(&self) -> bool {
+        self.shards.are_resident && !self.shards.has_lost_rows
     }
 
     /// Returns whether all live rows of a shard are in memory.
@@ -242,14 +273,17 @@ impl Memtable {
         }
     }
 
-    /// Like [`Memtable::sort`], but incremental, for the groups present at its start. True when
-    /// done.
-    fn sort_some(&mut self, shard: u16, left: &mut usize) -> bool {
-        let Some(rows) = self.shards.rows.get_mut(shard) else { return true };
+    /// Sorts a little of a shard that its next scan would otherwise sort for long. Returns whether
+    /// there was one.
+    pub(crate) fn sort_ahead(&mut self, mut left: usize) -> bool {
+        let mut shards = self.shards.rows.iter_mut().map(|(_, rows)| rows);
+        let Some(rows) = shards.find(|rows| rows.unsorted_count() > UNSORTED_COUNT_MAX) else {
+            return false;
+        };
         let before = rows.overhead_bytes();
-        let is_done = rows.sort_some(left);
+        rows.sort_some(&mut left);
         self.bytes = self.bytes + rows.overhead_bytes() - before;
-        is_done
+        true
     }
 
     /// Walks the rows of one group within a range of columns, removed ones too.
@@ -317,12 +351,15 @@ impl Memtable {
         let rows = self.shards.shard_mut(at.row.shard);
         let before = rows.overhead_bytes();
         let slot = rows.insert(at.hash, group);
+        if epoch == self.epoch {
+            rows.changed.push(slot);
+        }
         self.bytes = self.bytes + rows.overhead_bytes() - before;
         slot
     }
 
     fn put_tombstone(&mut self, slot: u32, row: Row<'_>) {
-        let group = self.shards.shard_mut(row.shard).group_mut(slot);
+        let group = self.shards.shard_mut(row.shard).changing(slot, self.epoch);
         if let Some(freeze) = &mut self.freeze {
             freeze.keep(slot, group, row);
         }

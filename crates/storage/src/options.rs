@@ -35,6 +35,8 @@ pub struct Options {
     pub replay_bytes_max: u64,
     /// Above this size the log is too large: see [`crate::Store::is_log_too_large`].
     pub log_bytes_max: u64,
+    /// A load of this size gets a table of its own; a smaller one goes through the memtable.
+    pub load_bytes_min: u64,
 }
 
 impl Default for Options {
@@ -48,6 +50,7 @@ impl Default for Options {
             free_bytes_min: 256 << 20,
             replay_bytes_max: 256 << 20,
             log_bytes_max: u64::MAX,
+            load_bytes_min: 256 << 10,
         }
     }
 }

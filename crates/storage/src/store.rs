@@ -48,6 +48,28 @@ pub struct Entry {
     pub record: Vec<u8>,
 }
 
+/// The group and column of a row.
+pub type RowKey = (Vec<u8>, Vec<u8>);
+
+/// Names a checkpoint that is kept readable; see [`Store::pin`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pin(pub u64);
+
+/// What a pin holds of a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pinned {
+    /// Its checkpoint is not durable yet.
+    Pending,
+    /// The shard's state blob.
+    State(Vec<u8>),
+    /// The pin has ended, or its checkpoint has no state of the shard.
+    Gone,
+}
+
+/// Names a read that goes on in the background; see [`Store::read_ahead`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReadId(pub u64);
+
 /// Whether a scan continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanControl {
@@ -86,6 +108,9 @@ pub enum StoreError {
         /// The mismatch.
         what: &'static str,
     },
+    /// The pin holds no checkpoint. Nothing was read.
+    #[error("the checkpoint is not pinned")]
+    Unpinned,
     /// A configured budget is used up. Nothing was written.
     #[error("{what} budget is used up")]
     Full {
@@ -124,6 +149,24 @@ pub trait Store: fmt::Debug {
     /// Prefetches rows that are in memory into the CPU cache. Affects only speed.
     fn fetch(&self, rows: &[Prefetched]) {
         let _ = rows;
+    }
+
+    /// Whether [`Store::has_rows_on_disk`] may hold for some shard.
+    fn has_any_rows_on_disk(&self) -> bool {
+        false
+    }
+
+    /// Whether a row of a shard may be on disk only, so that [`Store::read_ahead`] is of use.
+    fn has_rows_on_disk(&self, shard: u16) -> bool {
+        let _ = shard;
+        false
+    }
+
+    /// Begins to read what a lookup of a row, or a scan from it, would wait for. Returns a read
+    /// after which to ask again; `None` if there is nothing to wait for. Affects only speed.
+    fn read_ahead(&mut self, row: Row<'_>) -> Option<ReadId> {
+        let _ = row;
+        None
     }
 
     /// Writes one row; durable through the log entry that causes it, or the next checkpoint.
@@ -225,6 +268,50 @@ pub trait Store: fmt::Debug {
 
     /// Drops every row, entry and the state of a shard.
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError>;
+
+    /// Drops the rows of a shard, and its load. A crash may find them dropped or not, whatever
+    /// checkpoint it goes back to: no saved state may need them.
+    fn drop_rows(&mut self, shard: u16);
+
+    /// Asks for a checkpoint, and keeps the next one that begins readable until [`Store::unpin`].
+    /// That costs disk space, and ends when the disk is low. A store without checkpoints pins its
+    /// present rows and states.
+    fn pin(&mut self) -> Pin;
+
+    /// Ends a pin.
+    fn unpin(&mut self, pin: Pin);
+
+    /// Returns what a pin holds of a shard.
+    fn pinned(&self, pin: Pin, shard: u16) -> Pinned;
+
+    /// Visits about `size` bytes of a shard's pinned rows, from a row on (inclusive). Returns the
+    /// row to go on from, unless that was all.
+    ///
+    /// # Errors
+    /// `Unpinned` if the pin is pending or has ended.
+    fn scan_pinned(
+        &mut self,
+        pin: Pin,
+        from: Row<'_>,
+        size: usize,
+        visit: &mut dyn FnMut(Row<'_>, &[u8]),
+    ) -> Result<Option<RowKey>, StoreError>;
+
+    /// Prepares to fill a shard that has no rows with about `size` bytes, by [`Store::load`].
+    fn begin_load(&mut self, shard: u16, size: u64) {
+        let _ = (shard, size);
+    }
+
+    /// Adds the next row of a load, in order.
+    fn load(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError> {
+        self.put(row, value)
+    }
+
+    /// Ends a load. Its shard may be used once a pin that is taken after this is no longer pending.
+    fn end_load(&mut self, shard: u16) -> Result<(), StoreError> {
+        let _ = shard;
+        Ok(())
+    }
 }
 
 /// Two log positions, comparable only within one process.

@@ -1,15 +1,17 @@
 //! Sorted tables (SSTables): immutable files of rows in (shard, group, column) order.
 //!
-//! Index and filter of every table are in memory, blocks are read when needed and kept by the
-//! cache. A table's age decides which of two rows with one address is newer; a removed row stays as
-//! a tombstone until a compaction includes the oldest table.
+//! Only a table's outline is always in memory. Its partitions, each with the index and the filter
+//! of some blocks, and the blocks are read when needed and kept by the caches. A table's age
+//! decides which of two rows with one address is newer; a removed row stays as a tombstone until a
+//! compaction includes the oldest table.
 
 mod block;
 mod cache;
 mod cursor;
 mod filter;
-mod footer;
 mod index;
+mod outline;
+mod reading;
 mod writer;
 
 use std::sync::Arc;
@@ -20,15 +22,16 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::checksummed::{Copies, unseal};
 use crate::disk::{Disk, read_exact_at};
 use crate::store::{Row, StoreError};
-use block::Block;
-use filter::Filter;
-use index::Index;
+use outline::{Outline, Partition};
 
-pub(crate) use cache::Cache;
+pub(crate) use cache::Caches;
 pub(crate) use cursor::{Direction, Extent, Merge};
+pub(crate) use reading::{Blocks, Piece};
 pub(crate) use writer::TableWriter;
 
-const META_MAGIC: [u8; 8] = *b"starTAB\x01";
+const META_MAGIC: [u8; 8] = *b"starTAB\x02";
+/// Of tables that have one index and one filter in their footer. They are no longer written.
+const UNPARTITIONED_MAGIC: [u8; 8] = *b"starTAB\x01";
 
 /// A table's entry in the manifest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,14 +52,9 @@ pub(crate) struct TableInfo {
 pub(crate) struct Table {
     pub(crate) info: TableInfo,
     name: String,
-    index: Index,
-    filter: Filter,
-}
-
-/// Reads blocks, with or without the cache.
-pub(crate) struct Blocks<'a> {
-    pub(crate) disk: &'a mut dyn Disk,
-    pub(crate) cache: Option<&'a mut Cache>,
+    outline: Outline,
+    /// The partitions of an unpartitioned table, one for each shard.
+    resident: Vec<Arc<Partition>>,
 }
 
 /// Returns the name of a table's file.
@@ -91,7 +89,7 @@ impl TableInfo {
 }
 
 impl Table {
-    /// Opens a table: reads its index and filter. `None` when both copies of them are damaged.
+    /// Opens a table: reads its outline. `None` when both copies of it are damaged.
     pub(crate) fn open(
         disk: &mut dyn Disk,
         info: TableInfo,
@@ -103,30 +101,54 @@ impl Table {
             Err(error) if is_damage(&error) => return Ok(None),
             Err(source) => return Err(StoreError::Disk { doing: "opening a table", source }),
         };
-        let Some((meta, copies)) = unseal(META_MAGIC, &bytes) else { return Ok(None) };
-        let mut reader = Reader::new(meta);
-        let parts = Index::decode(&mut reader)
-            .and_then(|index| Filter::decode(&mut reader).map(|filter| (index, filter)));
-        Ok(parts.ok().map(|(index, filter)| (Self { info, name, index, filter }, copies)))
+        let (decoded, copies) = if let Some((meta, copies)) = unseal(META_MAGIC, &bytes) {
+            (Outline::decode(&mut Reader::new(meta)).map(|outline| (outline, Vec::new())), copies)
+        } else if let Some((meta, copies)) = unseal(UNPARTITIONED_MAGIC, &bytes) {
+            (Partition::decode(meta, 0).map(|whole| Outline::of_unpartitioned(&whole)), copies)
+        } else {
+            return Ok(None);
+        };
+        Ok(decoded.ok().map(|(outline, resident)| (Self { info, name, outline, resident }, copies)))
     }
 
-    /// False when the table certainly has no row with this hash, of a group or of a row.
-    pub(crate) fn may_contain(&self, hash: u64) -> bool {
-        self.filter.may_contain(hash)
+    pub(crate) fn has_shard(&self, shard: u16) -> bool {
+        self.outline.has_shard(shard)
     }
 
-    /// Finds a row; the inner `None` is a tombstone.
+    /// False when the table certainly has no row of a group, whose hash is given.
+    pub(crate) fn may_have_group(
+        &self,
+        blocks: &mut Blocks<'_>,
+        row: Row<'_>,
+        hash: u64,
+    ) -> Result<bool, StoreError> {
+        let Some(number) = self.outline.find(Row { column: &[], ..row }) else { return Ok(false) };
+        Ok(blocks.partition(self, number)?.filter.may_contain(hash))
+    }
+
+    /// As [`Table::may_have_group`], but in doubt where that would read.
+    pub(crate) fn may_have_group_unread(&self, caches: &Caches, row: Row<'_>, hash: u64) -> bool {
+        self.outline.find(Row { column: &[], ..row }).is_some_and(|number| {
+            let cached = || caches.partitions.peek((self.info.number, number as u64));
+            self.resident.get(number).or_else(cached).is_none_or(|it| it.filter.may_contain(hash))
+        })
+    }
+
+    /// Finds a row, whose hash is given; the inner `None` is a tombstone.
     pub(crate) fn get(
         &self,
         blocks: &mut Blocks<'_>,
         row: Row<'_>,
+        hash: u64,
     ) -> Result<Option<Option<Vec<u8>>>, StoreError> {
-        let number = self.index.place(row);
-        let Some(place) = self.index.block(number).filter(|place| place.shard == row.shard) else {
+        let Some(number) = self.outline.find(row) else { return Ok(None) };
+        let partition = blocks.partition(self, number)?;
+        if !partition.filter.may_contain(hash) {
             return Ok(None);
-        };
-        let block = blocks.block(self, number)?;
-        let damaged = || self.damaged(place.shard, number);
+        }
+        let place = partition.block_of(row);
+        let block = blocks.block(self, place)?;
+        let damaged = || self.damaged(place);
         let at = block.place(row.group, row.column).ok_or_else(damaged)?;
         if at == block.count() {
             return Ok(None);
@@ -135,43 +157,26 @@ impl Table {
         Ok((found == row).then(|| value.map(<[u8]>::to_vec)))
     }
 
-    /// Counts the bytes of the blocks whose first row is under a range tombstone.
-    pub(crate) fn dropped_bytes(&self, mut is_dropped: impl FnMut(u16, &[u8]) -> bool) -> u64 {
-        let firsts = self.index.firsts();
-        let dropped = firsts.filter(|(place, group)| is_dropped(place.shard, group));
-        dropped.map(|(place, _)| u64::from(place.len)).sum()
+    /// Estimates the bytes of the rows under range tombstones.
+    pub(crate) fn dropped_bytes(&self, is_dropped: impl FnMut(u16, &[u8]) -> bool) -> u64 {
+        self.outline.dropped_bytes(is_dropped)
     }
 
+    /// The memory that it always holds.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.index.memory_bytes() + self.filter.memory_bytes()
+        let indexes = self.resident.iter().map(|partition| partition.index.memory_bytes());
+        let filter = self.resident.first().map_or(0, |partition| partition.filter.memory_bytes());
+        self.outline.memory_bytes() + indexes.sum::<usize>() + filter
     }
 
-    fn damaged(&self, shard: u16, number: usize) -> StoreError {
-        StoreError::Damaged { shard, what: format!("block {number} of {}", self.name) }
+    /// The memory that its partitions take when all are cached.
+    pub(crate) const fn partition_bytes(&self) -> usize {
+        self.outline.partition_bytes()
     }
-}
 
-impl Blocks<'_> {
-    fn block(&mut self, table: &Table, number: usize) -> Result<Arc<Block>, StoreError> {
-        if let Some(cache) = &mut self.cache
-            && let Some(block) = cache.get(table.info.number, number)
-        {
-            return Ok(block);
-        }
-        let place = table.index.block(number).expect("block numbers come from the index");
-        let read = read_exact_at(self.disk, &table.name, place.offset, place.len as usize);
-        let stored = match read {
-            Ok(stored) => stored,
-            Err(error) if is_damage(&error) => return Err(table.damaged(place.shard, number)),
-            Err(source) => return Err(StoreError::Disk { doing: "reading a table", source }),
-        };
-        let block = Block::parse(&stored, salt(table.info.number, place.offset));
-        let block = block.filter(|block| block.shard() == place.shard && block.count() > 0);
-        let block = Arc::new(block.ok_or_else(|| table.damaged(place.shard, number))?);
-        if let Some(cache) = &mut self.cache {
-            cache.insert(table.info.number, number, &block);
-        }
-        Ok(block)
+    fn damaged(&self, place: index::Place) -> StoreError {
+        let what = format!("block at {} of {}", place.offset, self.name);
+        StoreError::Damaged { shard: place.shard, what }
     }
 }
 

@@ -1,6 +1,6 @@
 //! A minimal store, so that a scenario measures the replica and not the storage engine.
 
-use storage::{EntryId, Row, ScanControl, Store, StoreError};
+use storage::{EntryId, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A hash table of rows and a ring buffer of log records, both preallocated.
@@ -175,5 +175,29 @@ impl Store for PlainStore {
 
     fn drop_shard(&mut self, _: u16) -> Result<(), StoreError> {
         unreachable!("no scenario drops its shard")
+    }
+
+    fn drop_rows(&mut self, _: u16) {
+        unreachable!("no scenario syncs")
+    }
+
+    fn pin(&mut self) -> Pin {
+        unreachable!("no scenario syncs")
+    }
+
+    fn unpin(&mut self, _: Pin) {}
+
+    fn pinned(&self, _: Pin, _: u16) -> Pinned {
+        Pinned::Gone
+    }
+
+    fn scan_pinned(
+        &mut self,
+        _: Pin,
+        _: Row<'_>,
+        _: usize,
+        _: &mut dyn FnMut(Row<'_>, &[u8]),
+    ) -> Result<Option<RowKey>, StoreError> {
+        Err(StoreError::Unpinned)
     }
 }

@@ -9,9 +9,10 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-use super::{Disk, LockOutcome, SyncTask};
+use super::{Disk, LockOutcome, ReadTask, SyncTask};
 
 const LOCK_NAME: &str = "lock";
 
@@ -30,7 +31,7 @@ const WRITEBACK_BYTES: u64 = 1 << 20;
 /// An open file, and the bytes written since its last writeback or sync.
 #[derive(Debug)]
 struct Opened {
-    file: File,
+    file: Arc<File>,
     dirty_bytes: u64,
 }
 
@@ -57,7 +58,7 @@ impl RealDisk {
     fn opened(&mut self, name: &str) -> io::Result<&mut Opened> {
         if !self.files.contains_key(name) {
             let file = OpenOptions::new().read(true).write(true).open(self.directory.join(name))?;
-            self.files.insert(name.to_owned(), Opened { file, dirty_bytes: 0 });
+            self.files.insert(name.to_owned(), Opened { file: Arc::new(file), dirty_bytes: 0 });
         }
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
@@ -67,7 +68,7 @@ impl RealDisk {
             let path = self.directory.join(name);
             let mut options = OpenOptions::new();
             let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
-            self.files.insert(name.to_owned(), Opened { file, dirty_bytes: 0 });
+            self.files.insert(name.to_owned(), Opened { file: Arc::new(file), dirty_bytes: 0 });
         }
         Ok(self.files.get_mut(name).expect("the file was opened just now"))
     }
@@ -82,8 +83,8 @@ impl RealDisk {
         }
         let from =
             (offset + bytes.len() as u64).saturating_sub(std::mem::take(&mut opened.dirty_bytes));
-        let file = opened.file.try_clone();
-        if let (Some(helper), Ok(file)) = (&self.helper, file) {
+        let file = Arc::clone(&opened.file);
+        if let Some(helper) = &self.helper {
             let _ = helper.send(Box::new(move || start_writeback(&file, from)));
         }
         Ok(())
@@ -106,6 +107,18 @@ fn start_writeback(file: &File, from: u64) {
 
 #[cfg(not(target_os = "linux"))]
 fn start_writeback(_: &File, _: u64) {}
+
+/// Reads from the page cache alone. A file system that cannot tell never has anything.
+#[cfg(target_os = "linux")]
+fn read_without_waiting(file: &File, offset: u64, into: &mut [u8]) -> bool {
+    let (len, flags) = (into.len(), rustix::io::ReadWriteFlags::NOWAIT);
+    rustix::io::preadv2(file, &mut [io::IoSliceMut::new(into)], offset, flags) == Ok(len)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_without_waiting(_: &File, _: u64, _: &mut [u8]) -> bool {
+    false
+}
 
 impl Disk for RealDisk {
     fn append(&mut self, name: &str, bytes: &[u8]) -> io::Result<()> {
@@ -139,6 +152,18 @@ impl Disk for RealDisk {
             }
         }
         Ok(done)
+    }
+
+    fn read_if_cached(&mut self, name: &str, offset: u64, into: &mut [u8]) -> bool {
+        self.opened(name).is_ok_and(|opened| read_without_waiting(&opened.file, offset, into))
+    }
+
+    fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask> {
+        let file = Arc::clone(&self.opened(name)?.file);
+        Ok(Box::new(move || {
+            let mut bytes = vec![0; len];
+            file.read_exact_at(&mut bytes, offset).map(|()| bytes)
+        }))
     }
 
     fn len(&mut self, name: &str) -> io::Result<u64> {
@@ -178,7 +203,7 @@ impl Disk for RealDisk {
         // The space is freed on the last close, which the background thread does.
         let file = match self.files.remove(name) {
             Some(opened) => opened.file,
-            None => self.reopen(name)?,
+            None => Arc::new(self.reopen(name)?),
         };
         fs::remove_file(self.directory.join(name))?;
         if let Some(helper) = &self.helper {

@@ -7,7 +7,7 @@
 
 use std::io;
 
-use super::{Disk, LockOutcome, SyncTask};
+use super::{Disk, LockOutcome, ReadTask, SyncTask};
 use crate::table;
 
 const NAME: &str = "spare";
@@ -81,6 +81,14 @@ impl<D: Disk> Disk for WithReserve<D> {
 
     fn read_at(&mut self, name: &str, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         self.disk.read_at(name, offset, into)
+    }
+
+    fn read_if_cached(&mut self, name: &str, offset: u64, into: &mut [u8]) -> bool {
+        self.disk.read_if_cached(name, offset, into)
+    }
+
+    fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask> {
+        self.disk.read_task(name, offset, len)
     }
 
     fn len(&mut self, name: &str) -> io::Result<u64> {

@@ -5,13 +5,13 @@
 //! lost or torn into sectors at random, independently of the others. The same calls and the same
 //! seed give the same result.
 
-mod sync_task;
+mod tasks;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use super::{Disk, LockOutcome, SyncTask};
+use super::{Disk, LockOutcome, ReadTask, SyncTask};
 
 /// A torn write loses or keeps units of this many bytes.
 const SECTOR_BYTES: usize = 512;
@@ -360,16 +360,17 @@ impl Disk for SimDisk {
     fn read_at(&mut self, name: &str, offset: u64, into: &mut [u8]) -> io::Result<usize> {
         let mut state = self.state();
         state.alive(self.process)?;
-        state.read_count += 1;
         let file = state.file(name)?;
-        if state.failing_reads.as_deref() == Some(name) {
-            return Err(io::Error::other("the medium cannot be read"));
-        }
-        let live = &state.files[file].live;
-        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(live.len());
-        let count = into.len().min(live.len() - start);
-        into[..count].copy_from_slice(&live[start..start + count]);
-        Ok(count)
+        state.read(self.process, (name, file), offset, into)
+    }
+
+    /// There is no page cache, so that every read ahead takes time.
+    fn read_if_cached(&mut self, _: &str, _: u64, _: &mut [u8]) -> bool {
+        false
+    }
+
+    fn read_task(&mut self, name: &str, offset: u64, len: usize) -> io::Result<ReadTask> {
+        tasks::read(self, name, offset, len)
     }
 
     fn len(&mut self, name: &str) -> io::Result<u64> {
@@ -395,7 +396,7 @@ impl Disk for SimDisk {
     }
 
     fn sync_task(&mut self, name: &str) -> io::Result<SyncTask> {
-        sync_task::make(self, name)
+        tasks::sync(self, name)
     }
 
     fn sync_names(&mut self) -> io::Result<()> {

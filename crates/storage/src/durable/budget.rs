@@ -7,6 +7,7 @@
 
 use super::checkpoint::Checkpointing;
 use super::compaction::Compaction;
+use super::loads::Load;
 use super::{DurableStore, Usage};
 use crate::disk::{reserve_space, reserved_bytes};
 use crate::store::StoreError;
@@ -34,7 +35,7 @@ impl DurableStore {
     pub fn usage(&self) -> Usage {
         Usage {
             rows_bytes: self.memtable.bytes(),
-            cache_bytes: self.cache.bytes(),
+            cache_bytes: self.caches.bytes(),
             other_bytes: self.other_bytes(),
             changed_bytes: self.memtable.changed_bytes(),
             log_bytes: self.log.bytes(),
@@ -58,6 +59,14 @@ impl DurableStore {
             && self.memtable.bytes() > self.rows_bytes_max + reserve / 2
     }
 
+    /// Evicts all that can be read again, as if memory had been short.
+    pub fn drop_caches(&mut self) {
+        self.last_lookup.forget();
+        self.memtable.evict(0, usize::MAX);
+        self.caches.resize(0, 0);
+        self.share_memory();
+    }
+
     /// Makes room for one more row.
     pub(super) fn make_room(&mut self, bytes: usize) {
         if self.memtable.bytes() > self.rows_bytes_max {
@@ -67,19 +76,25 @@ impl DurableStore {
 
     /// Evicts clean rows until the memtable is slightly under its budget.
     fn evict(&mut self, steps_max: usize) {
+        if self.memtable.free_dropped() {
+            return;
+        }
         self.last_lookup.forget();
         let room = ROOM_BYTES.min(self.rows_bytes_max / 16);
         self.memtable.evict(self.rows_bytes_max - room, steps_max);
     }
 
-    /// Splits the memory left by indexes and buffers between the block cache and the memtable.
+    /// Splits the memory left by outlines and buffers between the caches and the memtable. Indexes
+    /// and filters get what they need, up to half: without them each lookup reads several times.
     pub(super) fn share_memory(&mut self) {
         let reserve = self.options.memory_bytes / RESERVE_PART;
         let rest = self.options.memory_bytes.saturating_sub(self.other_bytes() + reserve);
-        let cache_bytes = if self.tables.is_empty() { 0 } else { rest / 4 };
-        self.cache.resize(cache_bytes);
-        // Even with very many table indexes, the memtable keeps a minimum.
-        self.rows_bytes_max = (rest - cache_bytes).max(self.options.memory_bytes / ROWS_PART_MIN);
+        let wanted: usize = self.tables.iter().map(|table| table.partition_bytes()).sum();
+        let partition_bytes = wanted.min(rest / 2);
+        let rest = rest - partition_bytes;
+        let block_bytes = if self.tables.is_empty() { 0 } else { rest / 4 };
+        self.caches.resize(block_bytes, partition_bytes);
+        self.rows_bytes_max = (rest - block_bytes).max(self.options.memory_bytes / ROWS_PART_MIN);
     }
 
     /// Enforces the budgets at the end of a turn.
@@ -87,6 +102,7 @@ impl DurableStore {
         if self.memtable.bytes() > self.rows_bytes_max {
             self.evict(STEPS_OF_TURN);
         }
+        self.memtable.free_dropped();
         self.turns_since_disk_check += 1;
         if self.turns_since_disk_check >= TURNS_PER_DISK_CHECK {
             self.check_disk()?;
@@ -99,6 +115,9 @@ impl DurableStore {
         self.turns_since_disk_check = 0;
         let free = self.free_bytes()?;
         self.disk_free_bytes = free.saturating_add(reserved_bytes(&mut *self.disk));
+        if self.is_disk_low() {
+            self.pins.give_back_space(&mut *self.disk);
+        }
         // Entries before the last checkpoint may have been forgotten since.
         self.log.release(&mut *self.disk, self.manifest.log.position)?;
         let spare = (self.options.free_bytes_min / DISK_RESERVE_PART).min(DISK_RESERVE_BYTES_MAX);
@@ -118,8 +137,9 @@ impl DurableStore {
         let tables = self.tables.iter().map(|table| table.memory_bytes());
         let states = self.states.values().map(|state| state.len());
         let checkpointing = self.checkpointing.as_ref().map_or(0, Checkpointing::memory_bytes);
-        let compaction = self.compaction.as_ref().map_or(0, Compaction::memory_bytes);
-        let all = tables.sum::<usize>() + states.sum::<usize>() + checkpointing + compaction;
+        let compactions = self.compactions.iter().map(Compaction::memory_bytes);
+        let writers = compactions.chain(self.loads.values().map(Load::memory_bytes));
+        let all = tables.chain(states).chain(writers).sum::<usize>() + checkpointing;
         all + self.log.memory_bytes() + self.range_tombstones.ranges.bytes()
     }
 }

@@ -21,7 +21,10 @@ const WORK_PER_CHANGE: usize = 4;
 /// The smallest slice that is worth the seek to resume.
 const SLICE_BYTES: usize = 32 << 10;
 
-/// The smallest slice while writes are stalled or refused, and so cannot pace the work.
+/// The most changed bytes between checkpoints, however large the memory: some must be written
+/// within one turn.
+const CHANGED_BYTES_MAX: usize = 64 << 20;
+/// The smallest slice while writes are stalled or refused, or a pin waits.
 const URGENT_BYTES: usize = 256 << 10;
 
 /// When disk space is low, this much log or this many changed rows trigger a checkpoint, which
@@ -45,8 +48,6 @@ pub(super) struct Checkpointing {
     states: BTreeMap<u16, Arc<[u8]>>,
     ranges: Ranges,
     writer: TableWriter,
-    /// Only the table's metadata is left to write.
-    has_all_rows: bool,
 }
 
 impl Checkpointing {
@@ -68,6 +69,7 @@ impl DurableStore {
         self.checkpointing.is_none()
             && !self.is_in_transaction()
             && (self.is_checkpoint_asked
+                || self.pins.is_any_pending()
                 || self.is_write_stalled()
                 || self.is_disk_low()
                     && (self.has_new_range_tombstone
@@ -92,16 +94,16 @@ impl DurableStore {
         let number = self.take_table_number();
         let age = self.next_age;
         self.next_age += 1;
-        let writer =
-            TableWriter::new(self.hash_seed, number, age, 0, self.memtable.changed_count());
+        let writer = TableWriter::new(self.hash_seed, number, age, 0);
+        self.begin_joining(age);
+        self.pins.begin_checkpoint();
         let (log, states) = (self.log.checkpoint(), self.states.clone());
         let ranges = self.range_tombstones.ranges.clone();
         let left = self.owed_bytes.saturating_sub(self.worked_bytes);
         let more = self.memtable.changed_bytes().saturating_mul(WORK_PER_CHANGE);
         (self.owed_bytes, self.worked_bytes) = (left.saturating_add(more), 0);
         self.memtable.freeze();
-        self.checkpointing =
-            Some(Checkpointing { log, states, ranges, writer, has_all_rows: false });
+        self.checkpointing = Some(Checkpointing { log, states, ranges, writer });
     }
 
     /// Returns how much background work is due by now, for [`DurableStore::maintain`]; 0 when it is
@@ -117,15 +119,15 @@ impl DurableStore {
         let by_changes = all * self.memtable.changed_bytes() as u128 / changed_max;
         let due = usize::try_from(by_log.max(by_changes)).unwrap_or(usize::MAX);
         let late = due.saturating_sub(self.worked_bytes);
-        if self.is_write_stalled() || self.is_disk_low() {
+        if self.is_write_stalled() || self.is_disk_low() || self.pins.is_any_pending() {
             return late.max(URGENT_BYTES);
         }
         if late < SLICE_BYTES { 0 } else { late }
     }
 
     /// The dirty bytes that trigger a checkpoint.
-    fn changed_bytes_max(&self) -> usize {
-        self.rows_bytes_max / 3
+    pub(super) fn changed_bytes_max(&self) -> usize {
+        CHANGED_BYTES_MAX.min(self.rows_bytes_max / 3)
     }
 
     /// Does about `bytes` of background work: the running checkpoint first, then compaction.
@@ -151,7 +153,10 @@ impl DurableStore {
             outcome?;
             return Ok(Work::More);
         }
-        self.compaction_slice(bytes)
+        if self.memtable.free_dropped() || self.compaction_slice(bytes)? == Work::More {
+            return Ok(Work::More);
+        }
+        Ok(if self.memtable.sort_ahead(bytes) { Work::More } else { Work::Done })
     }
 
     /// Finishes any running checkpoint, then runs a new one to completion.
@@ -172,32 +177,26 @@ impl DurableStore {
     fn checkpoint_slice(&mut self, bytes: usize) -> Result<(), StoreError> {
         let Some(checkpointing) = &mut self.checkpointing else { return Ok(()) };
         let (writer, disk) = (&mut checkpointing.writer, &mut *self.disk);
-        if !checkpointing.has_all_rows {
-            let slice = self.memtable.frozen(bytes, |row, value| writer.add(disk, row, value))?;
-            checkpointing.has_all_rows = slice == Slice::Last;
-            return Ok(());
-        }
-        if writer.write_footer_some(disk, bytes)? == Work::More {
-            Ok(())
-        } else {
-            self.end_checkpoint()
+        match self.memtable.frozen(bytes, |row, value| writer.add(disk, row, value))? {
+            Slice::More => Ok(()),
+            Slice::Last => self.end_checkpoint(),
         }
     }
 
     fn end_checkpoint(&mut self) -> Result<(), StoreError> {
         let Some(ended) = self.checkpointing.take() else { return Ok(()) };
-        let Checkpointing { log, states, ranges, writer, .. } = ended;
-        let mut tables = self.tables.clone();
-        let table = writer.finish();
+        let Checkpointing { log, states, ranges, writer } = ended;
+        let table = writer.finish(&mut *self.disk)?.map(Arc::new);
         let info = table.as_ref().map(|table| table.info);
-        if let Some(table) = table {
-            tables.insert(0, Arc::new(table));
-        }
+        let older = self.joining_tables().chain(self.tables.iter().cloned());
+        let tables = table.into_iter().chain(older).collect();
         let position = log.position;
         let outcome = self.install(tables, log, states, ranges);
         self.discard_if_full(&outcome, info);
         outcome?;
         self.memtable.freeze_done();
+        self.end_joining();
+        self.pins.end_checkpoint(&self.tables, &self.manifest);
         self.log.release(&mut *self.disk, position)?;
         self.share_memory();
         Ok(())

@@ -2,14 +2,16 @@
 //!
 //! Tables of one level have about the same size; four of them merge into one of the next level.
 //! When all tables together are much larger than the oldest, or half of their bytes are under range
-//! tombstones, all are merged. This bounds the disk space of dead rows.
+//! tombstones, all are merged. This bounds the disk space of dead rows. While a compaction runs,
+//! others may begin among the newer tables.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::DurableStore;
 use super::checkpoint::Work;
 use crate::store::{Row, StoreError};
-use crate::table::{Blocks, Direction, Extent, Merge, Table, TableWriter, file_name};
+use crate::table::{Blocks, Direction, Extent, Merge, Table, TableWriter};
 
 /// This many tables of one level are merged.
 const FAN_IN: usize = 4;
@@ -23,8 +25,6 @@ pub(super) struct Compaction {
     writer: TableWriter,
     /// The oldest table is an input, so tombstones can be dropped.
     is_oldest: bool,
-    /// Only the table's metadata is left to write.
-    has_all_rows: bool,
 }
 
 impl Compaction {
@@ -44,21 +44,17 @@ impl DurableStore {
     }
 
     pub(super) fn compaction_slice(&mut self, bytes: usize) -> Result<Work, StoreError> {
-        if self.compaction.is_none() {
-            let Some((first, count)) = self.choose() else { return Ok(Work::Done) };
-            if !self.has_space_to_compact(first, count)? {
-                return Ok(Work::Done);
-            }
-            self.begin_compaction(first, count)?;
+        if let Some(inputs) = self.choose()? {
+            self.begin_compaction(inputs)?;
         }
-        let mut compaction = self.compaction.take().expect("a merge was begun");
+        let Some(mut compaction) = self.compactions.pop_front() else { return Ok(Work::Done) };
         if self.free_bytes()? < self.compaction_headroom() {
             compaction.writer.abandon(&mut *self.disk);
             self.failed_compaction_at = self.tables.first().map(|table| table.info.number);
-            return Ok(Work::Done);
+            return Ok(if self.compactions.is_empty() { Work::Done } else { Work::More });
         }
         match self.compact_some(&mut compaction, bytes) {
-            Ok(Work::More) => self.compaction = Some(compaction),
+            Ok(Work::More) => self.compactions.push_back(compaction),
             Ok(Work::Done) => self.finish_compaction(compaction)?,
             Err(error) => {
                 compaction.writer.abandon(&mut *self.disk);
@@ -68,12 +64,27 @@ impl DurableStore {
         Ok(Work::More)
     }
 
-    fn choose(&mut self) -> Option<(usize, usize)> {
-        let all: u64 = self.tables.iter().map(|table| table.info.bytes()).sum();
-        if self.dropped_bytes() > all / 2 || self.may_gain_space() {
-            return Some((0, self.tables.len()));
+    /// Picks adjacent tables to compact, among those that are newer than any being compacted.
+    fn choose(&mut self) -> Result<Option<Range<usize>>, StoreError> {
+        let all = 0..self.tables.len();
+        if self.compactions.is_empty() && self.is_much_dead() && self.has_space_for(all.clone())? {
+            return Ok(Some(all));
         }
-        choose(&self.tables)
+        let is_free = |table: &&Arc<Table>| {
+            self.compactions.iter().all(|running| !running.inputs.contains(&table.info.number))
+        };
+        let levels = self.tables.iter().take_while(is_free).map(|table| table.info.level);
+        let Some(run) = full_level(levels) else { return Ok(None) };
+        Ok(self.has_space_for(run.clone())?.then_some(run))
+    }
+
+    /// Whether merging all tables is likely to free much space.
+    fn is_much_dead(&mut self) -> bool {
+        let all: u64 = self.tables.iter().map(|table| table.info.bytes()).sum();
+        let oldest = self.tables.last().map_or(0, |table| table.info.bytes());
+        self.tables.len() >= FAN_IN && all - oldest > oldest + oldest / 2
+            || self.dropped_bytes() > all / 2
+            || self.may_gain_space()
     }
 
     /// Estimates the table bytes under range tombstones, which compaction would drop.
@@ -117,12 +128,12 @@ impl DurableStore {
     }
 
     /// Checked up front, because a compaction that runs out of space would be retried for ever.
-    fn has_space_to_compact(&mut self, first: usize, count: usize) -> Result<bool, StoreError> {
+    fn has_space_for(&mut self, inputs: Range<usize>) -> Result<bool, StoreError> {
         let free = self.free_bytes()?;
         if self.may_gain_space() {
             return Ok(free > 2 * self.compaction_headroom());
         }
-        let bytes = self.tables[first..first + count].iter().map(|table| table.info.bytes());
+        let bytes = self.tables[inputs].iter().map(|table| table.info.bytes());
         // Rows under range tombstones are not rewritten, so they need no space.
         let (bytes, dropped) = (bytes.sum::<u64>(), self.dropped_bytes());
         let written = bytes.saturating_sub(dropped);
@@ -132,22 +143,18 @@ impl DurableStore {
         Ok(free >= written + margin)
     }
 
-    fn begin_compaction(&mut self, first: usize, count: usize) -> Result<(), StoreError> {
-        let inputs = &self.tables[first..first + count];
-        let rows: u64 = inputs.iter().map(|table| table.info.rows).sum();
+    fn begin_compaction(&mut self, inputs: Range<usize>) -> Result<(), StoreError> {
+        let is_oldest = inputs.end == self.tables.len();
+        let inputs = &self.tables[inputs];
         let age = inputs[0].info.age;
         let level = inputs.iter().map(|table| table.info.level).max().unwrap_or(0) + 1;
         let numbers = inputs.iter().map(|table| table.info.number).collect();
         let start = Row { shard: 0, group: &[], column: &[] };
-        let mut blocks = Blocks { disk: &mut *self.disk, cache: None };
+        let mut blocks = Blocks { disk: &mut *self.disk, caches: None };
         let tables = inputs.iter().map(Arc::clone);
         let merge = Merge::seek(&mut blocks, tables, start, Direction::Up, Extent::Everything)?;
-        let is_oldest = first + count == self.tables.len();
-        let number = self.take_table_number();
-        let row_count = usize::try_from(rows).unwrap_or(usize::MAX);
-        let writer = TableWriter::new(self.hash_seed, number, age, level, row_count);
-        self.compaction =
-            Some(Compaction { inputs: numbers, merge, writer, is_oldest, has_all_rows: false });
+        let writer = TableWriter::new(self.hash_seed, self.take_table_number(), age, level);
+        self.compactions.push_front(Compaction { inputs: numbers, merge, writer, is_oldest });
         Ok(())
     }
 
@@ -156,15 +163,9 @@ impl DurableStore {
         compaction: &mut Compaction,
         bytes: usize,
     ) -> Result<Work, StoreError> {
-        if compaction.has_all_rows {
-            return compaction.writer.write_footer_some(&mut *self.disk, bytes);
-        }
         let mut end = compaction.writer.len().saturating_add(bytes as u64);
         while compaction.writer.len() < end {
-            let Some((row, value)) = compaction.merge.row() else {
-                compaction.has_all_rows = true;
-                break;
-            };
+            let Some((row, value)) = compaction.merge.row() else { return Ok(Work::Done) };
             let age_min = self.compaction_age_min(row.shard, row.group);
             let is_dropped = compaction.merge.age().is_some_and(|age| age < age_min);
             if !is_dropped && (value.is_some() || !compaction.is_oldest) {
@@ -174,7 +175,7 @@ impl DurableStore {
                 let size = row.group.len() + row.column.len() + value.map_or(0, <[u8]>::len);
                 end = end.saturating_sub(size as u64 / 4 + 1);
             }
-            let mut blocks = Blocks { disk: &mut *self.disk, cache: None };
+            let mut blocks = Blocks { disk: &mut *self.disk, caches: None };
             compaction.merge.step(&mut blocks)?;
         }
         Ok(Work::More)
@@ -182,7 +183,7 @@ impl DurableStore {
 
     fn finish_compaction(&mut self, compaction: Compaction) -> Result<(), StoreError> {
         let Compaction { inputs, writer, .. } = compaction;
-        let merged = writer.finish().map(Arc::new);
+        let merged = writer.finish(&mut *self.disk)?.map(Arc::new);
         let info = merged.as_ref().map(|table| table.info);
         let mut tables = self.tables.clone();
         let is_input = |table: &Arc<Table>| inputs.contains(&table.info.number);
@@ -196,12 +197,8 @@ impl DurableStore {
         let outcome = self.install(tables, log, states, ranges);
         self.discard_if_full(&outcome, info);
         outcome?;
-        for table in replaced {
-            self.cache.remove_table(table.info.number);
-            self.seek_cache.clear();
-            // On failure the next open removes the file.
-            let _ = self.disk.remove(&file_name(table.info.number));
-        }
+        self.seek_cache.clear();
+        self.pins.retire(&mut *self.disk, replaced);
         self.share_memory();
         Ok(())
     }
@@ -214,22 +211,24 @@ fn may_hide_much(tables: &[Arc<Table>]) -> bool {
     rows * 2 > oldest.info.rows
 }
 
-/// Picks adjacent tables to compact: the index of the first, and the count.
-fn choose(tables: &[Arc<Table>]) -> Option<(usize, usize)> {
-    let bytes = |table: &Arc<Table>| table.info.bytes();
-    let oldest = tables.last().map_or(0, bytes);
-    let newer: u64 = tables.iter().map(bytes).sum::<u64>() - oldest;
-    if tables.len() >= FAN_IN && newer > oldest + oldest / 2 {
-        return Some((0, tables.len()));
-    }
-    let mut first = 0;
-    while first < tables.len() {
-        let level = tables[first].info.level;
-        let run = tables[first..].iter().take_while(|table| table.info.level == level).count();
-        if run >= FAN_IN {
-            return Some((first, run));
+/// The level of tables of this size, given the size of those that checkpoints write.
+pub(super) fn level_of(bytes: u64, checkpoint_bytes: usize) -> u64 {
+    let times = bytes / checkpoint_bytes.max(1) as u64;
+    times.checked_ilog(FAN_IN as u64).map_or(0, u64::from)
+}
+
+/// Finds the newest tables that fill a level. A table that a load has put behind a larger one
+/// counts with that, since it would never get neighbours of its own level.
+fn full_level(levels: impl Iterator<Item = u64>) -> Option<Range<usize>> {
+    let (mut run, mut highest) = (0..0, 0);
+    for level in levels {
+        if level > highest {
+            if run.len() >= FAN_IN {
+                break;
+            }
+            (run.start, highest) = (run.end, level);
         }
-        first += run;
+        run.end += 1;
     }
-    None
+    (run.len() >= FAN_IN).then_some(run)
 }

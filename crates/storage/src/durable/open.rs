@@ -1,5 +1,6 @@
 //! Opening a directory: its identity, its manifest, log replay, and damage.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::DurableStore;
@@ -13,7 +14,7 @@ use crate::memtable::{HashSeed, InTables, Memtable};
 use crate::options::Options;
 use crate::report::{Affected, Damage, Report};
 use crate::store::StoreError;
-use crate::table::{self, Cache, Table};
+use crate::table::{self, Caches, Table};
 
 impl DurableStore {
     /// Opens a directory, initializing it if it is empty. The identity file is best kept on another
@@ -68,7 +69,10 @@ impl DurableStore {
             states: manifest.states.clone(),
             next_table: manifest.next_table,
             next_age: manifest.next_age,
-            cache: Cache::new(0),
+            caches: Caches::default(),
+            reads: super::read_ahead::Reads::default(),
+            pins: super::pins::Pins::default(),
+            loads: BTreeMap::new(),
             rows_bytes_max: options.memory_bytes,
             scratch: Vec::new(),
             last_lookup: LastLookup::default(),
@@ -88,7 +92,7 @@ impl DurableStore {
             tables,
             manifest,
             checkpointing: None,
-            compaction: None,
+            compactions: VecDeque::new(),
             dropped_bytes: None,
             turns_since_disk_check: 0,
             disk_free_bytes: u64::MAX,

@@ -23,9 +23,7 @@ impl DurableStore {
             return remove_rows(self, shard, from, to);
         }
         self.memtable.drop_groups(shard, from, to);
-        let is_anything_below =
-            self.checkpointing.is_some() || self.tables_of(shard).next().is_some();
-        if is_anything_below {
+        if self.may_be_in_tables(shard) {
             self.range_tombstones.ranges.insert(shard, from, to, self.next_age);
             self.has_new_range_tombstone = true;
         }

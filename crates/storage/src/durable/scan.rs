@@ -4,6 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use super::DurableStore;
+use super::lookup::tables_of_group;
 use crate::range_tombstones::Ranges;
 use crate::store::{Row, ScanControl, StoreError};
 use crate::table::{Blocks, Direction, Extent, Merge};
@@ -47,7 +48,7 @@ impl DurableStore {
                 skipped_to = tombstone_runs.skip(at.hash, Row { column, ..from }, direction);
                 if skipped_to.is_some() { ScanControl::Stop } else { ScanControl::Continue }
             };
-            let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
+            let mut blocks = Blocks { disk: &mut *self.disk, caches: Some(&mut self.caches) };
             let (bound, merge) = (Bound::Included(from.column), merge.as_mut());
             if direction == Direction::Up {
                 let in_memory = self.memtable.columns(at, (bound, Bound::Unbounded));
@@ -81,7 +82,7 @@ impl DurableStore {
         let is_resident = self.memtable.is_resident(shard);
         let tables = self.tables_of(shard).filter(|_| !is_resident);
         let tables: Vec<_> = tables.map(Arc::clone).collect();
-        let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
+        let mut blocks = Blocks { disk: &mut *self.disk, caches: Some(&mut self.caches) };
         let mut merge = Merge::seek(&mut blocks, tables, from, Direction::Up, Extent::Shard)?;
         let ranges = &self.range_tombstones.ranges;
         merge.skip_dropped(&mut blocks, ranges)?;
@@ -108,7 +109,7 @@ impl DurableStore {
     }
 
     /// Seeks in the tables that may have rows of a group; `None` if no table needs to be read.
-    fn seek_group(
+    pub(super) fn seek_group(
         &mut self,
         from: Row<'_>,
         direction: Direction,
@@ -117,16 +118,21 @@ impl DurableStore {
         if self.tables.is_empty() || self.memtable.is_complete(at) {
             return Ok(None);
         }
-        let age_min = self.range_tombstones.of_group(from.shard, from.group);
-        let tables = self.tables.iter().take_while(|table| table.info.age >= age_min);
-        let tables = tables.filter(|table| table.may_contain(at.hash));
-        let tables: Vec<_> = tables.map(Arc::clone).collect();
-        let mut blocks = Blocks { disk: &mut *self.disk, cache: Some(&mut self.cache) };
+        let mut blocks = Blocks { disk: &mut *self.disk, caches: Some(&mut self.caches) };
+        let mut tables = Vec::new();
+        for table in tables_of_group(&self.tables, &self.range_tombstones, from) {
+            if table.may_have_group(&mut blocks, from, at.hash)? {
+                tables.push(Arc::clone(table));
+            }
+        }
+        if tables.is_empty() {
+            return Ok(None);
+        }
         let is_down = direction == Direction::Down;
         if is_down && let Some(merge) = self.seek_cache.get(from, &tables) {
             return Ok(Some(merge));
         }
-        let merge = Merge::seek(&mut blocks, tables, from, direction, Extent::Shard)?;
+        let merge = Merge::seek(&mut blocks, tables, from, direction, Extent::Group)?;
         if is_down {
             self.seek_cache.insert(from, &merge);
         }

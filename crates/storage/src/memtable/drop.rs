@@ -1,11 +1,35 @@
-//! Removing all groups of a range.
+//! Removing all groups of a range, or of a shard.
 
 use std::ops::Bound;
 
 use super::Memtable;
 use crate::store::Row;
 
+/// How many groups of dropped shards are freed at a time: about half a millisecond.
+const FREED_COUNT: usize = 4096;
+
 impl Memtable {
+    /// Removes everything of a shard. The caller must hide its rows in the tables.
+    pub(crate) fn drop_shard(&mut self, shard: u16) {
+        if let Some(freeze) = &mut self.freeze {
+            freeze.drop_shard(shard);
+        }
+        self.dropped.extend(self.shards.rows.remove(shard));
+        self.shards.shard_mut(shard).is_resident = true;
+        self.free_dropped();
+    }
+
+    /// Frees some of the groups of dropped shards. Returns whether there were any.
+    pub(crate) fn free_dropped(&mut self) -> bool {
+        let Some(rows) = self.dropped.last_mut() else { return false };
+        self.bytes -= std::iter::from_fn(|| rows.pop()).take(FREED_COUNT).sum::<usize>();
+        if let Some(rows) = self.dropped.pop_if(|rows| rows.slot_count() == 0) {
+            self.bytes -= rows.overhead_bytes();
+            self.eviction.fruitless_rounds = 0;
+        }
+        true
+    }
+
     /// Removes the groups from one key (inclusive) to another (exclusive). The caller must add a
     /// range tombstone for the tables.
     pub(crate) fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) {

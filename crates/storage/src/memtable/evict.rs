@@ -25,6 +25,9 @@ pub(crate) struct Eviction {
 /// Eviction pauses after this many wraparounds, which include two full passes.
 const ROUNDS_MAX: u8 = 3;
 
+/// Eviction is behind when memory exceeds its goal by this fraction.
+const BEHIND_PART: usize = 10;
+
 impl Eviction {
     fn go_to(&mut self, shard: u16, slot: u32) {
         (self.shard, self.slot, self.within) = (shard, slot, None);
@@ -58,6 +61,11 @@ impl Memtable {
             }
             if found != shard {
                 self.eviction.go_to(found, 0);
+            }
+            if self.bytes > bytes_max + bytes_max / BEHIND_PART {
+                // A collection that is written all the time would always get its second chance.
+                let group = rows.group_mut(slot);
+                group.is_used &= !group.is_large();
             }
             let looked_at = self.evict_at(found, slot, steps_left + 1);
             steps_left = steps_left.saturating_sub(looked_at);
@@ -96,11 +104,13 @@ impl Memtable {
             self.bytes -= freed;
             if freed > 0 {
                 rows.is_resident = false;
+                self.shards.has_lost_rows = true;
                 self.eviction.fruitless_rounds = 0;
             }
         } else {
             let hash = self.seed.hash(shard, group.key());
             rows.is_resident = false;
+            self.shards.has_lost_rows = true;
             self.eviction.fruitless_rounds = 0;
             self.remove_group(shard, hash, slot);
         }

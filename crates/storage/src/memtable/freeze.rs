@@ -25,18 +25,16 @@ pub(crate) struct Freeze {
     pre_images: ByShard<PreImages>,
     /// Memory of the pre-images.
     pub(super) pre_images_bytes: usize,
+    /// The bytes and the count of the frozen rows.
+    changed: (usize, usize),
 }
 
-/// The progress within a shard: all groups before `group` are written, and `group` itself up to and
-/// including `column`, or completely if that is `None`.
+/// The last row of a shard that is written.
 #[derive(Clone, Debug)]
 struct Reached {
     group: Vec<u8>,
-    column: Option<Vec<u8>>,
+    column: Vec<u8>,
 }
-
-/// Skipping a clean group counts as this many bytes of a slice.
-const SKIP_BYTES: usize = 32;
 
 /// Whether there are more frozen rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,13 +60,8 @@ impl Freeze {
     }
 
     fn is_done(&self, row: Row<'_>) -> bool {
-        let is_within = |reached: &Reached| match row.group.cmp(&reached.group) {
-            Ordering::Less => true,
-            Ordering::Equal => {
-                reached.column.as_ref().is_none_or(|column| row.column <= &column[..])
-            }
-            Ordering::Greater => false,
-        };
+        let is_within =
+            |last: &Reached| (row.group, row.column) <= (&last.group[..], &last.column[..]);
         match u32::from(row.shard).cmp(&self.shard) {
             Ordering::Less => true,
             Ordering::Equal => self.within.as_ref().is_some_and(is_within),
@@ -80,6 +73,7 @@ impl Freeze {
     pub(super) fn drop_shard(&mut self, shard: u16) {
         self.pre_images_bytes -=
             self.pre_images.remove(shard).map_or(0, |pre_images| pre_images.bytes());
+        self.within.take_if(|_| self.shard == u32::from(shard));
     }
 
     /// Returns a row's value when the checkpoint began; `None` if it is not part of the checkpoint.
@@ -107,7 +101,9 @@ impl Memtable {
             within: None,
             pre_images: ByShard::default(),
             pre_images_bytes: 0,
+            changed: (self.changed_bytes, self.changed_count),
         });
+        self.shards.rows.iter_mut().for_each(|(_, rows)| rows.freeze());
         self.epoch += 1;
         self.changed_bytes = 0;
         self.changed_count = 0;
@@ -117,21 +113,19 @@ impl Memtable {
     pub(crate) fn freeze_done(&mut self) {
         let freeze = self.freeze.take().expect("a freeze is ended once");
         self.flushed = freeze.epoch;
+        self.shards.rows.iter_mut().for_each(|(_, rows)| drop(rows.thaw()));
         self.eviction.fruitless_rounds = 0;
     }
 
     /// Counts the frozen rows as changed again, after a failed checkpoint.
     pub(crate) fn freeze_failed(&mut self) {
         if let Some(freeze) = self.freeze.take() {
-            // Restart the sort: the next checkpoint must include the groups added meanwhile.
-            let shard = u16::try_from(freeze.shard).ok();
-            if let Some(rows) = shard.and_then(|shard| self.shards.rows.get_mut(shard)) {
-                let before = rows.overhead_bytes();
-                rows.abort_sort();
-                self.bytes = self.bytes + rows.overhead_bytes() - before;
+            for (_, rows) in self.shards.rows.iter_mut() {
+                let frozen = rows.thaw();
+                rows.changed.extend(frozen);
             }
-            self.changed_bytes = self.bytes;
-            self.changed_count = self.bytes / 128;
+            self.changed_bytes += freeze.changed.0;
+            self.changed_count += freeze.changed.1;
         }
     }
 
@@ -170,44 +164,26 @@ impl Memtable {
         if u32::from(shard) != freeze.shard {
             (freeze.shard, freeze.within) = (u32::from(shard), None);
         }
-        // Groups added after the sort began are not frozen, so they need not be sorted.
-        if freeze.within.is_none() && !self.sort_some(shard, left) {
+        let rows = self.shards.rows.get_mut(shard).expect("the shard was found just now");
+        if !rows.sort_frozen(self.flushed, left) {
             return Ok(Slice::More);
         }
-        let rows = self.shards.rows.get_mut(shard).expect("the shard was found just now");
         let mut resumed = freeze.within.clone();
-        let from = resumed.as_ref().map_or(&[][..], |reached| &reached.group);
-        let mut place = rows.place(from);
-        while let Some(slot) = rows.at_place_of(place, |group| group.epoch > self.flushed) {
+        let mut place = rows.frozen_place(resumed.as_ref().map_or(&[], |reached| &reached.group));
+        while let Some(slot) = rows.frozen_at(place) {
             place += 1;
             let group = rows.group_mut(slot);
-            if group.is_gone() {
-                // A live group with the same key may follow, so this must not be the resume point.
-                continue;
-            }
-            let behind = resumed.take().filter(|reached| reached.group == group.key());
-            if behind.as_ref().is_some_and(|reached| reached.column.is_none()) {
-                continue;
-            }
-            if group.epoch <= self.flushed {
-                *left = left.saturating_sub(SKIP_BYTES);
-                if *left == 0 {
-                    freeze.within = Some(Reached { group: group.key().to_vec(), column: None });
-                    return Ok(Slice::More);
-                }
-                continue;
-            }
+            let behind = resumed.take().map(|reached| reached.column);
             if behind.is_none() {
                 let before = group.bytes();
                 group.remove_tombstones(self.flushed);
                 self.bytes = self.bytes + group.bytes() - before;
             }
             group.is_memory_only = false;
-            let behind = behind.and_then(|reached| reached.column);
             let stopped =
                 frozen_group((slot, group), shard, behind.as_deref(), freeze, left, emit)?;
             if let Some(column) = stopped {
-                freeze.within = Some(Reached { group: group.key().to_vec(), column: Some(column) });
+                freeze.within = Some(Reached { group: group.key().to_vec(), column });
                 return Ok(Slice::More);
             }
         }

@@ -1,10 +1,10 @@
 //! The groups of one shard: found by hash in one step, walked in key order by scans.
 //!
 //! Groups live in numbered slots, which are sorted lazily when a scan needs it: new groups are
-//! merged in, and the slots of removed groups are freed for reuse. A checkpoint sorts
-//! incrementally.
+//! merged in, and the slots of removed groups are freed for reuse. A checkpoint sorts only the
+//! groups that have changed, so that its cost does not grow with the memory.
 
-use super::group::{Body, Group};
+use super::group::{Body, Epoch, Group};
 use super::hash_index::HashIndex;
 use super::prefetch::touch_groups;
 use super::sorting::Sorting;
@@ -28,6 +28,18 @@ pub(crate) struct ShardRows {
     unsorted: Vec<u32>,
     sorting: Option<Sorting>,
     gone_count: usize,
+    /// The slots whose groups have changed since the last freeze. A slot may be listed twice, or
+    /// hold another group by now.
+    pub(super) changed: Vec<u32>,
+    frozen: Frozen,
+}
+
+/// The slots that the running checkpoint writes. No changed group is removed while it runs.
+#[derive(Debug, Default)]
+struct Frozen {
+    slots: Vec<u32>,
+    sorting: Option<Sorting>,
+    is_sorted: bool,
 }
 
 impl ShardRows {
@@ -55,6 +67,16 @@ impl ShardRows {
 
     pub(crate) fn group_mut(&mut self, slot: u32) -> &mut Group {
         &mut self.slots[slot as usize]
+    }
+
+    /// Returns a group that is about to change in an epoch.
+    #[inline]
+    pub(super) fn changing(&mut self, slot: u32, epoch: Epoch) -> &mut Group {
+        let group = &mut self.slots[slot as usize];
+        if group.epoch != epoch {
+            self.changed.push(slot);
+        }
+        group
     }
 
     /// Adds a group that is not there yet.
@@ -133,9 +155,54 @@ impl ShardRows {
         true
     }
 
-    /// Abandons an incremental sort.
-    pub(crate) fn abort_sort(&mut self) {
-        self.sorting = None;
+    /// Counts the groups that the next scan must sort.
+    pub(super) const fn unsorted_count(&self) -> usize {
+        self.unsorted.len()
+    }
+
+    /// Sets the changed groups aside for a checkpoint.
+    pub(super) fn freeze(&mut self) {
+        self.frozen = Frozen { slots: std::mem::take(&mut self.changed), ..Frozen::default() };
+    }
+
+    /// Ends a freeze, and returns its slots.
+    pub(super) fn thaw(&mut self) -> Vec<u32> {
+        std::mem::take(&mut self.frozen).slots
+    }
+
+    /// Sorts the frozen groups that are newer than `flushed`, for about `left` bytes of work. True
+    /// once they are sorted.
+    pub(super) fn sort_frozen(&mut self, flushed: Epoch, left: &mut usize) -> bool {
+        let (groups, Frozen { slots, sorting, is_sorted }) = (&self.slots, &mut self.frozen);
+        if *is_sorted {
+            return true;
+        }
+        let under_way = sorting.get_or_insert_with(|| {
+            let is_dirty = |group: &Group| !group.is_gone() && group.epoch > flushed;
+            slots.retain(|slot| is_dirty(&groups[*slot as usize]));
+            Sorting::new(slots.len(), 0)
+        });
+        *is_sorted = under_way.step(groups, &[], slots, left);
+        if let Some(done) = sorting.take_if(|_| *is_sorted) {
+            *slots = done.finish().0;
+            slots.dedup();
+        }
+        *is_sorted
+    }
+
+    /// Returns the index of the first frozen group at or after a key.
+    pub(super) fn frozen_place(&self, key: &[u8]) -> usize {
+        self.frozen.slots.partition_point(|slot| self.group(*slot).key() < key)
+    }
+
+    /// Returns the slot of the frozen group with an index.
+    pub(super) fn frozen_at(&self, place: usize) -> Option<u32> {
+        self.touched_at(&self.frozen.slots, place)
+    }
+
+    /// Frees the last slot, in a shard that is no longer used. Returns the memory of its group.
+    pub(super) fn pop(&mut self) -> Option<usize> {
+        self.slots.pop().map(|group| if group.is_gone() { 0 } else { group.bytes() })
     }
 
     /// Returns the index in `sorted` of the first group at or after a key.
@@ -150,23 +217,17 @@ impl ShardRows {
         there.copied().collect()
     }
 
-    /// Returns the slot at an index of `sorted`. Adjacent groups are far apart in memory, so they
-    /// are prefetched in batches.
+    /// Returns the slot at an index of `sorted`.
     pub(crate) fn at_place(&self, place: usize) -> Option<u32> {
-        self.at_place_of(place, |_| true)
+        self.touched_at(&self.sorted, place)
     }
 
-    /// As [`ShardRows::at_place`], prefetching only the groups that match a predicate.
-    pub(crate) fn at_place_of(
-        &self,
-        place: usize,
-        is_of_use: impl Fn(&Group) -> bool,
-    ) -> Option<u32> {
-        let slot = self.sorted.get(place).copied()?;
+    /// Adjacent groups are far apart in memory, so they are prefetched in batches.
+    fn touched_at(&self, order: &[u32], place: usize) -> Option<u32> {
+        let slot = order.get(place).copied()?;
         if place.is_multiple_of(TOUCHED_AT_ONCE) {
-            let next = self.sorted[place..].iter().take(TOUCHED_AT_ONCE);
-            let next = next.map(|slot| self.group(*slot));
-            touch_groups(next.filter(|group| is_of_use(group)), Group::fetch);
+            let next = order[place..].iter().take(TOUCHED_AT_ONCE);
+            touch_groups(next.map(|slot| self.group(*slot)), Group::fetch);
         }
         Some(slot)
     }

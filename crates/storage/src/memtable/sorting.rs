@@ -260,7 +260,6 @@ mod tests {
             let mut model: BTreeMap<Vec<u8>, (u64, u32)> = BTreeMap::new();
             for _ in 0..8 {
                 let wanted = model.clone();
-                rows.abort_sort();
                 while !rows.sort_some(&mut rng.usize(..60_000)) {
                     for _ in 0..rng.usize(..300) {
                         let key = random_key(&mut rng);

@@ -1,77 +1,99 @@
-//! A cache of recently read blocks, within a byte budget.
+//! Caches of recently read blocks and partitions, each within a byte budget.
 //!
-//! It uses second-chance (CLOCK) eviction.
+//! They use second-chance (CLOCK) eviction. What they hold of a removed table is never used again,
+//! and so goes first.
 
 use std::sync::Arc;
 
 use hashbrown::HashMap;
 
 use super::block::Block;
+use super::outline::Partition;
 
-type Key = (u64, usize);
+/// A table's number, and the offset of a block or the number of a partition.
+type Key = (u64, u64);
 
-/// Blocks in memory by table and number. The map is never iterated.
+/// The memory of a slot and its entry in the map.
+const SLOT_BYTES: usize = 64;
+
+/// Partitions have a cache of their own, since one is worth a hundred blocks.
+#[derive(Debug, Default)]
+pub(crate) struct Caches {
+    pub(super) blocks: Cache<Block>,
+    pub(super) partitions: Cache<Partition>,
+}
+
 #[derive(Debug)]
-pub(crate) struct Cache {
+pub(super) struct Cache<T> {
+    /// It is never iterated.
     places: HashMap<Key, usize>,
-    slots: Vec<Slot>,
+    slots: Vec<Slot<T>>,
     hand: usize,
     bytes: usize,
     bytes_max: usize,
 }
 
 #[derive(Debug)]
-struct Slot {
+struct Slot<T> {
     key: Key,
-    block: Arc<Block>,
+    item: Arc<T>,
+    bytes: usize,
     is_used: bool,
 }
 
-impl Cache {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { places: HashMap::new(), slots: Vec::new(), hand: 0, bytes: 0, bytes_max }
+impl Caches {
+    /// Changes the budgets.
+    pub(crate) fn resize(&mut self, block_bytes: usize, partition_bytes: usize) {
+        self.blocks.resize(block_bytes);
+        self.partitions.resize(partition_bytes);
     }
 
-    pub(crate) fn get(&mut self, table: u64, number: usize) -> Option<Arc<Block>> {
-        let place = *self.places.get(&(table, number))?;
-        let slot = &mut self.slots[place];
+    pub(crate) const fn bytes(&self) -> usize {
+        self.blocks.bytes + self.partitions.bytes
+    }
+
+    /// Whether a block is small enough to be cached.
+    pub(super) const fn may_keep_block(&self, len: usize) -> bool {
+        len <= self.blocks.bytes_max / 4
+    }
+}
+
+impl<T> Default for Cache<T> {
+    fn default() -> Self {
+        Self { places: HashMap::new(), slots: Vec::new(), hand: 0, bytes: 0, bytes_max: 0 }
+    }
+}
+
+impl<T> Cache<T> {
+    pub(super) fn get(&mut self, key: Key) -> Option<Arc<T>> {
+        let slot = &mut self.slots[*self.places.get(&key)?];
         slot.is_used = true;
-        Some(Arc::clone(&slot.block))
+        Some(Arc::clone(&slot.item))
     }
 
-    pub(crate) fn insert(&mut self, table: u64, number: usize, block: &Arc<Block>) {
-        let bytes = block.memory_bytes();
-        if bytes > self.bytes_max / 4 {
+    pub(super) fn insert(&mut self, key: Key, item: &Arc<T>, bytes: usize) {
+        let bytes = bytes + SLOT_BYTES;
+        if bytes > self.bytes_max || self.places.contains_key(&key) {
             return;
         }
         while self.bytes + bytes > self.bytes_max {
             self.evict();
         }
         self.bytes += bytes;
-        self.places.insert((table, number), self.slots.len());
-        let block = Arc::clone(block);
-        self.slots.push(Slot { key: (table, number), block, is_used: false });
+        self.places.insert(key, self.slots.len());
+        self.slots.push(Slot { key, item: Arc::clone(item), bytes, is_used: false });
     }
 
-    /// Changes the budget.
-    pub(crate) fn resize(&mut self, bytes_max: usize) {
+    /// As [`Cache::get`], but it does not count as a use.
+    pub(super) fn peek(&self, key: Key) -> Option<&Arc<T>> {
+        Some(&self.slots[*self.places.get(&key)?].item)
+    }
+
+    fn resize(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
         while self.bytes > self.bytes_max {
             self.evict();
         }
-    }
-
-    /// Evicts all blocks of a table.
-    pub(crate) fn remove_table(&mut self, table: u64) {
-        for place in (0..self.slots.len()).rev() {
-            if self.slots[place].key.0 == table {
-                self.remove(place);
-            }
-        }
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes + self.slots.capacity() * 64
     }
 
     fn evict(&mut self) {
@@ -79,21 +101,18 @@ impl Cache {
             if self.hand >= self.slots.len() {
                 self.hand = 0;
             }
-            let slot = &mut self.slots[self.hand];
-            if !std::mem::take(&mut slot.is_used) {
+            if !std::mem::take(&mut self.slots[self.hand].is_used) {
                 break;
             }
             self.hand += 1;
         }
-        self.remove(self.hand);
-    }
-
-    fn remove(&mut self, place: usize) {
-        let slot = self.slots.swap_remove(place);
-        self.bytes -= slot.block.memory_bytes();
+        let slot = self.slots.swap_remove(self.hand);
+        self.bytes -= slot.bytes;
         self.places.remove(&slot.key);
-        if let Some(moved) = self.slots.get(place) {
-            self.places.insert(moved.key, place);
+        if let Some(moved) = self.slots.get(self.hand) {
+            self.places.insert(moved.key, self.hand);
+            // It is the newest, and may have been read ahead for a call that has yet to run.
+            self.hand += 1;
         }
     }
 }

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::block::{Block, Parts, Stored};
+use super::index::Place;
+use super::outline::Partition;
 use super::{Blocks, Table};
 use crate::range_tombstones::Ranges;
 use crate::store::{Row, StoreError};
@@ -18,6 +20,8 @@ pub(crate) enum Direction {
 /// Which part of the tables to walk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
+    /// At least the starting group: upwards, no block is read that begins after it.
+    Group,
     /// Only the starting shard, so that damage in other shards has no effect.
     Shard,
     Everything,
@@ -27,8 +31,12 @@ pub(crate) enum Extent {
 #[derive(Clone, Debug)]
 struct Cursor {
     table: Arc<Table>,
-    /// Blocks of other shards count as the end.
+    /// Partitions of other shards count as the end.
     only: Option<u16>,
+    /// So do blocks that begin after this group.
+    last_group: Option<Arc<[u8]>>,
+    partition: Option<Arc<Partition>>,
+    partition_number: usize,
     block: Option<Arc<Block>>,
     block_number: usize,
     row_number: usize,
@@ -55,10 +63,11 @@ impl Merge {
         direction: Direction,
         extent: Extent,
     ) -> Result<Self, StoreError> {
-        let only = (extent == Extent::Shard).then_some(from.shard);
+        let only = (extent != Extent::Everything).then_some(from.shard);
+        let last_group = (extent == Extent::Group).then(|| Arc::from(from.group));
         let mut cursors = Vec::new();
         for table in tables {
-            cursors.push(Cursor::seek(blocks, table, from, direction, only)?);
+            cursors.push(Cursor::seek(blocks, table, from, direction, (only, last_group.clone()))?);
         }
         let mut merge = Self { cursors, direction, front: None };
         merge.front = merge.find_front();
@@ -127,7 +136,7 @@ impl Merge {
                 Arc::clone(&cursor.table),
                 behind,
                 Direction::Up,
-                cursor.only,
+                (cursor.only, None),
             )?;
             self.front = self.find_front();
         }
@@ -157,16 +166,25 @@ impl Cursor {
         table: Arc<Table>,
         from: Row<'_>,
         direction: Direction,
-        only: Option<u16>,
+        (only, last_group): (Option<u16>, Option<Arc<[u8]>>),
     ) -> Result<Self, StoreError> {
-        let mut block_number = table.index.place(from);
-        let place = table.index.block(block_number);
-        if direction == Direction::Up && place.is_some_and(|place| place.shard < from.shard) {
-            block_number += 1;
-        }
-        let mut cursor =
-            Self { table, only, block: None, block_number, row_number: 0, parts: None };
-        cursor.load(blocks)?;
+        let partition_number = match direction {
+            Direction::Up => table.outline.at_or_after(from),
+            Direction::Down => table.outline.at_or_before(from),
+        };
+        let (partition, block, block_number, row_number, parts) = (None, None, 0, 0, None);
+        let mut cursor = Self {
+            table,
+            only,
+            last_group,
+            partition,
+            partition_number,
+            block,
+            block_number,
+            row_number,
+            parts,
+        };
+        cursor.enter(blocks, |partition| partition.index.number_of(from))?;
         let Some(block) = &cursor.block else { return Ok(cursor) };
         let place = match block.shard().cmp(&from.shard) {
             Ordering::Less => Some(block.count()),
@@ -209,12 +227,13 @@ impl Cursor {
             self.row_number -= 1;
             return self.find_parts();
         }
-        let Some(previous) = self.block_number.checked_sub(1) else {
-            self.block = None;
-            return self.find_parts();
-        };
-        self.block_number = previous;
-        self.load(blocks)?;
+        if self.block_number > 0 {
+            self.block_number -= 1;
+            self.load(blocks)?;
+        } else {
+            self.partition_number = self.partition_number.wrapping_sub(1);
+            self.enter(blocks, |partition| partition.index.count() - 1)?;
+        }
         self.row_number = self.block.as_ref().map_or(0, |block| block.count() - 1);
         self.find_parts()
     }
@@ -224,22 +243,47 @@ impl Cursor {
         if is_past {
             self.block_number += 1;
             self.row_number = 0;
-            self.load(blocks)?;
+            if self.place().is_some() {
+                self.load(blocks)?;
+            } else {
+                self.partition_number += 1;
+                self.enter(blocks, |_| 0)?;
+            }
         }
         self.find_parts()
     }
 
+    /// Loads the current partition, if there is one, and a block of it.
+    fn enter(
+        &mut self,
+        blocks: &mut Blocks<'_>,
+        block_number: impl FnOnce(&Partition) -> usize,
+    ) -> Result<(), StoreError> {
+        let first =
+            self.table.outline.first(self.partition_number).filter(|it| self.is_within(*it));
+        let partition = first.map(|_| blocks.partition(&self.table, self.partition_number));
+        self.partition = partition.transpose()?;
+        self.block_number = self.partition.as_deref().map_or(0, block_number);
+        self.load(blocks)
+    }
+
     fn load(&mut self, blocks: &mut Blocks<'_>) -> Result<(), StoreError> {
-        let place = self.table.index.block(self.block_number);
-        let is_there =
-            place.is_some_and(|place| self.only.is_none_or(|shard| shard == place.shard));
-        self.block =
-            if is_there { Some(blocks.block(&self.table, self.block_number)?) } else { None };
+        self.block = self.place().map(|place| blocks.block(&self.table, place)).transpose()?;
         Ok(())
     }
 
+    /// The place of the current block, unless that is beyond the end.
+    fn place(&self) -> Option<Place> {
+        let (place, first) = self.partition.as_ref()?.index.get(self.block_number)?;
+        self.is_within(first).then_some(place)
+    }
+
+    fn is_within(&self, first: Row<'_>) -> bool {
+        self.only.is_none_or(|shard| shard == first.shard)
+            && self.last_group.as_deref().is_none_or(|last| first.group <= last)
+    }
+
     fn damaged(&self) -> StoreError {
-        let place = self.table.index.block(self.block_number);
-        self.table.damaged(place.map_or(0, |place| place.shard), self.block_number)
+        self.table.damaged(self.place().expect("a block was read"))
     }
 }

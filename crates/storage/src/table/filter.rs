@@ -1,11 +1,9 @@
-//! A table's Bloom filter, with about 1 % false positives.
+//! A partition's Bloom filter, with about 1 % false positives.
 //!
 //! A split block Bloom filter (Putze, Sanders, Singler 2007; as in Parquet): a hash picks one block
 //! of 32 bytes and sets one bit in each of its eight words, so that a query touches one cache line.
 
-use std::hint::black_box;
-
-use codec::{DecodeError, Reader, put_varint, varint_len};
+use codec::{DecodeError, Reader, put_varint};
 
 const BITS_PER_KEY: usize = 12;
 const WORDS: usize = 8;
@@ -21,31 +19,24 @@ const SALTS: [u32; WORDS] = [
     0x5c6b_fb31,
 ];
 
-/// The filter of one table.
+/// The filter of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct Filter {
     blocks: Vec<[u32; WORDS]>,
 }
 
 impl Filter {
-    /// Makes an empty filter for about this many keys.
-    pub(crate) fn for_keys(count: usize) -> Self {
-        let blocks = (count * BITS_PER_KEY).div_ceil(32 * WORDS).max(1);
-        Self { blocks: vec![[0; WORDS]; blocks] }
-    }
-
-    /// Adds hashes. Their blocks are prefetched first, so that the cache misses overlap.
-    pub(crate) fn insert_all(&mut self, hashes: &[u64]) {
-        let blocks = hashes.iter().map(|hash| self.blocks[self.block(*hash)][0]);
-        black_box(blocks.fold(0, |all, word| all ^ word));
-        hashes.iter().for_each(|hash| self.insert(*hash));
-    }
-
-    pub(crate) fn insert(&mut self, hash: u64) {
-        let block = self.block(hash);
-        for (word, bit) in self.blocks[block].iter_mut().zip(bits(hash)) {
-            *word |= bit;
+    /// Makes the filter of some hashes.
+    pub(crate) fn of(hashes: &[u64]) -> Self {
+        let count = (hashes.len() * BITS_PER_KEY).div_ceil(32 * WORDS).max(1);
+        let mut filter = Self { blocks: vec![[0; WORDS]; count] };
+        for hash in hashes {
+            let block = filter.block(*hash);
+            for (word, bit) in filter.blocks[block].iter_mut().zip(bits(*hash)) {
+                *word |= bit;
+            }
         }
+        filter
     }
 
     /// False when the hash was certainly never inserted.
@@ -58,27 +49,9 @@ impl Filter {
         self.blocks.capacity() * size_of::<[u32; WORDS]>()
     }
 
-    /// Counts the bytes of the whole filter as it is written.
-    pub(crate) fn encoded_bytes(&self) -> u64 {
-        (varint_len(self.blocks.len() as u64) + self.blocks.len() * BLOCK_BYTES) as u64
-    }
-
-    /// Encodes about `bytes` starting at block `from`, after the block count if `from` is 0.
-    /// Returns the block to resume at, if any.
-    pub(crate) fn encode_some(
-        &self,
-        from: usize,
-        bytes: usize,
-        out: &mut Vec<u8>,
-    ) -> Option<usize> {
-        if from == 0 {
-            put_varint(out, self.blocks.len() as u64);
-        }
-        let end = self.blocks.len().min(from + bytes.div_ceil(BLOCK_BYTES));
-        for word in self.blocks[from..end].iter().flatten() {
-            out.extend_from_slice(&word.to_le_bytes());
-        }
-        (end < self.blocks.len()).then_some(end)
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.blocks.len() as u64);
+        self.blocks.iter().flatten().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -110,11 +83,8 @@ mod tests {
     fn has_no_false_negatives_and_few_false_positives() {
         let mut rng = fastrand::Rng::with_seed(1);
         let members: Vec<u64> = (0..10_000).map(|_| rng.u64(..)).collect();
-        let mut filter = Filter::for_keys(members.len());
-        members.chunks(7).for_each(|some| filter.insert_all(some));
         let mut bytes = Vec::new();
-        assert_eq!(filter.encode_some(0, usize::MAX / 2, &mut bytes), None);
-        assert_eq!(bytes.len() as u64, filter.encoded_bytes());
+        Filter::of(&members).encode(&mut bytes);
         let read = Filter::decode(&mut Reader::new(&bytes)).unwrap();
         assert!(members.iter().all(|member| read.may_contain(*member)));
         let wrong = (0..100_000).filter(|_| read.may_contain(rng.u64(..))).count();

@@ -11,6 +11,7 @@ mod disk_full;
 mod flushing;
 mod identity;
 mod kill;
+mod large;
 mod marks;
 mod preallocation;
 mod workload;

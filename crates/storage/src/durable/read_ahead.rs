@@ -1,0 +1,132 @@
+//! Reads that go on in the background, so that a later lookup finds its blocks in the caches.
+//!
+//! They are values, as flushes are: the owner runs each on any thread, and hands the result back.
+//! Nothing depends on them. A lookup reads for itself whatever it still misses, and reports errors.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::Arc;
+
+use super::DurableStore;
+use super::lookup::tables_of_group;
+use crate::disk::ReadTask;
+use crate::memtable::Hashed;
+use crate::store::ReadId;
+use crate::table::{Piece, Table};
+
+/// The most reads that run at once, and their bytes. Others wait their turn.
+const RUNNING_COUNT_MAX: usize = 32;
+const RUNNING_BYTES_MAX: usize = 32 << 20;
+
+/// A longer piece is always read in the background.
+const INLINE_BYTES_MAX: usize = 256 << 10;
+
+/// A read to run on any thread; see [`DurableStore::begin_read`].
+pub struct PendingRead {
+    id: ReadId,
+    task: Option<ReadTask>,
+}
+
+/// What a [`PendingRead`] has read; nothing if it failed.
+#[derive(Debug)]
+pub struct ReadResult {
+    id: ReadId,
+    bytes: Option<Vec<u8>>,
+}
+
+/// The reads that wait or run.
+#[derive(Debug, Default)]
+pub(super) struct Reads {
+    /// By the table's number and the offset.
+    ids: BTreeMap<(u64, u64), ReadId>,
+    pieces: BTreeMap<ReadId, (u64, Piece)>,
+    waiting: VecDeque<ReadId>,
+    running_bytes: usize,
+    last_id: u64,
+    buffer: Vec<u8>,
+}
+
+impl PendingRead {
+    /// Reads; it waits for the disk.
+    #[must_use]
+    pub fn run(self) -> ReadResult {
+        ReadResult { id: self.id, bytes: self.task.and_then(|task| task().ok()) }
+    }
+}
+
+impl fmt::Debug for PendingRead {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PendingRead({})", self.id.0)
+    }
+}
+
+impl Reads {
+    /// Queues the read of a piece, unless it is under way.
+    fn ask(&mut self, table: u64, piece: Piece) -> ReadId {
+        *self.ids.entry((table, piece.place.offset)).or_insert_with(|| {
+            self.last_id += 1;
+            self.pieces.insert(ReadId(self.last_id), (table, piece));
+            self.waiting.push_back(ReadId(self.last_id));
+            ReadId(self.last_id)
+        })
+    }
+}
+
+impl DurableStore {
+    /// Returns the next read that [`Store::read_ahead`](crate::Store::read_ahead) has asked for, to
+    /// be run on any thread and handed to [`DurableStore::end_read`].
+    pub fn begin_read(&mut self) -> Option<PendingRead> {
+        let reads = &mut self.reads;
+        let running_count = reads.pieces.len() - reads.waiting.len();
+        if running_count >= RUNNING_COUNT_MAX || reads.running_bytes >= RUNNING_BYTES_MAX {
+            return None;
+        }
+        let id = reads.waiting.pop_front()?;
+        let (number, Piece { place, .. }) = reads.pieces[&id];
+        reads.running_bytes += place.len as usize;
+        let table = self.tables.iter().find(|table| table.info.number == number);
+        let task = table.map(|it| self.disk.read_task(it.name(), place.offset, place.len as usize));
+        Some(PendingRead { id, task: task.and_then(Result::ok) })
+    }
+
+    /// Caches what was read. Returns the read, for those that wait for it.
+    ///
+    /// # Panics
+    /// If it is another store's.
+    pub fn end_read(&mut self, ReadResult { id, bytes }: ReadResult) -> ReadId {
+        let (number, piece) = self.reads.pieces.remove(&id).expect("a read ends once");
+        self.reads.ids.remove(&(number, piece.place.offset));
+        self.reads.running_bytes -= piece.place.len as usize;
+        let table = self.tables.iter().find(|table| table.info.number == number);
+        if let Some((table, bytes)) = table.zip(bytes) {
+            table.keep_piece(&mut self.caches, piece, &bytes);
+        }
+        id
+    }
+
+    /// Asks for what each table would have to read next for a row; returns the last such read.
+    pub(super) fn begin_reads(&mut self, at: Hashed<'_>) -> Option<ReadId> {
+        if self.memtable.knows_row(at) {
+            return None;
+        }
+        let Self { tables, range_tombstones, caches, reads, disk, .. } = self;
+        let mut read_ahead = |table: &Arc<Table>| {
+            // The head of a partition, and then a block.
+            for _ in 0..2 {
+                let piece = table.missing_piece(caches, at.row, at.hash)?;
+                let (offset, len) = (piece.place.offset, piece.place.len as usize);
+                reads.buffer.resize(len.min(INLINE_BYTES_MAX), 0);
+                // What the operating system has cached is quicker read than handed to a thread.
+                if len > INLINE_BYTES_MAX
+                    || reads.ids.contains_key(&(table.info.number, offset))
+                    || !disk.read_if_cached(table.name(), offset, &mut reads.buffer)
+                {
+                    return Some(reads.ask(table.info.number, piece));
+                }
+                table.keep_piece(caches, piece, &reads.buffer);
+            }
+            None
+        };
+        tables_of_group(tables, range_tombstones, at.row).filter_map(&mut read_ahead).max()
+    }
+}

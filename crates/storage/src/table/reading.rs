@@ -1,0 +1,130 @@
+//! Reading the partitions and blocks of tables: at once, or ahead of need.
+
+use std::sync::Arc;
+
+use super::block::Block;
+use super::cache::Caches;
+use super::index::Place;
+use super::outline::Partition;
+use super::{Table, is_damage, salt};
+use crate::disk::{Disk, read_exact_at};
+use crate::store::{Row, StoreError};
+
+/// Reads partitions and blocks, with or without the caches.
+pub(crate) struct Blocks<'a> {
+    pub(crate) disk: &'a mut dyn Disk,
+    pub(crate) caches: Option<&'a mut Caches>,
+}
+
+/// A part of a table's file that is not cached.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Piece {
+    pub(crate) place: Place,
+    /// The number of the partition, if this is its head and not a block.
+    partition: Option<usize>,
+}
+
+impl Blocks<'_> {
+    pub(super) fn partition(
+        &mut self,
+        table: &Table,
+        number: usize,
+    ) -> Result<Arc<Partition>, StoreError> {
+        if let Some(partition) = table.cached_partition(self.caches.as_deref_mut(), number) {
+            return Ok(partition);
+        }
+        let place = table.outline.head(number).expect("numbers come from the outline");
+        let stored = self.read(table, place)?;
+        table.parse_partition(self.caches.as_deref_mut(), number, &stored)
+    }
+
+    pub(super) fn block(&mut self, table: &Table, place: Place) -> Result<Arc<Block>, StoreError> {
+        let key = (table.info.number, place.offset);
+        if let Some(block) = self.caches.as_mut().and_then(|caches| caches.blocks.get(key)) {
+            return Ok(block);
+        }
+        let stored = self.read(table, place)?;
+        table.parse_block(self.caches.as_deref_mut(), place, &stored)
+    }
+
+    fn read(&mut self, table: &Table, place: Place) -> Result<Vec<u8>, StoreError> {
+        read_exact_at(self.disk, &table.name, place.offset, place.len as usize).map_err(|source| {
+            match is_damage(&source) {
+                true => table.damaged(place),
+                false => StoreError::Disk { doing: "reading a table", source },
+            }
+        })
+    }
+}
+
+impl Table {
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns what a seek to a row must read next, if its group, whose hash is given, may be here.
+    pub(crate) fn missing_piece(
+        &self,
+        caches: &mut Caches,
+        row: Row<'_>,
+        hash: u64,
+    ) -> Option<Piece> {
+        let number = self.outline.find(row)?;
+        let Some(partition) = self.cached_partition(Some(caches), number) else {
+            return Some(Piece { place: self.outline.head(number)?, partition: Some(number) });
+        };
+        let place = partition.filter.may_contain(hash).then(|| partition.block_of(row))?;
+        let is_missing = caches.blocks.get((self.info.number, place.offset)).is_none();
+        (is_missing && caches.may_keep_block(place.len as usize))
+            .then_some(Piece { place, partition: None })
+    }
+
+    /// Caches a piece that was read ahead. Damage is left to the read that needs the piece.
+    pub(crate) fn keep_piece(&self, caches: &mut Caches, piece: Piece, stored: &[u8]) {
+        match piece.partition {
+            Some(number) => drop(self.parse_partition(Some(caches), number, stored)),
+            None => drop(self.parse_block(Some(caches), piece.place, stored)),
+        }
+    }
+
+    fn cached_partition(
+        &self,
+        caches: Option<&mut Caches>,
+        number: usize,
+    ) -> Option<Arc<Partition>> {
+        let cached = || caches?.partitions.get((self.info.number, number as u64));
+        self.resident.get(number).cloned().or_else(cached)
+    }
+
+    fn parse_partition(
+        &self,
+        caches: Option<&mut Caches>,
+        number: usize,
+        stored: &[u8],
+    ) -> Result<Arc<Partition>, StoreError> {
+        let places = self.outline.get(number).zip(self.outline.head(number));
+        let (whole, head) = places.expect("numbers come from the outline");
+        let partition = Partition::parse(stored, salt(self.info.number, head.offset), whole.offset);
+        let partition = Arc::new(partition.ok_or_else(|| self.damaged(head))?);
+        if let Some(caches) = caches {
+            let key = (self.info.number, number as u64);
+            caches.partitions.insert(key, &partition, partition.memory_bytes());
+        }
+        Ok(partition)
+    }
+
+    fn parse_block(
+        &self,
+        caches: Option<&mut Caches>,
+        place: Place,
+        stored: &[u8],
+    ) -> Result<Arc<Block>, StoreError> {
+        let block = Block::parse(stored, salt(self.info.number, place.offset));
+        let block = block.filter(|block| block.shard() == place.shard && block.count() > 0);
+        let block = Arc::new(block.ok_or_else(|| self.damaged(place))?);
+        if let Some(caches) = caches.filter(|caches| caches.may_keep_block(place.len as usize)) {
+            caches.blocks.insert((self.info.number, place.offset), &block, block.memory_bytes());
+        }
+        Ok(block)
+    }
+}

@@ -1,0 +1,145 @@
+//! More data than memory: what a start reads, reads in the background, pins and loads.
+
+use storage::{
+    Crash, DurableStore, FlushPolicy, Millis, Options, Pin, Pinned, Row, SimDisk, Store, StoreError,
+};
+
+const SHARD: u16 = 1;
+const SPARE: u16 = 2;
+const MEMORY: usize = 4 << 20;
+
+fn open(disk: &SimDisk) -> DurableStore {
+    let (flush, memory_bytes) = (FlushPolicy::Always, MEMORY);
+    let options = Options { flush, memory_bytes, free_bytes_min: 0, ..Options::default() };
+    DurableStore::open(disk.process(), disk.process(), options).unwrap().0
+}
+
+fn row(shard: u16, number: &[u8; 4]) -> Row<'_> {
+    Row { shard, group: number, column: b"c" }
+}
+
+/// Writes every row, and leaves nothing to do.
+fn fill(store: &mut DurableStore, count: u32, value: u8) {
+    for number in 0..count {
+        store.put(row(SHARD, &number.to_be_bytes()), &[value; 20]).unwrap();
+        if store.is_checkpoint_due() {
+            store.checkpoint().unwrap();
+            store.compact_all().unwrap();
+            store.commit_turn(Millis(0)).unwrap();
+        }
+    }
+    store.set_state(SHARD, &[value]).unwrap();
+    store.commit_turn(Millis(0)).unwrap();
+    store.checkpoint().unwrap();
+    store.compact_all().unwrap();
+}
+
+fn reopened(disk: &SimDisk, count: u32) -> DurableStore {
+    fill(&mut open(disk), count, 7);
+    disk.crash(Crash::PowerLosesAll);
+    open(disk)
+}
+
+/// The values of a pinned shard, read in small steps.
+fn pinned_values(store: &mut DurableStore, pin: Pin) -> Vec<u8> {
+    let (mut values, mut next) = (Vec::new(), Some((Vec::new(), Vec::new())));
+    while let Some((group, column)) = next {
+        let from = Row { shard: SHARD, group: &group, column: &column };
+        next = store.scan_pinned(pin, from, 999, &mut |_, value| values.push(value[0])).unwrap();
+    }
+    values
+}
+
+#[test]
+fn filters_and_indexes_are_neither_read_at_a_start_nor_kept_beyond_the_budget() {
+    let (disk, count) = (SimDisk::new(1), 100_000);
+    let mut store = reopened(&disk, count);
+    let held = |store: &DurableStore| {
+        let usage = store.usage();
+        usage.rows_bytes + usage.cache_bytes + usage.other_bytes
+    };
+    let empty = held(&open(&SimDisk::new(2)));
+    // The filters alone have more than a byte for each row.
+    assert!(held(&store) - empty < count as usize / 8, "{:?}", store.usage());
+    for number in (0..count).step_by(7) {
+        assert_eq!(store.get(row(SHARD, &number.to_be_bytes())).unwrap(), Some(&[7; 20][..]));
+        assert!(held(&store) <= MEMORY, "{:?}", store.usage());
+    }
+}
+
+#[test]
+fn after_reading_ahead_a_lookup_does_not_touch_the_disk() {
+    let disk = SimDisk::new(1);
+    let mut store = reopened(&disk, 50_000);
+    for number in [0u32, 777, 25_000, 49_999, 50_000].map(u32::to_be_bytes) {
+        store.drop_caches();
+        let mut rounds_count = 0;
+        loop {
+            let before = disk.read_count();
+            let Some(awaited) = store.read_ahead(row(SHARD, &number)) else { break };
+            assert_eq!(disk.read_count(), before, "asking does not read");
+            let reads: Vec<_> = std::iter::from_fn(|| store.begin_read()).collect();
+            let ended: Vec<_> = reads.into_iter().map(|read| store.end_read(read.run())).collect();
+            assert!(ended.contains(&awaited));
+            rounds_count += 1;
+            assert!(rounds_count <= 2, "a filter, and a block");
+        }
+        let (before, is_there) = (disk.read_count(), u32::from_be_bytes(number) < 50_000);
+        assert_eq!(store.get(row(SHARD, &number)).unwrap().is_some(), is_there);
+        assert_eq!(disk.read_count(), before, "{number:?}");
+        assert!(rounds_count > 0 || !is_there);
+    }
+}
+
+#[test]
+fn a_read_may_end_after_its_table_has_been_compacted() {
+    let disk = SimDisk::new(1);
+    let mut store = reopened(&disk, 5_000);
+    store.read_ahead(row(SHARD, &[0; 4])).unwrap();
+    let read = store.begin_read().unwrap();
+    (8..16).for_each(|value| fill(&mut store, 5_000, value));
+    store.end_read(read.run());
+    assert_eq!(store.get(row(SHARD, &[0; 4])).unwrap(), Some(&[15; 20][..]));
+}
+
+#[test]
+fn a_pin_outlives_overwrites_and_compactions_and_then_frees_its_files() {
+    let disk = SimDisk::new(1);
+    let mut store = reopened(&disk, 5_000);
+    let pin = store.pin();
+    assert!(store.pinned(pin, SHARD) == Pinned::Pending && store.is_checkpoint_due());
+    store.checkpoint().unwrap();
+    (8..16).for_each(|value| fill(&mut store, 5_000, value));
+    store.drop_groups(SHARD, &[0; 4], &[255; 4]).unwrap();
+    assert_eq!(store.pinned(pin, SHARD), Pinned::State(vec![7]));
+    assert_eq!(pinned_values(&mut store, pin), [7; 5_000]);
+
+    let before = disk.used();
+    store.unpin(pin);
+    assert!(disk.used() < before);
+    let scanned = store.scan_pinned(pin, row(SHARD, &[0; 4]), 1, &mut |_, _| {});
+    assert!(matches!(scanned, Err(StoreError::Unpinned)));
+}
+
+#[test]
+fn a_load_takes_no_memory_and_is_durable_with_the_next_checkpoint() {
+    for is_checkpointed in [false, true] {
+        let (disk, count) = (SimDisk::new(1), 100_000u32);
+        let mut store = reopened(&disk, 1_000);
+        let before = disk.used();
+        store.begin_load(SPARE, 10 << 20);
+        (0..count).for_each(|at| store.load(row(SPARE, &at.to_be_bytes()), &[9; 100]).unwrap());
+        store.end_load(SPARE).unwrap();
+        assert_eq!(store.usage().changed_bytes, 0);
+        if is_checkpointed {
+            store.checkpoint().unwrap();
+        }
+        drop(store);
+        disk.crash(Crash::Process);
+        let mut store = open(&disk);
+        for number in [0, count / 2, count - 1].map(u32::to_be_bytes) {
+            assert_eq!(store.get(row(SPARE, &number)).unwrap().is_some(), is_checkpointed);
+        }
+        assert_eq!(disk.used() > before + (5 << 20), is_checkpointed, "no file is left over");
+    }
+}
