@@ -56,6 +56,12 @@ impl Tree {
         Self { depth, count: 0, root: Digest::ZERO, leaves: empty_sums(depth.leaf_count()), inner }
     }
 
+    /// Creates a tree of the least depth from the sums that [`Tree::top`] gave.
+    #[must_use]
+    pub fn with_top(top: [Digest; FANOUT], count: u64) -> Self {
+        Self { count, root: top.into_iter().sum(), leaves: top.into(), ..Self::new() }
+    }
+
     /// Adds one element's digest at its key's hash.
     #[inline]
     pub fn add(&mut self, key_hash: u64, digest: Digest) {
@@ -105,6 +111,13 @@ impl Tree {
             children = level.sums();
             levels = above;
         }
+    }
+
+    /// Returns the sums of the root's children.
+    pub fn top(&mut self) -> [Digest; FANOUT] {
+        self.settle();
+        let sums = self.inner.first().map_or(&*self.leaves, Level::sums);
+        std::array::from_fn(|index| sums[index])
     }
 
     /// Returns the sum of all elements.

@@ -10,7 +10,7 @@ pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
 use causality::NodeId;
-use wire::shard::{OpsResponse, Remaining, SnapshotId};
+use wire::shard::{OpsResponse, Remaining};
 use wire::{Message, RequestId, ShardId};
 
 use crate::cluster::retired::learn_sealed;
@@ -57,7 +57,7 @@ impl AntiEntropy {
         self.repairs.time_out(cx.now);
         exchange::begin_exchange(cx);
         self.snapshot_syncs.retry_or_time_out(cx);
-        self.snapshot_syncs.publish_complete(cx);
+        self.repairs.retry(cx, &self.snapshot_syncs);
     }
 
     /// Handles a message of the exchange, of read repair, of verification or of a snapshot sync.
@@ -94,15 +94,13 @@ impl AntiEntropy {
             Message::Reinstate { shard, reinstate, .. } => {
                 verification.on_reinstate(cx, from, shard.0, &reinstate);
             }
-            Message::TreeRequest { shard, request, session: SnapshotId::LIVE, query } => {
+            Message::TreeRequest { shard, request, query } => {
                 on_tree_request(cx, rpc(shard, request), &query);
             }
-            Message::TreeResponse { shard, request, session: SnapshotId::LIVE, response } => {
+            Message::TreeResponse { shard, request, response } => {
                 verification.on_tree_response(cx, rpc(shard, request), &response);
             }
-            Message::CellsRequest { shard, request, query }
-                if query.session == SnapshotId::LIVE =>
-            {
+            Message::CellsRequest { shard, request, query } => {
                 verification.on_version_list_request(cx, rpc(shard, request), query);
             }
             other => snapshot_syncs.receive(cx, from, other),

@@ -71,6 +71,8 @@ pub struct CoordinationConfig {
     /// An owner that lacks more operations of a shard than this is offered a snapshot instead, if
     /// that is smaller.
     pub ops_given_max: u64,
+    /// The size of the pages of a snapshot, in bytes.
+    pub page_size: usize,
     /// How many calls may wait for other nodes at once; more are refused.
     pub calls_max: usize,
     /// How many bytes the waiting calls may occupy.
@@ -97,6 +99,7 @@ impl Default for CoordinationConfig {
             hint_bytes_max: 64 << 20,
             hint_bytes_per_second: 4 << 20,
             ops_given_max: 4_096,
+            page_size: 256 << 10,
             calls_max: 65_536,
             call_bytes_max: 256 << 20,
             command_reads_max: 2_000_000,
@@ -208,10 +211,17 @@ pub struct VerificationConfig {
     pub bytes_per_second: u64,
     /// Requests per second; fewer than 16 count as 16.
     pub requests_per_second: u64,
+    /// A shard with more versions than this is verified after the start, instead of before it.
+    pub read_at_start_max: u64,
 }
 
 impl Default for VerificationConfig {
     fn default() -> Self {
-        Self { period_ms: 3_600_000, bytes_per_second: 4 << 20, requests_per_second: 256 }
+        Self {
+            period_ms: 3_600_000,
+            bytes_per_second: 4 << 20,
+            requests_per_second: 256,
+            read_at_start_max: replica::Settings::default().read_at_open_max,
+        }
     }
 }

@@ -33,9 +33,7 @@ pub(crate) enum Effect {
     RightsUneven(KeyOf),
     /// Rows of a shard could not be read or decoded.
     DamageSuspected { shard: u16 },
-    /// A replica has begun a snapshot sync, and cannot be read meanwhile.
-    SyncBegan { shard: u16 },
-    /// Snapshot syncs may have ended: waiting messages and repairs retry. Also emitted each round.
+    /// A snapshot sync has ended, for which repairs may have waited.
     SyncsEnded,
     /// A replica was handed off and deleted.
     ShardDropped { shard: u16 },

@@ -43,7 +43,7 @@ pub use cluster::changes::{Admission, ChangeError, Copies, Forecast, Loss, Membe
 pub use cluster::incarnations::{incarnation_after, incarnation_at};
 pub use cluster::liveness::Liveness;
 pub use cluster::notice::ClusterNotice;
-pub use cluster::transfers::Progress;
+pub use cluster::progress::{Progress, Wait};
 pub use config::{
     Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, ReadRepair, VerificationConfig,
 };

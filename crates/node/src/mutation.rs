@@ -126,11 +126,16 @@ pub enum Mutation {
     TimeStandsStill,
     /// Expired versions are dropped by a clock that is an hour ahead.
     ExpiredEarly,
-    /// A snapshot sync is published before any cell has come.
+    /// A snapshot sync is installed after its first page.
     SnapshotSyncEarly,
-    /// Any response from a snapshot sync's source is matched to the current request.
-    SnapshotResponseMismatched,
+    /// A snapshot replaces the rows without what was logged here meanwhile.
+    #[cfg(feature = "mutation")]
+    SnapshotNotReplayed,
+    /// A snapshot replaces the rows although it lacks operations that are in no log here.
+    #[cfg(feature = "mutation")]
+    SnapshotNotJoined,
     /// A snapshot sync's clock is sent before a checkpoint holds it.
+    #[cfg(feature = "mutation")]
     SnapshotSyncUnsaved,
     /// A hint for an owner counts as if the owner had applied the operation.
     HintCountsAsOwner,
@@ -312,11 +317,9 @@ impl Mutation {
         Self::SnapshotSyncEarly,
     ];
 
-    /// A wrong rule of snapshot syncs that is caught only if messages are duplicated.
-    pub const OF_ECHOES: [Self; 1] = [Self::SnapshotResponseMismatched];
-
     /// Wrong rules of snapshot syncs that are caught only in runs with many syncs.
-    pub const OF_SNAPSHOT_SYNCS: [Self; 1] = [Self::SnapshotSyncUnsaved];
+    pub const OF_SNAPSHOT_SYNCS: [Self; 3] =
+        [Self::SnapshotSyncUnsaved, Self::SnapshotNotReplayed, Self::SnapshotNotJoined];
 
     /// The wrong rules of retiring actors.
     pub const OF_HOUSEKEEPING: [Self; 2] = [Self::ActorsNeverRetired, Self::RetiredTooEarly];

@@ -47,6 +47,15 @@ pub enum Notice {
         /// The shard.
         shard: u16,
     },
+    /// A snapshot sync has failed, and changed nothing. The exchange begins another.
+    SyncFailed {
+        /// The shard.
+        shard: u16,
+        /// The source.
+        peer: NodeId,
+        /// The error.
+        why: String,
+    },
     /// The log is too large, and is no longer kept for an owner that is down.
     LogNotKept {
         /// The owner.
@@ -107,10 +116,9 @@ const REFETCH: &str = "A new incarnation begins, and every shard is fetched befo
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Diverged { shard, peer } => write!(
+            Self::Diverged { shard, peer: NodeId(peer) } => write!(
                 f,
-                "shard {shard} differs from node {} despite equal clocks: rows were lost",
-                peer.0
+                "shard {shard} differs from node {peer} despite equal clocks: rows were lost"
             ),
             Self::Restored { shard, peer, count } => {
                 write!(f, "{count} lost versions of shard {shard} restored from node {}", peer.0)
@@ -135,6 +143,9 @@ impl fmt::Display for Notice {
             Self::Emptied { shard } => {
                 write!(f, "shard {shard} was emptied and is fetched again from the other owners")
             }
+            Self::SyncFailed { shard, peer: NodeId(peer), why } => {
+                write!(f, "shard {shard} was not fetched from node {peer}; it is retried: {why}")
+            }
             Self::LogNotKept { owner } => write!(
                 f,
                 "node {} is down, and the log is larger than `log_size_max` or the free disk \
@@ -143,8 +154,8 @@ impl fmt::Display for Notice {
             ),
             Self::RolledBack { shard, peer, unknown } => write!(
                 f,
-                "node {} has up to {unknown} writes of this node to shard {shard} that are not \
-                 here: its data is an old copy, or they were lost or withdrawn before they were \
+                "node {} has up to {unknown} writes to shard {shard} that this node once had: its \
+                 data is an old copy, or they were lost or withdrawn before they were \
                  acknowledged. {REFETCH}",
                 peer.0
             ),
@@ -159,10 +170,9 @@ impl fmt::Display for Notice {
                 "no longer primary: {count} changes that no other owner has acknowledged are \
                  withdrawn. Their clients got errors; `starling withdrawn` lists them"
             ),
-            Self::IncarnationRetired { shard, peer } => write!(
+            Self::IncarnationRetired { shard, peer: NodeId(peer) } => write!(
                 f,
-                "node {} has retired this node's incarnation in shard {shard}: {OLD}. {REFETCH}",
-                peer.0
+                "node {peer} has retired this node's incarnation in shard {shard}: {OLD}. {REFETCH}"
             ),
             Self::IncarnationOutdated { reported } => write!(
                 f,

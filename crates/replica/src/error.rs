@@ -48,9 +48,9 @@ pub enum ReplicaError {
         /// The dots left missing.
         dots: Vec<Dot>,
     },
-    /// The replica is in a snapshot sync and changes nothing until that is done.
+    /// The replica is in a snapshot sync, during which it begins no other and seals no actor.
     #[error("the replica is receiving a snapshot")]
-    Fetching,
+    Syncing,
     /// The rows do not match their digest; the replica serves nothing and counts toward no level.
     #[error("the replica is quarantined")]
     Quarantined,
@@ -76,11 +76,11 @@ pub enum ReplicaError {
         /// Which condition failed.
         why: &'static str,
     },
-    /// The snapshot of a snapshot sync is no longer open.
+    /// The snapshot of a snapshot sync is no longer open, or the sync was aborted.
     #[error("the state snapshot is gone")]
     SnapshotGone,
     /// The cells of a snapshot do not match its source's digest: rows were lost there. Nothing was
-    /// published.
+    /// installed.
     #[error("the state snapshot is damaged")]
     SnapshotDamaged,
     /// A message contradicts the protocol or the session.

@@ -2,9 +2,9 @@
 //!
 //! A deterministic state machine over an abstract store, without clock, randomness, threads or IO.
 //! Only five paths change replicated state: [`Replica::apply`], a clear, the expiry horizon, the
-//! publication of a verified snapshot, and the reinstatement of a locally lost version. They go
+//! installation of a verified snapshot, and the reinstatement of a locally lost version. They go
 //! through `edit`, except for the fast paths for overwrites and large clears. A version is never
-//! removed for being absent elsewhere, except when a snapshot is published.
+//! removed for being absent elsewhere, except when a snapshot is installed.
 //!
 //! Out of scope: finding the other replicas, when to contact them, and consistency levels.
 
@@ -38,7 +38,8 @@ pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};
 pub use sealing::remint::Reminted;
 pub use sealing::{Ballot, Freeze, SealingRound};
-pub use snapshot::receiver::{EVERY_KEY, StagedSnapshot};
+pub use snapshot::source::{Page, Snapshot};
+pub use snapshot::{SnapshotState, SyncProgress};
 pub use tracking::changed_keys::ChangedKey;
 pub use tracking::conflicts::{Conflict, Conflicts};
 pub use write::apply::Applied;

@@ -37,17 +37,25 @@ pub enum Mutation {
     ClearsLast,
     /// Expired versions are dropped by the local clock, without moving the horizon.
     ExpiredDroppedEarly,
-    /// Snapshot sync ignores the receiver's pending clears.
+    /// A join ignores the snapshot's pending clears.
     JoinIgnoresClears,
-    /// Snapshot sync ignores the receiver's gone dots.
+    /// A join ignores the snapshot's gone dots.
     JoinIgnoresGone,
     /// Snapshot sync does not raise the log's truncation points.
     FloorsNotRaised,
     /// A snapshot shows rows as they are now.
     SnapshotNotFrozen,
-    /// A snapshot's gone dots are sent only for ranges whose live versions differ.
-    SnapshotWithoutGone,
-    /// A source serves a snapshot without verifying its rows.
+    /// A snapshot replaces the rows without what was logged here meanwhile.
+    NoReplay,
+    /// A snapshot replaces the rows although it lacks operations that are in no log here.
+    ReplacesAlways,
+    /// A snapshot is installed, and its clock told, before a checkpoint has it.
+    InstalledUnsaved,
+    /// A snapshot is saved without the operations that came since its last step.
+    SavedBehind,
+    /// An aborted snapshot's rows are dropped at once, although a saved state may name them.
+    DroppedWhileSaved,
+    /// Nothing checks the rows of a snapshot against their digest.
     SourceUnverified,
     /// A version is reinstated from any replica that offers it.
     ReinstatedUnproven,
@@ -68,7 +76,7 @@ pub enum Mutation {
 #[cfg(feature = "mutation")]
 impl Mutation {
     /// Every wrong rule.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 27] = [
         Self::ContextCountsAsApplied,
         Self::GoneForgotten,
         Self::DeadNeedsNoEvidence,
@@ -83,7 +91,11 @@ impl Mutation {
         Self::JoinIgnoresGone,
         Self::FloorsNotRaised,
         Self::SnapshotNotFrozen,
-        Self::SnapshotWithoutGone,
+        Self::NoReplay,
+        Self::ReplacesAlways,
+        Self::InstalledUnsaved,
+        Self::SavedBehind,
+        Self::DroppedWhileSaved,
         Self::SourceUnverified,
         Self::ReinstatedUnproven,
         Self::FreezeIgnored,

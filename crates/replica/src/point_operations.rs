@@ -127,7 +127,7 @@ impl Replica {
     ) -> Result<Option<(Dot, i64)>, ReplicaError> {
         self.check_serving()?;
         put_group(key, &mut self.scratch.group);
-        let (column, row, metadata) = match store.opening(self.shard, &self.scratch.group) {
+        let (column, row, metadata) = match store.opening(self.rows, &self.scratch.group) {
             Some([Some((METADATA_COLUMN, metadata)), Some((column, row))]) => {
                 (column, row, metadata)
             }
@@ -191,11 +191,11 @@ impl Replica {
         see: impl FnOnce(Option<&[u8]>) -> T,
     ) -> Result<Option<T>, ReplicaError> {
         put_group(key, &mut self.scratch.group);
-        let row = |column| Row { shard: self.shard, group: &self.scratch.group, column };
+        let row = |column| Row { shard: self.rows, group: &self.scratch.group, column };
         let is_only = |metadata: &[u8]| {
             KeyMetadata::only(metadata).is_some_and(|(kind, _)| kind == item.family() as u8)
         };
-        let is_plain = match (item, store.opening(self.shard, &self.scratch.group)) {
+        let is_plain = match (item, store.opening(self.rows, &self.scratch.group)) {
             (_, Some([None, _])) => return Ok(Some(see(None))),
             (Item::String, Some([Some((first, value)), _])) => {
                 return Ok((first == REGISTER).then(|| see(Some(value))));
@@ -216,7 +216,7 @@ impl Replica {
         }
         let column = &mut self.scratch.index;
         item.put_column(column);
-        let at = Row { shard: self.shard, group: &self.scratch.group, column };
+        let at = Row { shard: self.rows, group: &self.scratch.group, column };
         Ok(Some(see(store.get(at)?)))
     }
 }

@@ -21,19 +21,22 @@ use crate::anti_entropy::clock_cutoff::{CachedHash, MintTimes};
 use crate::anti_entropy::key_exchange::LogKeyIndex;
 use crate::anti_entropy::tree_resize::TreeResize;
 use crate::error::ReplicaError;
-use crate::format::{decode_cell, decode_record};
+use crate::format::{Saved, Sums, decode_cell, decode_record};
 use crate::index::ranks::Ranks;
 use crate::index::reused_keys::ReusedKeys;
 use crate::index::totals::Totals;
 use crate::point_operations::WriteBuffers;
 use crate::sealing::Freeze;
-use crate::snapshot::Snapshots;
+use crate::snapshot::SnapshotSync;
 use crate::state::DurableState;
 use crate::tracking::changed_keys::ChangedKeys;
 use crate::tracking::conflicts::ConflictLog;
 use crate::tracking::orphans::Orphan;
 use crate::tracking::watches::Watches;
 use crate::write::undo::UndoLog;
+
+/// A shard with more bytes than this is not read when it is opened.
+const READ_AT_OPEN_SIZE_MAX: u64 = 1 << 20;
 
 /// Limits and bounds of a replica.
 #[derive(Clone, Copy, Debug)]
@@ -50,8 +53,12 @@ pub struct Settings {
     pub column_size_max: usize,
     /// The largest value.
     pub payload_size_max: usize,
-    /// The most bytes of preimages kept for one state snapshot.
-    pub snapshot_bytes_max: usize,
+    /// A second shard of the store, for the rows of a snapshot. Without one it takes none.
+    pub spare_shard: Option<u16>,
+    /// How many operations a step of a snapshot sync replays, or kilobytes of rows it joins.
+    pub sync_step_count: u64,
+    /// A shard with more versions than this is not read when it is opened, but little by little.
+    pub read_at_open_max: u64,
     /// From this many cells on, a key is cleared with a range tombstone.
     pub bulk_clear_min: u64,
     /// A request for specific keys reads up to this many missing operations from the log one by
@@ -67,8 +74,6 @@ pub struct Settings {
 pub enum Condition {
     /// Normal operation.
     Serving,
-    /// It is in a snapshot sync and accepts no other changes.
-    Fetching,
     /// Its rows do not match their digest: it waits to be rebuilt.
     Quarantined,
     /// An operation is in the log and its effect is not in the rows, because the store failed in
@@ -80,6 +85,8 @@ pub enum Condition {
 #[derive(Debug)]
 pub struct Replica {
     pub(crate) shard: u16,
+    /// The store's shard that has the rows: `shard`, which has log and state, or its spare.
+    pub(crate) rows: u16,
     pub(crate) me: Actor,
     pub(crate) settings: Settings,
     pub(crate) state: DurableState,
@@ -88,7 +95,9 @@ pub struct Replica {
     pub(crate) tree: Tree,
     /// A deeper tree being built.
     pub(crate) resize: Option<TreeResize>,
-    pub(crate) snapshots: Snapshots,
+    /// The rows have not been read since the replica was opened, and the tree is shallow.
+    pub(crate) is_unverified: bool,
+    pub(crate) sync: Option<Box<SnapshotSync>>,
     /// The clocks that the other owners last reported.
     pub(crate) reported: BTreeMap<NodeId, Clock>,
     /// The mint times of the last few seconds' operations.
@@ -131,7 +140,9 @@ impl Default for Settings {
             key_size_max: 64 * 1024,
             column_size_max: 64 * 1024,
             payload_size_max: 64 * 1024 * 1024,
-            snapshot_bytes_max: 64 * 1024 * 1024,
+            spare_shard: None,
+            sync_step_count: 128,
+            read_at_open_max: 2_048,
             bulk_clear_min: 8_192,
             unlisted_max: 256,
             expected_count_max: 8 << 20,
@@ -151,13 +162,37 @@ impl Replica {
         settings: Settings,
         store: &mut dyn Store,
     ) -> Result<Self, ReplicaError> {
-        let state = match store.state(shard)? {
-            Some(blob) => DurableState::from_bytes(&blob)
-                .map_err(|source| ReplicaError::Damaged { shard, what: "state", source })?,
-            None => DurableState::default(),
+        let Saved { state, sums } = match store.state(shard)? {
+            Some(blob) => Saved::from_bytes(&blob).map_err(|source| ReplicaError::Damaged {
+                shard,
+                what: "state",
+                source,
+            })?,
+            None => Saved::default(),
         };
-        let mut replica = Self {
+        let mut replica = Self::new(shard, me, settings, state);
+        // A snapshot sync may have been under way.
+        settings.spare_shard.inspect(|_| store.drop_rows(replica.other_rows()));
+        let is_large = |sums: &Sums| {
+            replica.state.element_count > settings.read_at_open_max
+                || sums.totals.bytes() > READ_AT_OPEN_SIZE_MAX
+        };
+        match sums.filter(is_large) {
+            Some(Sums { totals, newest, top }) => {
+                replica.time.note(newest);
+                replica.tree = Tree::with_top(top, replica.state.element_count);
+                (replica.totals, replica.is_unverified) = (totals, true);
+            }
+            None => replica.rebuild_tree(store)?,
+        }
+        Ok(replica)
+    }
+
+    /// Creates a replica with an empty tree and no totals.
+    pub(crate) fn new(shard: u16, me: Actor, settings: Settings, state: DurableState) -> Self {
+        Self {
             shard,
+            rows: state.rows(shard, &settings),
             me,
             settings,
             time: HybridClock::new(state.last_time, settings.skew_bound_ms),
@@ -165,7 +200,8 @@ impl Replica {
             condition: Condition::Serving,
             tree: Tree::new(),
             resize: None,
-            snapshots: Snapshots::default(),
+            is_unverified: false,
+            sync: None,
             reported: BTreeMap::new(),
             mint_times: MintTimes::default(),
             by_key: LogKeyIndex::default(),
@@ -181,9 +217,7 @@ impl Replica {
             scratch: Scratch::default(),
             #[cfg(feature = "mutation")]
             mutation: None,
-        };
-        replica.rebuild_tree(store)?;
-        Ok(replica)
+        }
     }
 
     /// Replays one log entry after a crash; an entry that is already applied changes nothing.
@@ -225,8 +259,34 @@ impl Replica {
     /// # Errors
     /// The store failed.
     pub fn save_state(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        let blob = match self.state_to_commit(store) {
+            Some(blob) => blob,
+            None => self.state_blob(),
+        };
+        Ok(store.set_state(self.shard, &blob)?)
+    }
+
+    pub(crate) fn state_blob(&mut self) -> Vec<u8> {
         self.state.last_time = self.time.last();
-        Ok(store.set_state(self.shard, &self.state.to_bytes())?)
+        let mut blob = self.state.to_bytes();
+        // Without sums the rows are read at the next start, which finds their damage again.
+        if self.condition == Condition::Serving {
+            let (totals, newest) = (self.totals.clone(), self.time.newest());
+            Sums { totals, newest, top: self.tree.top() }.put(&mut blob);
+        }
+        blob
+    }
+
+    /// Removes the replica's rows, log and state from the store.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn destroy(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+        store.drop_shard(self.shard)?;
+        self.settings.spare_shard.map_or(Ok(()), |spare| store.drop_shard(spare))?;
+        self.sync.take().into_iter().for_each(|sync| sync.unpin(store));
+        (self.rows, self.state.is_in_spare) = (self.shard, false);
+        Ok(())
     }
 
     /// Switches to a new incarnation; called whenever it is uncertain which dots were minted.
@@ -248,6 +308,25 @@ impl Replica {
     #[must_use]
     pub const fn shard(&self) -> u16 {
         self.shard
+    }
+
+    /// Returns the store's shard that has the rows.
+    #[must_use]
+    pub const fn rows(&self) -> u16 {
+        self.rows
+    }
+
+    /// Of the two shards of the store that can have the rows, the one that does not.
+    pub(crate) const fn other_rows(&self) -> u16 {
+        let spare = self.settings.spare_shard.expect("a replica that syncs has a spare shard");
+        if self.state.is_in_spare { self.shard } else { spare }
+    }
+
+    /// Returns whether the rows have yet to be read since the replica was opened. Until then its
+    /// hash tree is too shallow to find a difference quickly.
+    #[must_use]
+    pub const fn is_unverified(&self) -> bool {
+        self.is_unverified
     }
 
     /// Returns the replica's status.
@@ -350,7 +429,6 @@ impl Replica {
     pub(crate) const fn check_serving(&self) -> Result<(), ReplicaError> {
         match self.condition {
             Condition::Serving => Ok(()),
-            Condition::Fetching => Err(ReplicaError::Fetching),
             Condition::Quarantined => Err(ReplicaError::Quarantined),
             Condition::Broken => Err(ReplicaError::Broken),
         }

@@ -127,6 +127,9 @@ impl Replica {
         step: &Sealing,
     ) -> Result<Option<Sealing>, ReplicaError> {
         self.check_serving()?;
+        if self.sync.is_some() {
+            return Err(ReplicaError::Syncing);
+        }
         match step {
             Sealing::Freeze { actor, ballot } => self.freeze(*actor, Ballot(*ballot)),
             Sealing::Allow { actor, ballot, counters } => {
@@ -175,7 +178,7 @@ impl Replica {
             if let Some(extra) = mine.difference(counters).iter().next() {
                 return Err(ReplicaError::Sealed { dot: Dot::new(actor, extra) });
             }
-            if mine == *counters {
+            if mine == *counters && self.sync.is_none() {
                 self.seal(store, actor, counters)?;
             } else {
                 let freeze = self.state.freezes.entry(actor).or_default();
@@ -190,7 +193,9 @@ impl Replica {
     pub(crate) fn seal_completed(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let has_come = |actor: &Actor, freeze: &Freeze| {
             let mine = self.state.counters(*actor);
-            freeze.is_sealed_elsewhere && freeze.allowed.as_ref() == Some(&mine)
+            freeze.is_sealed_elsewhere
+                && freeze.allowed.as_ref() == Some(&mine)
+                && self.sync.is_none()
         };
         let due: Vec<Actor> = self
             .state
@@ -287,7 +292,7 @@ impl Replica {
         self.sealing_progress(actor)
     }
 
-    fn seal(
+    pub(crate) fn seal(
         &mut self,
         store: &mut dyn Store,
         actor: Actor,

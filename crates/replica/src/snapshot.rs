@@ -1,95 +1,223 @@
-//! Frozen snapshots of a replica, for snapshot sync.
+//! Snapshot sync: a replica that is too far behind for the log copies a peer's checkpoint.
 //!
-//! A snapshot is a copy of the hash tree, plus the preimages (old contents) of the rows that have
-//! changed since. A snapshot read uses a row's preimage, or else the row itself. A snapshot that
-//! outgrows its budget is dropped, and the receiver starts again.
+//! ```text
+//! Asked -> Copying -> Loading -> Replaying -> Committing -> installed
+//!                                 |      ^
+//!                                 Joining
+//! ```
+//!
+//! The rows go into the spare shard of the store, as a second, *staged* replica that nothing else
+//! sees. This replica serves and takes writes throughout. The staged one then gets what it lacks of
+//! this one, from the log or else by a [`join`], and takes its place once a checkpoint has it.
+//!
+//! Invariants: every saved state names rows that are complete for it, and covers all that is logged
+//! before its checkpoint; no clock is told that a crash could take back; rows that a saved state
+//! may name are not dropped.
 
-pub(crate) mod receiver;
+mod install;
+mod join;
+mod receiver;
 pub(crate) mod source;
 
-use std::collections::BTreeMap;
+use causality::{Clock, Millis, Sealed};
+use storage::{Pin, Pinned, Store};
 
-use merkle::Tree;
-use wire::shard::SnapshotId;
+use crate::error::ReplicaError;
+use crate::format::Saved;
+use crate::mutation::Mutation;
+use crate::replica::Replica;
+use join::Joining;
+use receiver::Copying;
 
-/// The most snapshots a replica keeps at once.
-const SNAPSHOTS_MAX: usize = 2;
-
-/// Group and column of a row.
-type RowKey = (Vec<u8>, Vec<u8>);
-
-/// A replica's state at one point in time.
+/// A snapshot's description of itself.
 #[derive(Debug)]
-pub(crate) struct Snapshot {
-    pub(crate) session: SnapshotId,
-    pub(crate) tree: Tree,
-    /// The old contents of changed rows; `None` if a row did not exist.
-    preimages: BTreeMap<RowKey, Option<Vec<u8>>>,
-    preimage_bytes: usize,
-    budget: usize,
+pub struct SnapshotState(Saved);
+
+/// How far a snapshot sync has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncProgress {
+    /// It waits for the source, or for a checkpoint.
+    Waiting,
+    /// It has worked, and there is more to do.
+    Working,
+    /// The snapshot is installed, and the sync is over.
+    Installed,
+    /// The sync is over, and has changed nothing.
+    Abandoned,
 }
 
-/// The snapshots that are open.
-#[derive(Debug, Default)]
-pub(crate) struct Snapshots {
-    open: Vec<Snapshot>,
-    opened: u64,
+/// The receiver's side of a snapshot sync.
+#[derive(Debug)]
+pub(crate) struct SnapshotSync {
+    stage: Stage,
+    /// The checkpoint that the stage waits for, or reads.
+    pin: Option<Pin>,
+    staged: Option<Replica>,
+    /// How many dots the staged replica lacked after its last step.
+    lacking_count: u64,
 }
 
-impl Snapshot {
-    /// Returns whether a row has changed since the snapshot was opened.
-    fn has_preimage(&self, group: &[u8], column: &[u8]) -> bool {
-        self.preimages.contains_key(&(group.to_vec(), column.to_vec()))
+#[derive(Debug)]
+enum Stage {
+    Asked,
+    Copying(Box<Copying>),
+    /// The copied rows wait for a checkpoint to take them in.
+    Loading,
+    Replaying,
+    /// `None` until the local checkpoint is pinned.
+    Joining(Option<Box<Joining>>),
+    /// Checkpoints get the staged state from now on.
+    Committing,
+    /// If a checkpoint may have got the staged state, a later one must replace it first.
+    Aborted {
+        may_be_saved: bool,
+    },
+    /// The staged rows wait for that checkpoint.
+    Dropping,
+}
+
+impl SnapshotState {
+    /// Decodes what [`Snapshot::state`](crate::Snapshot::state) gave; `None` if it is malformed.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        Saved::from_bytes(bytes).ok().filter(|saved| saved.sums.is_some()).map(Self)
     }
 
-    fn keep(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {
-        let key = (group.to_vec(), column.to_vec());
-        if let std::collections::btree_map::Entry::Vacant(entry) = self.preimages.entry(key) {
-            self.preimage_bytes += group.len() + column.len() + old.map_or(0, <[u8]>::len) + 64;
-            entry.insert(old.map(<[u8]>::to_vec));
-        }
+    /// The snapshot's clock, without retired actors.
+    #[must_use]
+    pub const fn applied(&self) -> &Clock {
+        &self.0.state.applied
+    }
+
+    /// Its retired actors.
+    #[must_use]
+    pub const fn sealed(&self) -> &Sealed {
+        &self.0.state.sealed
     }
 }
 
-impl Snapshots {
-    /// Opens a snapshot, evicting the oldest at the limit.
-    pub(crate) fn open(&mut self, tree: Tree, budget: usize) -> SnapshotId {
-        if self.open.len() == SNAPSHOTS_MAX {
-            self.open.remove(0);
+impl SnapshotSync {
+    pub(crate) fn unpin(mut self, store: &mut dyn Store) {
+        self.repin(store, None);
+    }
+
+    /// Enters a stage that waits for the next checkpoint.
+    fn await_checkpoint(&mut self, store: &mut dyn Store, stage: Stage) {
+        let pin = store.pin();
+        self.repin(store, Some(pin));
+        self.stage = stage;
+    }
+
+    fn repin(&mut self, store: &mut dyn Store, pin: Option<Pin>) {
+        std::mem::replace(&mut self.pin, pin).into_iter().for_each(|old| store.unpin(old));
+    }
+
+    fn abort(&mut self) {
+        self.stage = match self.stage {
+            Stage::Aborted { .. } | Stage::Dropping => return,
+            Stage::Committing => Stage::Aborted { may_be_saved: true },
+            _ => Stage::Aborted { may_be_saved: false },
+        };
+    }
+}
+
+impl Replica {
+    /// Begins a snapshot sync, before the source is asked: from now on the log forgets nothing.
+    /// [`Self::advance_snapshot_sync`] must be called until it is over.
+    ///
+    /// # Errors
+    /// The replica is not serving, or is in another sync.
+    ///
+    /// # Panics
+    /// If it has no spare shard.
+    pub fn expect_snapshot(&mut self) -> Result<(), ReplicaError> {
+        self.check_serving()?;
+        if self.sync.is_some() {
+            return Err(ReplicaError::Syncing);
         }
-        self.opened += 1;
-        let session = SnapshotId(self.opened);
-        self.open.push(Snapshot {
-            session,
-            tree,
-            preimages: BTreeMap::new(),
-            preimage_bytes: 0,
-            budget,
-        });
-        session
+        assert!(self.settings.spare_shard.is_some(), "a snapshot needs a place");
+        let sync = SnapshotSync { stage: Stage::Asked, pin: None, staged: None, lacking_count: 0 };
+        self.sync = Some(Box::new(sync));
+        Ok(())
     }
 
-    pub(crate) fn close(&mut self, session: SnapshotId) {
-        self.open.retain(|snapshot| snapshot.session != session);
+    /// Gives a snapshot sync up, if there is one. The next steps clean up after it.
+    pub fn abort_snapshot_sync(&mut self) {
+        self.sync.iter_mut().for_each(|sync| sync.abort());
     }
 
-    pub(crate) fn get(&self, session: SnapshotId) -> Option<&Snapshot> {
-        self.open.iter().find(|snapshot| snapshot.session == session)
-    }
-
-    pub(crate) fn get_mut(&mut self, session: SnapshotId) -> Option<&mut Snapshot> {
-        self.open.iter_mut().find(|snapshot| snapshot.session == session)
-    }
-
-    /// Saves a row's preimage in every snapshot that does not have one yet.
-    pub(crate) fn keep_preimage(&mut self, group: &[u8], column: &[u8], old: Option<&[u8]>) {
-        for snapshot in &mut self.open {
-            snapshot.keep(group, column, old);
+    /// Takes the next step of a snapshot sync, apart from copying.
+    ///
+    /// # Errors
+    /// The sync is aborted, and the steps that follow clean up. Damage is in this replica's rows.
+    pub fn advance_snapshot_sync(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+    ) -> Result<SyncProgress, ReplicaError> {
+        let Some(mut sync) = self.sync.take() else { return Ok(SyncProgress::Abandoned) };
+        if self.check_serving().is_err() {
+            sync.abort();
         }
-        self.open.retain(|snapshot| snapshot.preimage_bytes <= snapshot.budget);
+        let progress = self.take_step(store, now, &mut sync).inspect_err(|_| sync.abort());
+        match progress {
+            Ok(SyncProgress::Installed | SyncProgress::Abandoned) => sync.unpin(store),
+            _ => self.sync = Some(sync),
+        }
+        progress
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.open.is_empty()
+    /// Returns how many versions a snapshot sync has copied, and how many its snapshot has.
+    #[must_use]
+    pub fn copied_versions(&self) -> Option<(u64, u64)> {
+        let sync = self.sync.as_ref()?;
+        let total = sync.staged.as_ref()?.state.element_count;
+        match &sync.stage {
+            Stage::Copying(copying) => Some((copying.version_count().min(total), total)),
+            Stage::Aborted { .. } | Stage::Dropping => None,
+            _ => Some((total, total)),
+        }
+    }
+
+    fn take_step(
+        &mut self,
+        store: &mut dyn Store,
+        now: Millis,
+        sync: &mut SnapshotSync,
+    ) -> Result<SyncProgress, ReplicaError> {
+        let pinned = sync.pin.map(|pin| store.pinned(pin, self.shard));
+        match (&sync.stage, pinned) {
+            (Stage::Aborted { may_be_saved: true }, _)
+                if !self.is_mutated(Mutation::DroppedWhileSaved) =>
+            {
+                self.save_state(store)?;
+                sync.await_checkpoint(store, Stage::Dropping);
+            }
+            (Stage::Asked | Stage::Copying(_), _)
+            | (Stage::Loading | Stage::Joining(_) | Stage::Dropping, Some(Pinned::Pending)) => {
+                return Ok(SyncProgress::Waiting);
+            }
+            (Stage::Aborted { .. } | Stage::Dropping, _) => {
+                store.drop_rows(self.other_rows());
+                return Ok(SyncProgress::Abandoned);
+            }
+            (Stage::Loading, _) => {
+                sync.repin(store, None);
+                sync.stage = Stage::Replaying;
+            }
+            (Stage::Replaying, _) => self.replay_step(store, now, sync)?,
+            (Stage::Joining(_), Some(Pinned::State(blob))) => self.join_step(store, sync, &blob)?,
+            (Stage::Joining(_), _) => return Err(ReplicaError::SnapshotGone),
+            (Stage::Committing, pinned) => {
+                self.catch_up(store, now, sync)?;
+                // A pin ends only after its checkpoint is durable.
+                if pinned == Some(Pinned::Pending) && !self.is_mutated(Mutation::InstalledUnsaved) {
+                    return Ok(SyncProgress::Waiting);
+                }
+                self.install(store, sync.staged.take().expect("it has been copied"));
+                return Ok(SyncProgress::Installed);
+            }
+        }
+        Ok(SyncProgress::Working)
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis, Sealed};
 
+use crate::replica::Settings;
 use crate::sealing::Freezes;
 use crate::write::pending_clears::PendingClears;
 
@@ -33,9 +34,19 @@ pub(crate) struct DurableState {
     pub(crate) has_losses: bool,
     /// The sum of the digests of all gone dots.
     pub(crate) gone_digest: u128,
+    /// The rows are in the spare shard of the store. Each snapshot sync changes sides.
+    pub(crate) is_in_spare: bool,
 }
 
 impl DurableState {
+    /// Returns the store's shard that has the rows of this state.
+    pub(crate) const fn rows(&self, shard: u16, settings: &Settings) -> u16 {
+        match settings.spare_shard {
+            Some(spare) if self.is_in_spare => spare,
+            _ => shard,
+        }
+    }
+
     /// Returns whether the dot has been applied.
     #[inline]
     pub(crate) fn is_applied(&self, dot: Dot) -> bool {

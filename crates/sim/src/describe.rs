@@ -59,11 +59,8 @@ fn describe(message: &Message) -> String {
             format!("{kind:?} shard {}: {}", shard.0, groups(response))
         }
         Message::RootDigest { root, .. } => format!("{kind:?} {root:?}"),
-        Message::SnapshotOpened { shard, opened, .. } => {
-            format!("{kind:?} shard {}, has {}", shard.0, clock(&opened.applied))
-        }
-        Message::CellsResponse { shard, cells, .. } => {
-            format!("{kind:?} shard {}: {} cells", shard.0, cells.cells.len())
+        Message::Page { shard, number, rows, .. } => {
+            format!("{kind:?} {number} of shard {}: {} bytes", shard.0, rows.len())
         }
         _ => format!("{kind:?}"),
     }

@@ -170,8 +170,14 @@ impl Machine {
             free_bytes_min: if setup.faults.contains(&"low") { FREE_BYTES_MIN } else { 0 },
             replay_bytes_max: 32 << 10,
             log_bytes_max: setup.log_bytes_max,
+            load_bytes_min: self.scaled(Options::default().load_bytes_min, 0),
             ..Options::default()
         }
+    }
+
+    /// Half of the machines treat the few rows of a run as if they were many.
+    fn scaled<T>(&self, usual: T, small: T) -> T {
+        if self.seed.count_ones().is_multiple_of(2) { usual } else { small }
     }
 
     fn start_error(&self, error: &StoreError) -> StartError {
@@ -380,6 +386,7 @@ impl Machine {
         };
         let contact = |id: NodeId| (id, address(id), address(id));
         let others = founders().map(|(id, _)| id).filter(|id| *id != self.id);
+        let verification = node::VerificationConfig::default();
         Config {
             me: self.id,
             incarnation: Incarnation(self.files.incarnation.get()),
@@ -398,8 +405,14 @@ impl Machine {
                 origin: self.roster.clone().map_or(Origin::Founder, Origin::Admitted),
                 ..GossipConfig::default()
             },
-            coordination: setup.coordination,
-            verification: node::VerificationConfig::default(),
+            coordination: node::CoordinationConfig {
+                page_size: self.scaled(setup.coordination.page_size, 96),
+                ..setup.coordination
+            },
+            verification: node::VerificationConfig {
+                read_at_start_max: self.scaled(verification.read_at_start_max, 0),
+                ..verification
+            },
         }
     }
 }

@@ -196,7 +196,7 @@ impl Meter {
                 let members = groups.iter().flat_map(|group| &group.members);
                 members.map(|member| ((shard.0, member.dot), path)).collect()
             }
-            Message::TreeResponse { shard, .. } | Message::CellsResponse { shard, .. } => {
+            Message::Page { shard, .. } => {
                 let first = (shard.0, Dot::default());
                 let of_shard = self.open.range(first..).take_while(|((of, _), _)| *of == shard.0);
                 let open = of_shard.filter(|(_, open)| open.lacking.contains(&at));

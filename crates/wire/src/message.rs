@@ -11,8 +11,8 @@ use crate::clients::ClientMessage;
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::ops::Ops;
 use crate::shard::{
-    CellsRequest, CellsResponse, Comparison, KeySum, LostVersion, OpsRequest, OpsResponse,
-    Reinstate, Repair, Sealing, SnapshotId, SnapshotOpened, Summary, VersionList,
+    CellsRequest, Comparison, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate, Repair,
+    Sealing, SnapshotId, Summary, VersionList,
 };
 use crate::version::ProtocolRange;
 
@@ -156,14 +156,12 @@ pub enum Message {
         /// The operations that the requester is missing.
         response: OpsResponse,
     },
-    /// Asks the receiver to freeze a snapshot of its state.
+    /// Asks the receiver to pin a snapshot of a shard. It may be repeated.
     SnapshotRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// The sender has dropped versions that expired up to this time.
-        horizon: Millis,
     },
     /// The answer to [`Message::SnapshotRequest`].
     SnapshotOpened {
@@ -172,9 +170,49 @@ pub enum Message {
         /// The request that this answers.
         request: RequestId,
         /// The snapshot.
-        opened: SnapshotOpened,
+        session: SnapshotId,
+        /// Its clock and digests, as the replica stores them.
+        state: Box<[u8]>,
     },
-    /// Asks for cells of a snapshot.
+    /// Asks for a page of a snapshot, after those before it.
+    PageRequest {
+        /// The shard.
+        shard: ShardId,
+        /// The snapshot.
+        session: SnapshotId,
+        /// The page, counted from 0.
+        number: u64,
+    },
+    /// The answer to [`Message::PageRequest`].
+    Page {
+        /// The shard.
+        shard: ShardId,
+        /// The snapshot.
+        session: SnapshotId,
+        /// The page.
+        number: u64,
+        /// Whether it is the last.
+        is_last: bool,
+        /// Its rows, as the replica stores them.
+        rows: Box<[u8]>,
+    },
+    /// Releases a snapshot.
+    SnapshotClosed {
+        /// The shard.
+        shard: ShardId,
+        /// The snapshot.
+        session: SnapshotId,
+        /// Its rows did not add up to its digests.
+        is_damaged: bool,
+    },
+    /// The sender has no snapshot to give, or no longer.
+    SnapshotRefused {
+        /// The shard.
+        shard: ShardId,
+        /// The snapshot; `None` in answer to [`Message::SnapshotRequest`].
+        session: Option<SnapshotId>,
+    },
+    /// Asks for the live versions of a range.
     CellsRequest {
         /// The shard.
         shard: ShardId,
@@ -183,30 +221,12 @@ pub enum Message {
         /// Which cells.
         query: CellsRequest,
     },
-    /// The answer to [`Message::CellsRequest`].
-    CellsResponse {
-        /// The shard.
-        shard: ShardId,
-        /// The request that this answers.
-        request: RequestId,
-        /// The cells.
-        cells: CellsResponse,
-    },
-    /// Releases a snapshot.
-    SnapshotClosed {
-        /// The shard.
-        shard: ShardId,
-        /// The snapshot.
-        session: SnapshotId,
-    },
     /// A step of a walk over two hash trees.
     TreeRequest {
         /// The shard.
         shard: ShardId,
         /// Identifies the request.
         request: RequestId,
-        /// The snapshot whose tree is queried.
-        session: SnapshotId,
         /// The request.
         query: WalkRequest,
     },
@@ -216,8 +236,6 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
-        /// The snapshot whose tree was queried.
-        session: SnapshotId,
         /// The answer.
         response: WalkResponse,
     },

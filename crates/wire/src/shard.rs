@@ -138,7 +138,7 @@ pub enum Comparison {
     },
     /// Clocks and horizons are equal and the rows are not: one of the two has lost some.
     Different,
-    /// The replica cannot compare: it is in a snapshot sync, damaged or absent.
+    /// The replica cannot compare: it is catching up, damaged or absent.
     Unable,
 }
 
@@ -164,48 +164,13 @@ pub struct LostVersion {
     pub dot: Dot,
 }
 
-/// Identifies a snapshot at its source; 0 means the live replica.
+/// Identifies a snapshot at its source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId(pub u64);
 
 codec::coded_struct!(SnapshotId { 0 });
 
-impl SnapshotId {
-    /// The live replica instead of a snapshot.
-    pub const LIVE: Self = Self(0);
-}
-
-/// The source's answer to a request for its state: a frozen snapshot is ready to be walked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotOpened {
-    /// The snapshot's id.
-    pub session: SnapshotId,
-    /// The clock of the snapshot, excluding retired actors.
-    pub applied: Clock,
-    /// The retired actors.
-    pub sealed: Sealed,
-    /// The snapshot omits versions that expired up to this time.
-    pub horizon: Millis,
-    /// Clears whose covered operations may still arrive.
-    pub clears: Vec<StateClear>,
-    /// The sum over the snapshot's live versions.
-    pub digest: u128,
-    /// The number of live versions.
-    pub element_count: u64,
-}
-
-/// One outstanding clear of a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StateClear {
-    /// The keyspace and key (empty: the whole keyspace); the column is the clear family's.
-    pub cell: OwnedCellAddress,
-    /// The operation.
-    pub dot: Dot,
-    /// The dots that it clears.
-    pub covered: Clock,
-}
-
-/// One cell of a snapshot.
+/// One cell of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateCell {
     /// The cell.
@@ -216,7 +181,7 @@ pub struct StateCell {
     pub gone: Dots,
 }
 
-/// One live version of a snapshot.
+/// One live version of a cell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateVersion {
     /// The operation that inserted it.
@@ -229,11 +194,9 @@ pub struct StateVersion {
     pub payload: Option<Box<[u8]>>,
 }
 
-/// Asks for cells of a snapshot within an inclusive range of key hashes.
+/// Asks for cells within an inclusive range of key hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CellsRequest {
-    /// The snapshot.
-    pub session: SnapshotId,
     /// The first key hash.
     pub first: u64,
     /// The last key hash.
@@ -253,20 +216,6 @@ pub enum Detail {
     Metadata,
     /// Values too.
     Values,
-}
-
-/// The answer to [`CellsRequest`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CellsResponse {
-    /// The snapshot.
-    pub session: SnapshotId,
-    /// Its cells, in the source's order.
-    pub cells: Vec<StateCell>,
-    /// Where to continue; `None` when the range is done.
-    pub next: Option<OwnedCellAddress>,
-    /// The digest of the whole range, taken from the snapshot's tree, not from its rows. The
-    /// receiver compares it with the cells it got, to detect a lost row.
-    pub digest: u128,
 }
 
 /// Restores a version that the receiver has lost: its clock has the dot, its rows do not.

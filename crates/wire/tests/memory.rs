@@ -69,8 +69,8 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let plain = [&[0][..], &stamp].concat();
     // Each a clear that covers a clock of one dot.
     let clear = [&[3][..], &stamp, &[1, 1, 4]].concat();
-    let cells = [&[0; 18][..], &count, &first_cell, &[3, 1, 3].repeat(COUNT - 1)].concat();
-    let versions = [&[0; 18][..], &[1], &head(2, (COUNT as u64) << 1), &key, &[1, 3, 0], &stamp];
+    let cells = [&[0; 3][..], &count, &first_cell, &[3, 1, 3].repeat(COUNT - 1)].concat();
+    let versions = [&[0; 3][..], &[1], &head(2, (COUNT as u64) << 1), &key, &[1, 3, 0], &stamp];
     let versions = [&versions.concat()[..], &[0xc0, 0].repeat(COUNT - 1)].concat();
     let runs = [&[0, 0, 0, 1, 1][..], &stamp[..10], &[3], &count, &[0].repeat(COUNT)].concat();
     let prefix = |bytes: &[u8], rest: Vec<u8>| [bytes, &rest].concat();
@@ -79,8 +79,8 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
         ("groups", Kind::OpsResponse, prefix(&[&[0; 5][..], &count].concat(), groups)),
         ("members", Kind::OpsResponse, members(&[0xc0, 0], 3, &plain)),
         ("clears", Kind::OpsResponse, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
-        ("cells", Kind::CellsResponse, prefix(&[0, 0], cells)),
-        ("versions", Kind::CellsResponse, prefix(&[0, 0], versions)),
+        ("cells", Kind::VersionList, prefix(&[0, 0], cells)),
+        ("versions", Kind::VersionList, prefix(&[0, 0], versions)),
         ("runs", Kind::Acknowledged, runs),
         ("actors", Kind::Acknowledged, clock_of_known_actors(&[0, 0, 0, 1])),
         ("sealed", Kind::OpsRequest, clock_of_known_actors(&[0, 0, 1])),

@@ -14,7 +14,7 @@ use core::net::IpAddr;
 use std::collections::BTreeMap;
 
 use api::hexadecimal;
-use causality::{ContextKey, Incarnation, Instant, NodeId};
+use causality::{ContextKey, Incarnation, NodeId};
 use codec::Coded;
 use node::{Admission, ChangeError, Forecast, Loss, MemberChange, MemberStatus, Progress};
 use placement::PrimaryMode;
@@ -175,7 +175,7 @@ impl Shared {
             "primary_of": node.status().primary_count,
             "view_acknowledged": node.is_view_acknowledged(),
             "members": members.collect::<Vec<_>>(),
-            "progress": progress(&node.progress(), self.platform.now()),
+            "progress": progress(&node.progress()),
         })
     }
 
@@ -248,11 +248,7 @@ fn member(member: &MemberStatus, shards: usize) -> Value {
     })
 }
 
-fn progress(progress: &Progress, now: Instant) -> Value {
-    let passed_ms = now.since(progress.since);
-    let left = progress.elements_total.saturating_sub(progress.elements_done);
-    let is_under_way = progress.shards_done < progress.shards_total;
-    let eta_ms = passed_ms.saturating_mul(left).checked_div(progress.elements_done);
+fn progress(progress: &Progress) -> Value {
     json!({
         "shards_total": progress.shards_total,
         "shards_done": progress.shards_done,
@@ -260,6 +256,7 @@ fn progress(progress: &Progress, now: Instant) -> Value {
         "elements_done": progress.elements_done,
         "bytes_done": progress.bytes_done,
         "shards_to_drop": progress.shards_to_drop,
-        "eta_ms": eta_ms.filter(|_| is_under_way),
+        "eta_ms": progress.eta_ms(),
+        "summary": progress.is_under_way().then(|| progress.to_string()),
     })
 }

@@ -33,9 +33,6 @@ use unlinked::probe_unlinked;
 /// The most shards asked for after one round; the rest follow with the next.
 const SHARDS_PER_ROUND_MAX: usize = 256;
 
-/// The largest shard for which a snapshot is offered: the receiver buffers all of it in memory.
-const BYTES_MAX: u64 = 16 << 20;
-
 /// Statistics of the exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExchangeCounts {
@@ -76,7 +73,7 @@ impl Exchange {
         if let Some(peer) = cx.peers.get_mut(&from) {
             peer.shards_differing = differing.len();
         }
-        // A damaged or syncing replica accepts no operations.
+        // A damaged replica accepts no operations, and a syncing one gets them with its snapshot.
         differing.retain(|shard| !cx.is_damaged(*shard) && !snapshot_syncs.has(*shard));
         if !cx.store.has_room_for_copies() {
             return;
@@ -142,9 +139,8 @@ impl Exchange {
         let Some(replica) = cx.replicas.get(shard) else { return false };
         let missing_count = replica.clock().count_beyond(&query.applied);
         let is_smaller = missing_count > cx.config.coordination.ops_given_max
-            && missing_count > replica.summary().element_count
-            && replica.data_bytes() <= BYTES_MAX;
-        // After a long partition only the side that lacks more syncs; the other serves meanwhile.
+            && missing_count > replica.summary().element_count;
+        // After a long partition only the side that lacks more syncs.
         is_smaller
             && cx.is_writable(shard)
             && !replica.has_losses()

@@ -1,83 +1,85 @@
-//! Snapshot sync: copies a shard's state from a peer, when this replica is too far behind to catch
-//! up from the peer's log.
+//! Snapshot sync: copies a shard from a peer's checkpoint, when this replica is too far behind to
+//! catch up from the peer's log.
 //!
-//! A version absent from a range counts as deleted, so a response must never be matched to the
-//! wrong request: each request has its own id, and only its response is accepted, once.
-//!
-//! During a sync the replica accepts no other change, its calls go to other owners, and peers'
-//! requests wait; so a snapshot sync must end soon. Each publication needs a checkpoint in the same
-//! turn; syncs that complete at about the same time are published together.
+//! The replica does the work, and serves and takes writes meanwhile. This file carries its pages,
+//! and has it take a step now and then. [`sources`] is the other side.
 
-use std::collections::BTreeMap;
+mod sources;
+mod window;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use causality::{Instant, NodeId};
-use cells::OwnedCellAddress;
-use merkle::{HashRange, Walk};
-use replica::{EVERY_KEY, Replica, StagedSnapshot};
-use wire::shard::{CellsRequest, CellsResponse, Detail, SnapshotOpened, StateCell};
+use replica::{Page, Replica, ReplicaError, SnapshotState, SyncProgress};
+use wire::shard::SnapshotId;
 use wire::{Message, RequestId, ShardId};
 
-use super::Rpc;
 use crate::cluster::bootstrap::sources;
 use crate::cluster::incarnations::detect_rollback;
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
 use crate::effect::Effect;
-use crate::fetch::UNAWAITED;
 use crate::mutation::Mutation;
+use crate::mutation::calls::mutate_snapshot_sync;
+use crate::notice::Notice;
+use sources::Sources;
+use window::Window;
 
-/// The most bytes of cells requested at once.
-const CELLS_BUDGET: u32 = 1024 * 1024;
-
-/// How long a snapshot sync may stall before it is given up.
+/// How long a source may stay silent before another one is tried.
 const TIMEOUT_MS: u64 = 10_000;
-
-/// The resend interval, so that one lost message does not abort a sync.
+/// The least time after which a request is repeated.
 const RESEND_MS: u64 = 2_000;
-
+/// How often a checkpoint that is awaited is looked for.
+const POLL_MS: u64 = 5;
 /// The most concurrent snapshot syncs.
 const SNAPSHOT_SYNCS_MAX: usize = 8;
+/// A sync with fewer pages than this does not wait for a broken link.
+const PAGES_WORTH_WAITING: u64 = 16;
 
-/// The most messages delayed until their shard has synced; peers resend any that are dropped.
-const DELAYED_MAX: usize = 4_096;
-
-/// The running and queued snapshot syncs, at most one per shard.
+/// The running and queued snapshot syncs, at most one per shard, and the snapshots given to peers.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSyncs {
     open: BTreeMap<u16, SnapshotSync>,
     waiting: BTreeMap<u16, NodeId>,
-    /// Messages that need a syncing replica, in arrival order.
-    delayed: Vec<(NodeId, Message)>,
+    window: Window,
+    sources: Sources,
+    /// When the replicas take their next steps, and which one first.
+    due: Option<Instant>,
+    next_shard: u16,
 }
 
 /// One snapshot sync under way.
 #[derive(Debug)]
 struct SnapshotSync {
     source: NodeId,
-    deadline: Instant,
-    /// The request in flight.
-    request: RequestId,
-    /// The request and when to resend it; never one that changes the source.
-    asked: Option<(Message, Instant)>,
+    session: Option<SnapshotId>,
+    /// Since when the source owes an answer, and when it was last asked again.
+    silent_since: Instant,
+    asked_at: Instant,
     step: Step,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 enum Step {
     /// The source was asked for a snapshot.
-    #[default]
-    Asked,
-    /// The hash trees are being walked to find the ranges that differ.
-    Walking { staged: StagedSnapshot, walk: Walk },
-    /// Cells are being fetched, last range first; `after` is the cursor within that range.
-    Fetching { staged: StagedSnapshot, ranges: Vec<HashRange>, after: Option<OwnedCellAddress> },
-    /// All cells are staged and ready to be published.
-    Complete { staged: StagedSnapshot },
+    Asked(RequestId),
+    /// Pages from `next` on are in flight, each since some time.
+    Copying { next: u64, in_flight: VecDeque<Instant> },
+    /// The replica installs the snapshot, or cleans up.
+    Finishing,
 }
 
 impl SnapshotSync {
-    const fn is_complete(&self) -> bool {
-        matches!(self.step, Step::Complete { .. })
+    /// How many pages are in flight, if it could ask for another. It begins with one, since most
+    /// shards have no more.
+    fn room(&self, cx: &Context) -> Option<(usize, Instant)> {
+        let Step::Copying { next, in_flight } = &self.step else { return None };
+        let may_ask = in_flight.len() as u64 <= *next && cx.is_reachable(self.source);
+        may_ask.then_some((in_flight.len(), self.asked_at))
+    }
+
+    fn in_flight_count(&self) -> usize {
+        if let Step::Copying { in_flight, .. } = &self.step { in_flight.len() } else { 0 }
     }
 }
 
@@ -87,256 +89,277 @@ impl SnapshotSyncs {
         self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
     }
 
+    /// Whether a replica can be compared: it is usable, bootstrapped, verified and not syncing.
+    pub(crate) fn is_comparable(&self, cx: &Context, shard: u16) -> bool {
+        cx.is_complete(shard) && !self.has(shard) && !cx.replicas[shard].is_unverified()
+    }
+
+    pub(crate) const fn next_deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
     /// Forgets a shard whose replica was dropped or reset.
-    pub(crate) fn forget(&mut self, shard: u16) {
-        self.open.remove(&shard);
+    pub(crate) fn forget(&mut self, cx: &mut Context, shard: u16) {
         self.waiting.remove(&shard);
-    }
-
-    /// Holds a message that a peer's call depends on until its shard has synced. Returns the
-    /// message if it is not held.
-    pub(crate) fn delay(&mut self, from: NodeId, message: Message) -> Option<Message> {
-        let is_delayed = !self.open.is_empty()
-            && self.delayed.len() < DELAYED_MAX
-            && shard_waited_for(&message).is_some_and(|shard| self.is_under_way(shard));
-        if !is_delayed {
-            return Some(message);
-        }
-        self.delayed.push((from, message));
-        None
-    }
-
-    /// Returns the messages that were delayed.
-    pub(crate) fn take_delayed(&mut self) -> Vec<(NodeId, Message)> {
-        std::mem::take(&mut self.delayed)
-    }
-
-    /// Whether a sync currently blocks all other changes to a replica.
-    pub(crate) fn is_under_way(&self, shard: u16) -> bool {
-        self.open.get(&shard).is_some_and(|sync| !matches!(sync.step, Step::Asked))
+        self.close(cx, shard);
     }
 
     /// Asks a peer for its state of a shard.
     pub(super) fn request_snapshot(&mut self, cx: &mut Context, shard: u16, source: NodeId) {
-        if self.open.contains_key(&shard) || !may_be_source(cx, shard, source) {
-            return;
-        }
-        if self.open.len() >= SNAPSHOT_SYNCS_MAX {
+        if !self.open.contains_key(&shard) && may_be_source(cx, shard, source) {
             self.waiting.insert(shard, source);
-            return;
+            cx.transfers.begin_sync(cx.now, shard);
+            self.begin_waiting(cx);
         }
-        let Some(horizon) = cx.replicas.get(shard).map(Replica::horizon) else { return };
-        self.waiting.remove(&shard);
-        let deadline = cx.now.plus(TIMEOUT_MS);
-        let request = cx.new_request();
-        let sync = SnapshotSync { source, deadline, request, asked: None, step: Step::Asked };
-        self.open.insert(shard, sync);
-        let message = Message::SnapshotRequest { shard: ShardId(shard), request, horizon };
-        cx.send(source, message);
+    }
+
+    fn begin_waiting(&mut self, cx: &mut Context) {
+        while self.open.len() < SNAPSHOT_SYNCS_MAX
+            && let Some((shard, source)) = self.waiting.pop_first()
+        {
+            let may_begin = may_be_source(cx, shard, source) && cx.store.has_room_for_copies();
+            let replica = cx.replicas.get_mut(shard).filter(|_| may_begin);
+            if replica.is_none_or(|replica| replica.expect_snapshot().is_err()) {
+                cx.transfers.cancel_sync(shard);
+                continue;
+            }
+            let (request, now) = (cx.new_request(), cx.now);
+            let step = Step::Asked(request);
+            let sync =
+                SnapshotSync { source, session: None, silent_since: now, asked_at: now, step };
+            self.open.insert(shard, sync);
+            cx.send(source, Message::SnapshotRequest { shard: ShardId(shard), request });
+        }
     }
 
     /// Handles the messages of a snapshot sync, as source or as receiver.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
-        let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
-            Message::SnapshotRequest { shard, request, horizon } => {
-                let time = cx.time();
-                let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-                if let Ok(opened) = replica.open_snapshot(&mut cx.store, time, horizon) {
-                    cx.send(from, Message::SnapshotOpened { shard, request, opened });
+            Message::SnapshotRequest { shard, request } => {
+                self.sources.on_request(cx, from, shard, request);
+                self.wake_at(cx.now);
+            }
+            Message::PageRequest { shard, session, number } => {
+                self.sources.on_page_request(cx, from, (shard, session), number);
+            }
+            Message::SnapshotClosed { session, is_damaged, .. } => {
+                self.sources.on_closed(cx, from, session, is_damaged);
+            }
+            Message::SnapshotOpened { shard, request, session, state } => {
+                self.on_opened(cx, from, (shard.0, request), session, &state);
+            }
+            Message::Page { shard, session, number, is_last, rows } => {
+                self.on_page(cx, from, (shard.0, session), number, Page { rows, is_last });
+            }
+            Message::SnapshotRefused { shard, session } => {
+                let is_meant = |sync: &SnapshotSync| {
+                    (sync.source, sync.session) == (from, session)
+                        && !matches!(sync.step, Step::Finishing)
+                };
+                if self.open.get(&shard.0).is_some_and(is_meant) {
+                    self.abort(cx, shard.0, None);
                 }
-            }
-            Message::TreeRequest { shard, request, session, query } => {
-                let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-                if let Ok(response) = replica.snapshot_answer(session, &query) {
-                    cx.send(from, Message::TreeResponse { shard, request, session, response });
-                }
-            }
-            Message::CellsRequest { shard, request, query } => {
-                let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-                if let Ok(cells) = replica.snapshot_cells(&mut cx.store, &query) {
-                    cx.send(from, Message::CellsResponse { shard, request, cells });
-                }
-            }
-            Message::SnapshotClosed { shard, session } => {
-                if let Some(replica) = cx.replicas.get_mut(shard.0) {
-                    replica.close_snapshot(session);
-                }
-            }
-            Message::SnapshotOpened { shard, request, opened } => {
-                self.begin_walk(cx, rpc(shard, request), opened);
-            }
-            Message::TreeResponse { shard, request, response, .. } => {
-                self.continue_walk(cx, rpc(shard, request), &response);
-            }
-            Message::CellsResponse { shard, request, cells } => {
-                self.stage(cx, rpc(shard, request), cells);
             }
             // Meant for the driver, or from a later release.
             _ => {}
         }
     }
 
-    fn begin_walk(&mut self, cx: &mut Context, rpc: Rpc, opened: SnapshotOpened) {
-        let Some(Step::Asked) = self.awaiting_step(cx, rpc) else { return };
-        let (from, shard) = (rpc.peer, rpc.shard.0);
-        detect_rollback(cx, from, shard, &opened.applied);
-        learn_sealed(cx, from, shard, &opened.sealed);
-        let is_early = cx.is_mutated(Mutation::SnapshotSyncEarly);
+    fn on_opened(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        (shard, request): (u16, RequestId),
+        session: SnapshotId,
+        state: &[u8],
+    ) {
+        let Some(sync) = self.open.get_mut(&shard).filter(|sync| sync.source == from) else {
+            return;
+        };
+        if !matches!(sync.step, Step::Asked(asked) if asked == request) {
+            return;
+        }
+        (sync.session, sync.silent_since) = (Some(session), cx.now);
+        sync.step = Step::Copying { next: 0, in_flight: VecDeque::new() };
+        let Some(state) = SnapshotState::decode(state) else { return self.abort(cx, shard, None) };
+        detect_rollback(cx, from, shard, state.applied());
+        learn_sealed(cx, from, shard, state.sealed());
+        mutate_snapshot_sync(cx, shard);
         let time = cx.time();
-        let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        let is_empty = replica.summary().element_count == 0;
-        let Ok(staged) = replica.begin_snapshot_sync(&mut cx.store, time, opened) else {
-            self.open.remove(&shard);
-            return;
-        };
-        let step = if is_early {
-            Step::Complete { staged }
-        } else if is_empty {
-            Step::Fetching { staged, ranges: vec![EVERY_KEY], after: None }
-        } else {
-            Step::Walking { staged, walk: replica.start_walk() }
-        };
-        cx.emit(Effect::SyncBegan { shard });
-        self.take_step(cx, shard, step);
+        match cx.replicas.get_mut(shard).map(|it| it.begin_copying(&mut cx.store, time, state)) {
+            Some(Ok(())) => self.ask_for_pages(cx),
+            _ => self.abort(cx, shard, None),
+        }
     }
 
-    fn continue_walk(&mut self, cx: &mut Context, rpc: Rpc, response: &merkle::WalkResponse) {
-        let step = self.awaiting_step(cx, rpc).map(std::mem::take);
-        let Some(Step::Walking { staged, mut walk }) = step else { return };
-        let shard = rpc.shard.0;
-        let Some(replica) = cx.replicas.get_mut(shard) else { return };
-        if replica.walk_reply(&mut walk, response).is_err() {
-            self.give_up(cx, shard);
-            return;
-        }
-        let step = if walk.is_done() {
-            Step::Fetching { staged, ranges: walk.take_ranges(), after: None }
-        } else {
-            Step::Walking { staged, walk }
-        };
-        self.take_step(cx, shard, step);
-    }
-
-    fn stage(&mut self, cx: &mut Context, rpc: Rpc, cells: CellsResponse) {
-        let step = self.awaiting_step(cx, rpc).map(std::mem::take);
-        let Some(Step::Fetching { mut staged, mut ranges, .. }) = step else { return };
-        let shard = rpc.shard.0;
-        let Some(range) = ranges.last().copied() else { return };
-        let after = cells.next.clone();
-        let bytes = cells.cells.iter().map(size_of_cell).sum();
-        if staged.stage(range, cells).is_err() {
-            self.give_up(cx, shard);
-            return;
-        }
-        if after.is_none() {
-            ranges.pop();
-        }
-        cx.transfers.fetched(bytes);
-        self.take_step(cx, shard, Step::Fetching { staged, ranges, after });
-    }
-
-    /// Sends the request of the next step, with a new id; publishes once all syncs are complete.
-    fn take_step(&mut self, cx: &mut Context, shard: u16, step: Step) {
+    fn on_page(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        (shard, session): (u16, SnapshotId),
+        number: u64,
+        mut page: Page,
+    ) {
         let Some(sync) = self.open.get_mut(&shard) else { return };
-        sync.step = match step {
-            Step::Fetching { staged, ranges, .. } if ranges.is_empty() => Step::Complete { staged },
-            step => step,
-        };
-        let shard = ShardId(shard);
-        let message = match &sync.step {
-            Step::Asked => return,
-            Step::Walking { staged, walk } => {
-                let Some(query) = cx.replicas[shard.0].walk_request(walk) else { return };
-                sync.request = cx.new_request();
-                let (request, session) = (sync.request, staged.opened().session);
-                Message::TreeRequest { shard, request, session, query }
+        let Step::Copying { next, in_flight } = &mut sync.step else { return };
+        if (sync.source, sync.session, *next) != (from, Some(session), number) {
+            return;
+        }
+        *next += 1;
+        (sync.silent_since, sync.asked_at) = (cx.now, cx.now);
+        in_flight.pop_front().into_iter().for_each(|at| self.window.answered(cx.now.since(at)));
+        page.is_last |= cx.is_mutated(Mutation::SnapshotSyncEarly);
+        cx.transfers.fetched(page.rows.len() as u64);
+        match cx.replicas.get_mut(shard).map(|replica| replica.copy_page(&mut cx.store, &page)) {
+            Some(Ok(())) if page.is_last => {
+                sync.step = Step::Finishing;
+                self.wake_at(cx.now);
             }
-            Step::Fetching { staged, ranges, after } => {
-                let HashRange { first, last } = *ranges.last().expect("the sync is not complete");
-                let (session, after) = (staged.opened().session, after.clone());
-                let (detail, budget) = (Detail::Values, CELLS_BUDGET);
-                let query = CellsRequest { session, first, last, after, detail, budget };
-                sync.request = cx.new_request();
-                Message::CellsRequest { shard, request: sync.request, query }
+            Some(Ok(())) => {}
+            failed => self.abort(cx, shard, failed.and_then(Result::err)),
+        }
+        self.ask_for_pages(cx);
+    }
+
+    /// Fills the window, evenly among the syncs.
+    fn ask_for_pages(&mut self, cx: &mut Context) {
+        let in_flight_count: usize = self.open.values().map(SnapshotSync::in_flight_count).sum();
+        for _ in in_flight_count..self.window.size() {
+            let able = self.open.iter_mut().filter(|(_, sync)| sync.room(cx).is_some());
+            let Some((shard, sync)) = able.min_by_key(|(_, sync)| sync.room(cx)) else { return };
+            let (Step::Copying { next, in_flight }, Some(session)) = (&mut sync.step, sync.session)
+            else {
+                unreachable!("only a copy has room");
+            };
+            let (shard, number) = (ShardId(*shard), *next + in_flight.len() as u64);
+            if in_flight.is_empty() {
+                sync.asked_at = cx.now;
             }
-            Step::Complete { staged } => {
-                let session = staged.opened().session;
-                cx.send(sync.source, Message::SnapshotClosed { shard, session });
-                if self.open.values().all(SnapshotSync::is_complete) {
-                    self.publish_complete(cx);
+            in_flight.push_back(cx.now);
+            cx.send(sync.source, Message::PageRequest { shard, session, number });
+        }
+    }
+
+    /// Lets the replicas take their next steps, until one has worked; opens what peers wait for.
+    pub(crate) fn advance(&mut self, cx: &mut Context) {
+        if self.due.take_if(|due| *due <= cx.now).is_none() {
+            return;
+        }
+        if self.sources.open_pinned(cx) {
+            self.wake_at(cx.now.plus(POLL_MS));
+        }
+        let is_finishing = |(_, sync): &(&u16, &SnapshotSync)| matches!(sync.step, Step::Finishing);
+        let shards = self.open.range(self.next_shard..).chain(self.open.range(..self.next_shard));
+        let shards: Vec<u16> = shards.filter(is_finishing).map(|(shard, _)| *shard).collect();
+        for shard in shards {
+            let time = cx.time();
+            let Some(replica) = cx.replicas.get_mut(shard) else { continue };
+            match replica.advance_snapshot_sync(&mut cx.store, time) {
+                Ok(SyncProgress::Waiting) => self.wake_at(cx.now.plus(POLL_MS)),
+                Ok(SyncProgress::Working) => {
+                    self.next_shard = shard + 1;
+                    return self.wake_at(cx.now.plus(1));
                 }
-                return;
+                Ok(SyncProgress::Installed) => {
+                    cx.counts.delivered.snapshot_syncs += 1;
+                    cx.transfers.end_sync(shard, replica.summary().element_count);
+                    cx.unstable.insert(shard);
+                    cx.emit(Effect::Applied { shard });
+                    self.close(cx, shard);
+                }
+                Ok(SyncProgress::Abandoned) => self.close(cx, shard),
+                Err(error) => {
+                    error.is_damage().then(|| cx.emit(Effect::DamageSuspected { shard }));
+                    self.abort(cx, shard, Some(error));
+                }
             }
-        };
-        sync.asked = Some((message.clone(), cx.now.plus(RESEND_MS)));
-        cx.send(sync.source, message);
+        }
+        self.begin_waiting(cx);
     }
 
-    /// Publishes the completed syncs, and starts queued ones.
-    pub(crate) fn publish_complete(&mut self, cx: &mut Context) {
-        let complete = self.open.extract_if(.., |_, sync| sync.is_complete());
-        for (shard, sync) in complete.collect::<Vec<_>>() {
-            if let Step::Complete { staged } = sync.step {
-                publish(cx, shard, staged);
-            }
-        }
-        while self.open.len() < SNAPSHOT_SYNCS_MAX
-            && let Some((shard, source)) = self.waiting.pop_first()
-        {
-            self.request_snapshot(cx, shard, source);
-        }
-        cx.emit(Effect::SyncsEnded);
-    }
-
-    /// Returns the step that awaits this response; `None` for a stale or duplicate response.
-    fn awaiting_step(&mut self, cx: &Context, rpc: Rpc) -> Option<&mut Step> {
-        let takes_any = cx.is_mutated(Mutation::SnapshotResponseMismatched);
-        let sync = self.open.get_mut(&rpc.shard.0)?;
-        if sync.source != rpc.peer || sync.request != rpc.request && !takes_any {
-            return None;
-        }
-        sync.deadline = cx.now.plus(TIMEOUT_MS);
-        if !takes_any {
-            sync.request = UNAWAITED;
-        }
-        sync.asked = None;
-        Some(&mut sync.step)
-    }
-
-    fn give_up(&mut self, cx: &mut Context, shard: u16) {
-        self.open.remove(&shard);
-        if let Some(replica) = cx.replicas.get_mut(shard) {
-            replica.abort_snapshot_sync();
-        }
-    }
-
-    /// Resends unanswered requests and aborts stalled syncs; the next exchange restarts them.
+    /// Repeats what was not answered, and gives up on silent sources; the exchange finds others.
     pub(crate) fn retry_or_time_out(&mut self, cx: &mut Context) {
-        for (shard, _) in self.open.extract_if(.., |_, sync| sync.deadline <= cx.now) {
-            cx.replicas.get_mut(shard).into_iter().for_each(Replica::abort_snapshot_sync);
-        }
-        for sync in self.open.values_mut() {
-            if let Some((message, due)) = &mut sync.asked
-                && *due <= cx.now
-            {
-                *due = cx.now.plus(RESEND_MS);
-                cx.send(sync.source, message.clone());
+        self.sources.time_out(cx);
+        let (mut hopeless, resend_ms) = (Vec::new(), RESEND_MS.max(self.window.patience_ms()));
+        for (shard, sync) in &mut self.open {
+            if sync.room(cx).is_some_and(|(count, _)| count == 0) {
+                // It waits for the window, not for the source.
+                sync.silent_since = cx.now;
+            }
+            let is_silent = cx.due(sync.silent_since.plus(TIMEOUT_MS + resend_ms)) <= cx.now;
+            let is_due = sync.asked_at.plus(resend_ms) <= cx.now;
+            match &mut sync.step {
+                Step::Finishing => {}
+                _ if is_silent || !cx.store.has_room_for_copies() => hopeless.push(*shard),
+                _ if !is_due => {}
+                Step::Asked(request) => {
+                    sync.asked_at = cx.now;
+                    let (shard, request) = (ShardId(*shard), *request);
+                    cx.send(sync.source, Message::SnapshotRequest { shard, request });
+                }
+                Step::Copying { in_flight, .. } => {
+                    in_flight.clear();
+                    self.window.lost();
+                }
             }
         }
-    }
-
-    pub(crate) fn abort_from(&mut self, cx: &mut Context, peer: NodeId) {
-        self.waiting.retain(|_, source| *source != peer);
-        let is_lost = |sync: &SnapshotSync| sync.source == peer && !sync.is_complete();
-        for (shard, _) in self.open.extract_if(.., |_, sync| is_lost(sync)) {
-            cx.replicas.get_mut(shard).into_iter().for_each(Replica::abort_snapshot_sync);
+        hopeless.into_iter().for_each(|shard| self.abort(cx, shard, None));
+        self.ask_for_pages(cx);
+        self.begin_waiting(cx);
+        if self.open.is_empty() {
+            self.window = Window::default();
         }
     }
 
-    /// Whether a replica can be compared: it is usable, bootstrapped and not syncing.
-    pub(crate) fn is_comparable(&self, cx: &Context, shard: u16) -> bool {
-        cx.is_complete(shard) && !self.has(shard)
+    /// Gives up the syncs from a peer that have little to lose. The others resume with its link.
+    pub(crate) fn link_down(&mut self, cx: &mut Context, peer: NodeId) {
+        for (shard, _) in self.waiting.extract_if(.., |_, source| *source == peer) {
+            cx.transfers.cancel_sync(shard);
+        }
+        let mut short = Vec::new();
+        for (shard, sync) in self.open.iter_mut().filter(|(_, sync)| sync.source == peer) {
+            match &mut sync.step {
+                Step::Copying { next: PAGES_WORTH_WAITING.., in_flight } => in_flight.clear(),
+                Step::Asked(_) | Step::Copying { .. } => short.push(*shard),
+                Step::Finishing => {}
+            }
+        }
+        short.into_iter().for_each(|shard| self.abort(cx, shard, None));
+    }
+
+    /// Makes the replica clean up. An error is worth the operator's notice.
+    fn abort(&mut self, cx: &mut Context, shard: u16, error: Option<ReplicaError>) {
+        let Some(sync) = self.open.get_mut(&shard) else { return };
+        cx.replicas.get_mut(shard).into_iter().for_each(Replica::abort_snapshot_sync);
+        sync.step = Step::Finishing;
+        sync.release(cx, shard, matches!(error, Some(ReplicaError::SnapshotDamaged)));
+        if let Some(error) = error.filter(|error| !matches!(error, ReplicaError::SnapshotGone)) {
+            let (peer, why) = (sync.source, error.to_string());
+            cx.out.notices.push(Notice::SyncFailed { shard, peer, why });
+        }
+        self.wake_at(cx.now.plus(1));
+    }
+
+    fn close(&mut self, cx: &mut Context, shard: u16) {
+        cx.transfers.cancel_sync(shard);
+        if let Some(mut sync) = self.open.remove(&shard) {
+            sync.release(cx, shard, false);
+            cx.emit(Effect::SyncsEnded);
+        }
+    }
+
+    fn wake_at(&mut self, at: Instant) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
+}
+
+impl SnapshotSync {
+    /// Tells the source that its snapshot is no longer needed.
+    fn release(&mut self, cx: &mut Context, shard: u16, is_damaged: bool) {
+        if let Some(session) = self.session.take() {
+            let shard = ShardId(shard);
+            cx.send(self.source, Message::SnapshotClosed { shard, session, is_damaged });
+        }
     }
 }
 
@@ -346,35 +369,4 @@ fn may_be_source(cx: &Context, shard: u16, source: NodeId) -> bool {
     !cx.transfers.is_bootstrapping(shard)
         || sources(cx, shard).contains(&source)
         || cx.is_mutated(Mutation::BootstrapFromAnyNode)
-}
-
-fn publish(cx: &mut Context, shard: u16, staged: StagedSnapshot) {
-    let Some(replica) = cx.replicas.get_mut(shard) else { return };
-    let published =
-        replica.publish(&mut cx.store, staged).and_then(|()| replica.save_state(&mut cx.store));
-    if published.is_ok() {
-        cx.counts.delivered.snapshot_syncs += 1;
-    }
-    // The clock now has dots without local log entries, so peers must not see it before a
-    // checkpoint holds it.
-    cx.out.is_checkpoint_due |= !cx.is_mutated(Mutation::SnapshotSyncUnsaved);
-    cx.emit(Effect::Applied { shard });
-}
-
-/// The shard whose sync must end before this message of a peer's call can be handled.
-const fn shard_waited_for(message: &Message) -> Option<u16> {
-    match message {
-        Message::Replicate { shard, .. }
-        | Message::Relayed { shard, .. }
-        | Message::KeyOpsRequest { shard, .. } => Some(shard.0),
-        Message::OpsRequest { shard, request, .. } if request.0 != UNAWAITED.0 => Some(shard.0),
-        _ => None,
-    }
-}
-
-/// The bytes of a cell's address and values.
-fn size_of_cell(cell: &StateCell) -> u64 {
-    let payloads = cell.versions.iter().filter_map(|version| version.payload.as_ref());
-    let address = cell.cell.key.len() + cell.cell.column.len();
-    (address + payloads.map(|payload| payload.len()).sum::<usize>()) as u64
 }

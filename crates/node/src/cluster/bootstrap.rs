@@ -15,32 +15,34 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
 use replica::{Replica, Settings};
+use storage::Store;
 
-use super::transfers::{Bootstrap, Progress, Transfers};
-use crate::config::Origin;
+use super::transfers::{Bootstrap, Transfers};
+use crate::config::{Config, Origin};
 use crate::context::Context;
 use crate::effect::Effect;
+use crate::error::OpenError;
 use crate::ledger::tracking::note_dropped;
 use crate::mutation::Mutation;
 
 /// For how many rounds of gossip an owner must have been down before it is skipped.
-const ABSENCE_ROUNDS: u64 = 30;
+pub(super) const ABSENCE_ROUNDS: u64 = 30;
 
 /// For how many rounds of gossip a bootstrap waits for a superseded operation, which may be lost.
 const DEPENDENCY_ROUNDS: u64 = 10;
 
-/// Returns the progress of this node's bootstraps and handoffs.
-pub(crate) fn progress(cx: &Context) -> Progress {
-    let mut progress = cx.transfers.progress;
-    let bootstrapping = &cx.transfers.bootstrapping;
-    progress.shards_done = progress.shards_total.saturating_sub(bootstrapping.len() as u64);
-    progress.shards_to_drop = cx.transfers.leaving.len() as u64;
-    for (shard, bootstrapping) in bootstrapping {
-        let here = cx.replicas.get(*shard).map_or(0, |one| one.summary().element_count);
-        progress.elements_total += bootstrapping.element_count.max(here);
-        progress.elements_done += here;
-    }
-    progress
+/// Opens the replica of a shard that this node owns, or has owned.
+pub(crate) fn open_replica(
+    config: &Config,
+    store: &mut dyn Store,
+    shard: u16,
+) -> Result<Replica, OpenError> {
+    // The store's shards are the replicas, the fallback replicas, the roster, and the spares.
+    let spare_shard = Some(2 * config.shard_count + 1 + shard);
+    let read_at_open_max = config.verification.read_at_start_max;
+    let settings = Settings { spare_shard, read_at_open_max, ..Settings::default() };
+    let opened = Replica::open(shard, Actor::new(config.me, config.incarnation), settings, store);
+    opened.map_err(|source| OpenError::Shard { shard, source })
 }
 
 /// Resumes the transfers of the previous incarnation; `bootstrapping` lists its incomplete shards.
@@ -68,14 +70,9 @@ fn begin_catching_up(cx: &mut Context) {
 
 /// Marks shards as bootstrapping.
 pub(crate) fn begin_bootstrap(cx: &mut Context, shards: impl IntoIterator<Item = u16>) {
-    let progress = &mut cx.transfers.progress;
-    if cx.transfers.bootstrapping.is_empty() {
-        *progress = Progress { since: cx.now, ..Progress::default() };
-    }
     for shard in shards {
-        if cx.transfers.bootstrapping.insert(shard, Bootstrap::default()).is_none() {
-            progress.shards_total += 1;
-        }
+        cx.transfers.count_shard(cx.now, shard);
+        cx.transfers.bootstrapping.insert(shard, Bootstrap::default());
     }
     // A shard without other sources is complete at once.
     finish_bootstrap(cx);
@@ -110,8 +107,7 @@ pub(super) fn shards_changed(cx: &mut Context) {
     let gained: Vec<u16> =
         gained.filter(|shard| !cx.replicas.contains(*shard) || left.contains_key(shard)).collect();
     for shard in gained.iter().copied().filter(|shard| !left.contains_key(shard)) {
-        let actor = Actor::new(me, cx.config.incarnation);
-        match Replica::open(shard, actor, Settings::default(), &mut cx.store) {
+        match open_replica(&cx.config, &mut cx.store, shard) {
             Ok(replica) => drop(cx.replicas.insert(shard, replica)),
             // The store has failed; the driver finds out when it ends the turn.
             Err(_) => continue,
@@ -260,11 +256,10 @@ pub(super) fn drop_handed_off(cx: &mut Context) {
         let heard = cx.transfers.leaving.remove(&shard).unwrap_or_default();
         cx.transfers.left_complete.remove(&shard);
         note_dropped(cx, shard, &heard);
-        cx.replicas.remove(shard);
+        // If this fails, the shard is dropped at the next start.
+        let _ = cx.replicas.remove(shard).map(|mut replica| replica.destroy(&mut cx.store));
         cx.emit(Effect::ShardDropped { shard });
         cx.unstable.remove(shard);
-        // If this fails, the shard is dropped at the next start.
-        let _ = cx.store.drop_shard(shard);
     }
 }
 

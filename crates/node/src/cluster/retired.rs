@@ -17,7 +17,7 @@ pub(crate) fn learn_sealed(cx: &mut Context, from: NodeId, shard: u16, sealed: &
     detect_own_retirement(cx, from, shard, sealed);
     remint_uncounted(cx, from, shard, sealed);
     if let Some(replica) = cx.replicas.get_mut(shard) {
-        // Refused during a snapshot sync; learnt again with the next exchange.
+        // What is refused is learnt again with the next exchange.
         let _ = replica.learn_sealed(&mut cx.store, sealed);
     }
 }

@@ -22,7 +22,9 @@ pub(crate) struct Transfers {
     pub(super) given_up: BTreeMap<u16, bool>,
     /// Whether some of those shards can be dropped in the next turn.
     pub(super) may_go: bool,
-    pub(super) progress: Progress,
+    /// The shards with a snapshot sync that runs or is queued.
+    pub(super) syncing: BTreeSet<u16>,
+    pub(super) fetched: Fetched,
 }
 
 impl Transfers {
@@ -75,8 +77,40 @@ impl Transfers {
 
     /// Counts bytes received by a snapshot sync.
     pub(crate) fn fetched(&mut self, bytes: u64) {
-        self.progress.bytes_done += bytes;
+        self.fetched.bytes += bytes;
     }
+
+    /// Notes that a shard is to be fetched; with the first, counting starts again.
+    pub(super) fn count_shard(&mut self, now: Instant, shard: u16) {
+        if self.bootstrapping.is_empty() && self.syncing.is_empty() {
+            self.fetched = Fetched { since: now, ..Fetched::default() };
+        }
+        self.fetched.shards.insert(shard, None);
+    }
+
+    pub(crate) fn begin_sync(&mut self, now: Instant, shard: u16) {
+        self.count_shard(now, shard);
+        self.syncing.insert(shard);
+    }
+
+    /// Notes that a snapshot with this many versions is installed.
+    pub(crate) fn end_sync(&mut self, shard: u16, version_count: u64) {
+        self.fetched.shards.insert(shard, Some(version_count));
+        self.syncing.remove(&shard);
+    }
+
+    pub(crate) fn cancel_sync(&mut self, shard: u16) {
+        self.syncing.remove(&shard);
+    }
+}
+
+/// What has been fetched since no shard was missing.
+#[derive(Debug, Default)]
+pub(super) struct Fetched {
+    pub(super) since: Instant,
+    /// The shards that were missing, with the versions of their snapshots once those are installed.
+    pub(super) shards: BTreeMap<u16, Option<u64>>,
+    pub(super) bytes: u64,
 }
 
 /// The state of one shard's bootstrap.
@@ -101,23 +135,4 @@ pub(super) struct SourceReport {
     pub(super) at: Instant,
     /// `None` if it had no replica.
     pub(super) clock: Option<Clock>,
-}
-
-/// The progress of this node's bootstraps and handoffs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// Shards to fetch in all, since the current bootstrap began.
-    pub shards_total: u64,
-    /// Shards that are bootstrapped.
-    pub shards_done: u64,
-    /// Live versions to fetch, according to the sources' reports.
-    pub elements_total: u64,
-    /// Live versions that are here.
-    pub elements_done: u64,
-    /// Bytes of keys and values received by snapshot syncs.
-    pub bytes_done: u64,
-    /// When the current bootstrap began.
-    pub since: Instant,
-    /// Shards that others own and that are still kept here.
-    pub shards_to_drop: u64,
 }

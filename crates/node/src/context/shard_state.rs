@@ -15,8 +15,6 @@ pub(crate) enum ShardState {
     /// The store failed while it applied an operation. Only a restart, which replays the log,
     /// mends it.
     Failed,
-    /// A snapshot sync is running: the replica takes no reads and no other changes.
-    Syncing,
     /// It is being fetched from other owners, which serve reads meanwhile. It accepts writes.
     Bootstrapping,
     /// Other nodes own the shard now: it hands over what they lack.
@@ -52,8 +50,6 @@ impl Context {
             ShardState::Quarantined
         } else if condition == Condition::Broken {
             ShardState::Failed
-        } else if condition == Condition::Fetching {
-            ShardState::Syncing
         } else if self.transfers.lacks(shard) {
             ShardState::Bootstrapping
         } else if !self.topology.is_reader(shard, self.config.me) {
@@ -82,7 +78,7 @@ impl Context {
         )
     }
 
-    /// Whether the replica takes operations: it is neither damaged nor in a snapshot sync.
+    /// Whether the replica takes operations: it is not damaged.
     pub(crate) fn is_writable(&self, shard: u16) -> bool {
         self.replicas.get(shard).is_some_and(|one| one.condition() == Condition::Serving)
     }

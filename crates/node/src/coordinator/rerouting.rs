@@ -32,13 +32,6 @@ impl Coordinator {
         }
     }
 
-    /// Reroutes all calls on a shard that are in their read phase.
-    pub(crate) fn read_shard_elsewhere(&mut self, cx: &mut Context, shard: u16) {
-        let calls = self.calls.waiting.iter().filter(|(_, waiting)| waiting.shard == shard);
-        let requests: Vec<RequestId> = calls.map(|(request, _)| request).collect();
-        requests.into_iter().for_each(|request| self.read_elsewhere(cx, request));
-    }
-
     /// Forwards a call that is in its read phase, or parks it if it ran here as primary.
     pub(super) fn read_elsewhere(&mut self, cx: &mut Context, request: RequestId) {
         if self.calls.reading(request).is_some()

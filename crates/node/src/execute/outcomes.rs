@@ -97,7 +97,7 @@ pub(super) fn count(count: u64) -> Outcome {
 
 pub(crate) fn replica_error(error: &ReplicaError) -> CallError {
     match error {
-        ReplicaError::Fetching | ReplicaError::Frozen { .. } => CallError::Busy,
+        ReplicaError::Frozen { .. } => CallError::Busy,
         ReplicaError::TooLarge { what, .. } => CallError::TooLarge { what: (*what).into() },
         other => CallError::Storage(other.to_string()),
     }

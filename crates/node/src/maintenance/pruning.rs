@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 
 use causality::NodeId;
 
-use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
 use crate::cluster::levels::Nodes;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
@@ -24,7 +23,7 @@ pub(crate) struct Pruning {
 }
 
 impl Pruning {
-    pub(crate) fn expire_and_prune(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
+    pub(crate) fn expire_and_prune(&mut self, cx: &mut Context) {
         let (time, expired_by) = (cx.time(), expiry_time(cx));
         let (may_expire, is_too_large) = (cx.may_remove_by_time(), cx.store.is_log_too_large());
         let is_mutated = cx.is_mutated(Mutation::TruncatedMeansReplicated);
@@ -33,8 +32,7 @@ impl Pruning {
             let is_unstable = cx.unstable.contains(shard);
             let awaited = (is_too_large && is_unstable).then(|| self.awaited_owners(cx, shard));
             let Some(replica) = cx.replicas.get_mut(shard) else { continue };
-            // A snapshot sync depends on the horizon that it was requested with.
-            if may_expire && !snapshot_syncs.has(shard) {
+            if may_expire {
                 let _ = replica.expire(&mut cx.store, expired_by);
             }
             if !is_unstable {

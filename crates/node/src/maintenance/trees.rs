@@ -1,8 +1,10 @@
-//! Resizes hash trees to fit their shards, a little in each turn.
+//! Resizes hash trees to fit their shards, a little in each turn. After a start that also verifies
+//! the rows.
 
 use causality::Instant;
 
 use crate::context::Context;
+use crate::effect::Effect;
 
 /// Cells that are summed in one turn, and the pause before the next ones.
 const CELLS_PER_TURN: usize = 2_048;
@@ -29,7 +31,11 @@ impl Trees {
         while let Some(shard) = cx.replicas.first_from(from) {
             let Some(replica) = cx.replicas.get_mut(shard) else { break };
             // Unreadable rows are left to verification.
+            let was_sound = !replica.is_in_doubt();
             if replica.fit_tree(&mut cx.store, CELLS_PER_TURN).unwrap_or(true) {
+                if was_sound && replica.is_in_doubt() {
+                    cx.emit(Effect::DamageSuspected { shard });
+                }
                 from = shard + 1;
                 continue;
             }

@@ -132,3 +132,19 @@ pub(crate) fn expiry_time(cx: &Context) -> Millis {
     let time = cx.time();
     if cx.is_mutated(Mutation::ExpiredEarly) { time.plus(3_600_000) } else { time }
 }
+
+/// Passes a wrong rule of the snapshot sync on to the replica that has to follow it.
+#[cfg(feature = "mutation")]
+pub(crate) fn mutate_snapshot_sync(cx: &mut Context, shard: u16) {
+    let mutation = match cx.mutation {
+        Some(Mutation::SnapshotSyncEarly) => replica::Mutation::SourceUnverified,
+        Some(Mutation::SnapshotSyncUnsaved) => replica::Mutation::InstalledUnsaved,
+        Some(Mutation::SnapshotNotReplayed) => replica::Mutation::NoReplay,
+        Some(Mutation::SnapshotNotJoined) => replica::Mutation::ReplacesAlways,
+        _ => return,
+    };
+    cx.replicas.get_mut(shard).into_iter().for_each(|replica| replica.mutate(Some(mutation)));
+}
+
+#[cfg(not(feature = "mutation"))]
+pub(crate) const fn mutate_snapshot_sync(_: &mut Context, _: u16) {}

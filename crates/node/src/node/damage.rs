@@ -31,12 +31,14 @@ impl Node<dyn Store> {
 
     /// Deletes a version's row in the store, bypassing the replica.
     pub fn lose_row(&mut self, shard: u16, cell: cells::CellAddress<'_>, dot: causality::Dot) {
-        replica::lose_version(&mut self.cx.store, shard, cell, dot);
+        let rows = self.cx.replicas.get(shard).map_or(shard, replica::Replica::rows);
+        replica::lose_version(&mut self.cx.store, rows, cell, dot);
     }
 
     /// Corrupts a row in the store, bypassing the replica.
     pub fn garble(&mut self, shard: u16, row: &LostVersion) {
-        replica::garble(&mut self.cx.store, shard, row.cell.borrow());
+        let rows = self.cx.replicas.get(shard).map_or(shard, replica::Replica::rows);
+        replica::garble(&mut self.cx.store, rows, row.cell.borrow());
     }
 
     /// The live versions of a shard.

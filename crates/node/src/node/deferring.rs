@@ -119,7 +119,7 @@ fn may_change_view(message: &Message) -> bool {
 
 fn size_of_message(message: &Message) -> usize {
     match message {
-        Message::OpsResponse { .. } | Message::CellsResponse { .. } => RESPONSE_SIZE,
+        Message::OpsResponse { .. } | Message::Page { .. } => RESPONSE_SIZE,
         _ => MESSAGE_SIZE + message.ops().map(|(_, op)| op.size()).sum::<usize>(),
     }
 }

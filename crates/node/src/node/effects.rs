@@ -28,9 +28,7 @@ impl Node<dyn Store> {
             Effect::Replicate(write) => replication.send_write(cx, &write),
             Effect::Broadcast { batch, ops } => replication.broadcast(cx, batch, &ops),
             Effect::Applied { shard } => {
-                if !anti_entropy.snapshot_syncs.is_under_way(shard) {
-                    replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
-                }
+                replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
                 revive(cx, shard);
                 remove_orphans(cx, shard);
                 self.say_applied(shard);
@@ -54,16 +52,10 @@ impl Node<dyn Store> {
             Effect::StreamTrimmed(key) => maintenance.trimmed.insert(key),
             Effect::RightsUneven(key) => coordinator.rights.note_uneven(key),
             Effect::DamageSuspected { shard } => anti_entropy.verification.suspect(shard),
-            Effect::SyncBegan { shard } => coordinator.read_shard_elsewhere(cx, shard),
-            Effect::SyncsEnded => {
-                anti_entropy.repairs.retry(cx, &anti_entropy.snapshot_syncs);
-                for (from, message) in anti_entropy.snapshot_syncs.take_delayed() {
-                    self.receive(from, message);
-                }
-            }
+            Effect::SyncsEnded => anti_entropy.repairs.retry(cx, &anti_entropy.snapshot_syncs),
             Effect::ShardDropped { shard } => {
                 anti_entropy.verification.abort_check(cx, shard);
-                anti_entropy.snapshot_syncs.forget(shard);
+                anti_entropy.snapshot_syncs.forget(cx, shard);
             }
             Effect::MemberRemoved(node) => replication.hints.forget(node),
             Effect::IncarnationBegan => {

@@ -32,7 +32,6 @@ impl Node<dyn Store> {
             return;
         }
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
-        let Some(message) = anti_entropy.snapshot_syncs.delay(from, message) else { return };
         let primaries = &mut coordinator.primaries;
         match message {
             Message::Replicate { shard, request, term, ops } => {
@@ -273,6 +272,6 @@ impl Node<dyn Store> {
         coordinator.calls.retry_reads_without(cx, peer);
         coordinator.lose_forwards(cx, peer);
         coordinator.waits.link_down(peer);
-        anti_entropy.snapshot_syncs.abort_from(cx, peer);
+        anti_entropy.snapshot_syncs.link_down(cx, peer);
     }
 }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Instant, Millis, NodeId};
+use causality::{Instant, Millis, NodeId};
 use placement::View;
-use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, Settings, prefetch_entries};
+use replica::{PREFETCH_ENTRIES, Replica, ReplicaError, prefetch_entries};
 use storage::{ByShard, Entry, Store};
 
 use super::Node;
 use super::deferring::Deferred;
 use crate::anti_entropy::AntiEntropy;
 use crate::changes::Changes;
-use crate::cluster::bootstrap::resume_transfers;
+use crate::cluster::bootstrap::{open_replica, resume_transfers};
 use crate::cluster::gossiping::saved_membership;
 use crate::cluster::membership::Membership;
 use crate::cluster::peer::Peer;
@@ -48,13 +48,12 @@ impl<S: Store + 'static> Node<S> {
         let view = &membership.roster.view;
         let config = Config { shard_count: view.settings().now.shard_count, ..configured.clone() };
         let topology = membership.topology(&config).map_err(OpenError::Config)?;
-        let me = Actor::new(config.me, config.incarnation);
         let mut replicas = ByShard::default();
         for shard in held_shards(&mut store, &topology, config.me)? {
-            replicas.insert(shard, open_shard(&mut store, shard, me)?);
+            replicas.insert(shard, open_replica(&config, &mut store, shard)?);
         }
         let at = started.max(latest(&replicas).unwrap_or_default());
-        let fallback = replay(&mut replicas, &mut store, me, config.shard_count, at)?;
+        let fallback = replay(&mut replicas, &mut store, &config, at)?;
         let is_founder = configured.gossip.origin == Origin::Founder;
         let is_unused = is_founder && fallback.is_empty() && is_blank(view, &replicas);
         if is_unused && view.settings().now != configured.settings() {
@@ -152,18 +151,12 @@ fn check_stated(config: &Config, view: &View) -> Result<(), SettingsRefused> {
     disagreement.map(SettingsRefused::Cluster).map_or(Ok(()), Err)
 }
 
-fn open_shard(store: &mut dyn Store, shard: u16, me: Actor) -> Result<Replica, OpenError> {
-    let opened = Replica::open(shard, me, Settings::default(), store);
-    opened.map_err(|source| OpenError::Shard { shard, source })
-}
-
 /// Replays the log since the last checkpoint, opening shards that exist only in the log. Returns
 /// the entries that belong to fallback replicas.
 fn replay(
     replicas: &mut ByShard<Replica>,
     store: &mut dyn Store,
-    me: Actor,
-    shard_count: u16,
+    config: &Config,
     now: Millis,
 ) -> Result<Vec<Entry>, OpenError> {
     let (mut part, mut fallback) = (Vec::new(), Vec::new());
@@ -172,12 +165,12 @@ fn replay(
             prefetch_entries(store, replicas, entries);
             for entry in entries {
                 let shard = entry.shard;
-                if shard >= shard_count {
+                if shard >= config.shard_count {
                     fallback.push(entry.clone());
                     continue;
                 }
                 if !replicas.contains(shard) {
-                    replicas.insert(shard, open_shard(store, shard, me)?);
+                    replicas.insert(shard, open_replica(config, store, shard)?);
                 }
                 let replica = replicas.get_mut(shard).expect("it is open");
                 let replayed = replica.replay(store, now, entry);

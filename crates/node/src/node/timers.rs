@@ -29,9 +29,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { cx, .. }| forget_withdrawn(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
-    |Node { maintenance, anti_entropy, cx, .. }| {
-        maintenance.pruning.expire_and_prune(cx, &anti_entropy.snapshot_syncs);
-    },
+    |Node { maintenance, cx, .. }| maintenance.pruning.expire_and_prune(cx),
     Node::update_task_progress,
     |Node { cx, .. }| views::advance_view(cx),
     |Node { cx, .. }| shard_reports::move_shards(cx),
@@ -45,6 +43,7 @@ const BY_DEADLINE: &[Task] = &[
         maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
     },
     |Node { maintenance, cx, .. }| maintenance.trees.resize_trees(cx),
+    |Node { anti_entropy, cx, .. }| anti_entropy.snapshot_syncs.advance(cx),
     Node::finish_startup,
     |Node { coordinator, cx, .. }| gossiping::gossip(cx, coordinator.calls.len()),
     |Node { replication, cx, .. }| replication.relays.replace_slow_relays(cx, &replication.hints),
@@ -92,6 +91,7 @@ impl Node<dyn Store> {
             Some(self.maintenance.next_deadline()),
             self.coordinator.next_deadline(&self.cx),
             self.replication.next_deadline(),
+            self.anti_entropy.snapshot_syncs.next_deadline(),
             self.expiries_deadline(),
             self.is_starting().then(|| self.startup.deadline()),
         ];

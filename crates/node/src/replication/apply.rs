@@ -43,9 +43,7 @@ fn apply_ops(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
         match replica.apply(&mut cx.store, time, &op.borrow()) {
             Ok(Applied::Now) => cx.counts.delivered.by_write += 1,
             Ok(Applied::Before) => {}
-            Err(ReplicaError::Fetching | ReplicaError::Frozen { .. }) => {
-                outcome = Outcome::Busy;
-            }
+            Err(ReplicaError::Frozen { .. }) => outcome = Outcome::Busy,
             Err(_) => outcome = Outcome::Refused,
         }
     }

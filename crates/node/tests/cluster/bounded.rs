@@ -195,8 +195,9 @@ fn fallback_nodes_do_not_count() {
 /// Has node 1 open a snapshot, after which it cannot withdraw what it has written.
 fn prevent_withdrawal(net: &mut Net) {
     let (shard, request) = (wire::ShardId(net.shard_of(KEY)), wire::RequestId(1));
-    let message = wire::Message::SnapshotRequest { shard, request, horizon: Millis(0) };
+    let message = wire::Message::SnapshotRequest { shard, request };
     net.event(id(1), Event::Received { from: id(2), message });
+    net.event(id(1), Event::Woken);
 }
 
 /// A long script takes the whole stock, while its node is replaced as primary. Returns its outcome.

@@ -7,7 +7,7 @@ use api::{
 use causality::{ContextKey, Instant, Millis, NodeId};
 use cells::Keyspace;
 use node::{Clocks, Config, Event, MemberConfig, Node, Outbox, RequestId};
-use storage::{EntryId, MemoryStore, Row, ScanControl, Store, StoreError};
+use storage::{EntryId, MemoryStore, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError};
 
 /// How many elements the large collections have.
 const LARGE: u32 = 4_000;
@@ -94,6 +94,32 @@ impl Store for CountingStore {
 
     fn state(&mut self, shard: u16) -> Result<Option<Vec<u8>>, StoreError> {
         self.inner.state(shard)
+    }
+
+    fn drop_rows(&mut self, shard: u16) {
+        self.inner.drop_rows(shard);
+    }
+
+    fn pin(&mut self) -> Pin {
+        self.inner.pin()
+    }
+
+    fn unpin(&mut self, pin: Pin) {
+        self.inner.unpin(pin);
+    }
+
+    fn pinned(&self, pin: Pin, shard: u16) -> Pinned {
+        self.inner.pinned(pin, shard)
+    }
+
+    fn scan_pinned(
+        &mut self,
+        pin: Pin,
+        from: Row<'_>,
+        size: usize,
+        visit: &mut dyn FnMut(Row<'_>, &[u8]),
+    ) -> Result<Option<RowKey>, StoreError> {
+        self.inner.scan_pinned(pin, from, size, visit)
     }
 
     fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError> {

@@ -155,8 +155,12 @@ fn under_load(seed: u64, mutation: Option<Mutation>) -> CheckResult {
 }
 
 fn requests_stay_within_the_limit(seed: u64, mutation: Option<Mutation>) -> CheckResult {
-    let slow =
-        VerificationConfig { period_ms: 500, bytes_per_second: 1 << 20, requests_per_second: 16 };
+    let slow = VerificationConfig {
+        period_ms: 500,
+        bytes_per_second: 1 << 20,
+        requests_per_second: 16,
+        ..VerificationConfig::default()
+    };
     let mut net = start_with(seed, mutation, slow);
     fill(&mut net, 60);
     lose(&mut net, 5);

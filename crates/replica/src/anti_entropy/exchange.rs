@@ -70,7 +70,7 @@ impl Replica {
     /// A quarantined replica answers too: every removal it sends is proven.
     ///
     /// # Errors
-    /// The store failed, or this replica is in a snapshot sync.
+    /// The store failed.
     pub fn serve_groups(
         &self,
         store: &mut dyn Store,
@@ -102,9 +102,6 @@ impl Replica {
         query: &OpsRequest,
         moment: Option<Millis>,
     ) -> Result<OpsResponse, ReplicaError> {
-        if self.condition == Condition::Fetching {
-            return Err(ReplicaError::Fetching);
-        }
         let (missing_dots, sealed_here) = match self.missed(query) {
             Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
@@ -335,7 +332,7 @@ impl Replica {
         cell: CellAddress<'_>,
     ) -> Result<Vec<u8>, ReplicaError> {
         let group = group_of(cell.key);
-        let at = Row { shard: self.shard, group: &group, column: cell.column };
+        let at = Row { shard: self.rows, group: &group, column: cell.column };
         Ok(store.get(at)?.map_or_else(|| vec![0], <[u8]>::to_vec))
     }
 }

@@ -19,7 +19,7 @@ use wire::shard::{KeySum, OpsRequest, OpsResponse, Remaining};
 use crate::anti_entropy::exchange::{Missed, Missing};
 use crate::error::ReplicaError;
 use crate::mutation::Mutation;
-use crate::replica::{Condition, Replica};
+use crate::replica::Replica;
 
 /// After how many rounds without a request the index is dropped.
 const IDLE_ROUNDS_MAX: u8 = 10;
@@ -122,9 +122,6 @@ impl Replica {
         query: &OpsRequest,
         keys: &[KeySum],
     ) -> Result<OpsResponse, ReplicaError> {
-        if self.condition == Condition::Fetching {
-            return Err(ReplicaError::Fetching);
-        }
         let horizon = self.state.horizon;
         let differing: Vec<KeyAddress<'_>> =
             keys.iter().filter(|key| !self.is_leaf_equal(key)).map(KeySum::address).collect();

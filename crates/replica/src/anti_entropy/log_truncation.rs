@@ -101,7 +101,8 @@ impl Replica {
         through: u64,
     ) -> Result<(), ReplicaError> {
         let through = through.min(self.state.counters(actor).highest());
-        if through > self.state.floor(actor) {
+        // A snapshot sync replays from the log what its snapshot lacks.
+        if through > self.state.floor(actor) && self.sync.is_none() {
             self.state.floors.insert(actor, through);
             store.forget(self.shard, actor.bits(), through)?;
         }

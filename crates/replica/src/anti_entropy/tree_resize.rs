@@ -1,16 +1,20 @@
-//! Resizing the hash tree: a deeper tree is built incrementally while writes continue.
+//! Resizing the hash tree: a deeper tree is built incrementally while writes continue. The same
+//! scan verifies the rows of a replica that was opened without reading them.
 //!
-//! Invariant: the new tree holds exactly the elements of the cells up to the scan position. Changes
-//! to those cells are applied to both trees; the scan picks up later cells.
+//! Invariant: the new sums hold exactly the cells before the scan position. Changes to those cells
+//! are applied to both trees; the scan picks up later cells.
 
-use cells::{CellAddress, CellHash, element_digest};
-use merkle::{Digest, Tree};
-use storage::{Row, ScanControl, Store};
+use cells::CellAddress;
+use storage::{Row, RowKey, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{is_cell_column, scan_keys, split_group, successor};
+use crate::format::layout::{scan_cells, split_group};
+use crate::repair::scrub::{Digests, Scrubbed};
 use crate::replica::Replica;
+
+/// A large cell counts once more for each this many bytes.
+const CELL_SIZE: usize = 256;
 
 /// Whether the tree's depth suits its number of elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,24 +28,22 @@ enum Fit {
 /// A deeper tree being built.
 #[derive(Debug)]
 pub(crate) struct TreeResize {
-    tree: Tree,
-    /// The group and column of the last cell scanned.
-    reached: Option<(Vec<u8>, Vec<u8>)>,
+    digests: Digests,
+    /// The cell to scan next.
+    next: RowKey,
 }
 
 impl TreeResize {
-    /// Returns the new tree if the cell was already scanned, so that its changes go there too.
-    pub(crate) fn tree_with(
+    /// Returns the new sums if the cell was already scanned, so that its changes go there too.
+    pub(crate) fn digests_with(
         &mut self,
         address: CellAddress<'_>,
         key_hash: u64,
-    ) -> Option<&mut Tree> {
-        let (group, column) = self.reached.as_ref()?;
-        let (key, hash) = split_group(group)?;
-        let reached = (key.keyspace, hash, key.key, &column[..]);
-        let is_scanned =
-            (address.key.keyspace, key_hash, address.key.key, address.column) <= reached;
-        is_scanned.then_some(&mut self.tree)
+    ) -> Option<&mut Digests> {
+        let (key, hash) = split_group(&self.next.0)?;
+        let next = (key.keyspace, hash, key.key, &self.next.1[..]);
+        let is_scanned = (address.key.keyspace, key_hash, address.key.key, address.column) < next;
+        is_scanned.then_some(&mut self.digests)
     }
 }
 
@@ -69,81 +71,58 @@ impl Replica {
         store: &mut dyn Store,
         cells_max: usize,
     ) -> Result<Fit, ReplicaError> {
-        let mut resize = match (self.resize.take(), self.tree.wants_depth()) {
+        let wanted = self.tree.wants_depth().or(self.is_unverified.then(|| self.tree.depth()));
+        let mut resize = match (self.resize.take(), wanted) {
             (None, None) => return Ok(Fit::Good),
             (None, Some(depth)) if depth < self.tree.depth() => {
                 self.tree.shrink_to(depth);
                 return Ok(Fit::Good);
             }
-            (None, Some(depth)) => TreeResize { tree: Tree::with_depth(depth), reached: None },
+            (None, Some(_)) => {
+                TreeResize { digests: self.empty_digests(), next: RowKey::default() }
+            }
             (Some(resize), _) => resize,
         };
         if !self.scan_step(store, &mut resize, cells_max)? {
             self.resize = Some(resize);
             return Ok(Fit::NotYet);
         }
-        if (resize.tree.root(), resize.tree.count()) != (self.tree.root(), self.tree.count()) {
+        if resize.digests.judge(&self.state) != Scrubbed::Sound {
             return Ok(Fit::Differs);
         }
-        self.tree = resize.tree;
-        Ok(Fit::Good)
+        self.time.note(resize.digests.newest);
+        (self.tree, self.is_unverified) = (resize.digests.tree, false);
+        // A count that was not verified has not been trusted with the whole depth.
+        Ok(if self.tree.wants_depth().is_some() { Fit::NotYet } else { Fit::Good })
     }
 
-    /// Adds the elements of the next cells to the new tree; returns whether the scan is finished.
+    /// Adds the next cells to the new sums; returns whether the scan is finished.
     fn scan_step(
         &self,
         store: &mut dyn Store,
-        resize: &mut TreeResize,
-        cells_max: usize,
+        TreeResize { digests, next }: &mut TreeResize,
+        mut cells_left: usize,
     ) -> Result<bool, ReplicaError> {
-        let TreeResize { tree, reached } = resize;
-        let (mut left, mut failed) = (cells_max, Ok(()));
-        let mut last: Option<(Vec<u8>, Vec<u8>)> = None;
-        let mut sum = |group: &[u8], column: &[u8], bytes: &[u8]| {
-            let Some((key, key_hash)) = split_group(group).filter(|_| is_cell_column(column))
-            else {
-                return ScanControl::Continue;
-            };
-            let cell = match decode_cell(bytes) {
-                Ok(cell) => cell,
-                Err(source) => {
-                    failed = Err(self.damaged("row", source));
-                    return ScanControl::Stop;
+        let mut outcome = Ok(None);
+        let from = Row { shard: self.rows, group: &next.0, column: &next.1 };
+        scan_cells(store, from, &mut |row, (key, key_hash), bytes| {
+            outcome = match decode_cell(bytes) {
+                _ if cells_left == 0 => Ok(Some((row.group.to_vec(), row.column.to_vec()))),
+                Ok(cell) => {
+                    digests.add(
+                        &self.state,
+                        CellAddress { key, column: row.column },
+                        key_hash,
+                        &cell,
+                    );
+                    cells_left = cells_left.saturating_sub(1 + bytes.len() / CELL_SIZE);
+                    return ScanControl::Continue;
                 }
+                Err(source) => Err(self.damaged("row", source)),
             };
-            let hash = CellHash::new(CellAddress { key, column });
-            for version in &cell.live {
-                tree.add(key_hash, Digest(element_digest(hash, version.dot)));
-            }
-            left = left.saturating_sub(1);
-            if left == 0 {
-                last = Some((group.to_vec(), column.to_vec()));
-                return ScanControl::Stop;
-            }
-            ScanControl::Continue
-        };
-        let (mut from, mut is_over) = (Vec::new(), true);
-        let mut go_on = |control: ScanControl| {
-            is_over &= control == ScanControl::Continue;
-            control
-        };
-        if let Some((group, column)) = reached {
-            let rest = successor(column);
-            let row = Row { shard: self.shard, group, column: &rest };
-            store.scan_group(row, &mut |column, bytes| go_on(sum(group, column, bytes)))?;
-            from = successor(group);
-        }
-        if is_over {
-            scan_keys(store, self.shard, &from, &mut |row, _, bytes| {
-                sum(row.group, row.column, bytes)
-            })?;
-        }
-        failed?;
-        if last.is_some() {
-            *reached = last;
-            return Ok(false);
-        }
-        Ok(true)
+            ScanControl::Stop
+        })?;
+        Ok(outcome?.map(|row| *next = row).is_none())
     }
 }
 

@@ -3,7 +3,6 @@
 use std::num::NonZeroUsize;
 
 use merkle::{Walk, WalkRequest, WalkResponse, answer};
-use wire::shard::SnapshotId;
 
 use crate::error::ReplicaError;
 use crate::replica::Replica;
@@ -12,7 +11,7 @@ use crate::replica::Replica;
 const NODES_MAX: NonZeroUsize = NonZeroUsize::new(128).expect("not zero");
 
 impl Replica {
-    /// Starts a walk against another replica's tree or snapshot.
+    /// Starts a walk against another replica's tree.
     #[must_use]
     pub fn start_walk(&self) -> Walk {
         Walk::new(NODES_MAX)
@@ -42,20 +41,6 @@ impl Replica {
     /// The request is invalid.
     pub fn walk_answer(&mut self, query: &WalkRequest) -> Result<WalkResponse, ReplicaError> {
         let reply = answer(&mut self.tree, query, NODES_MAX);
-        reply.map_err(|_| ReplicaError::Unexpected("tree request"))
-    }
-
-    /// Answers a walk over a snapshot.
-    ///
-    /// # Errors
-    /// The snapshot is gone, or the request is invalid.
-    pub fn snapshot_answer(
-        &mut self,
-        session: SnapshotId,
-        query: &WalkRequest,
-    ) -> Result<WalkResponse, ReplicaError> {
-        let snapshot = self.snapshots.get_mut(session).ok_or(ReplicaError::SnapshotGone)?;
-        let reply = answer(&mut snapshot.tree, query, NODES_MAX);
         reply.map_err(|_| ReplicaError::Unexpected("tree request"))
     }
 }

@@ -104,6 +104,30 @@ pub(crate) fn scan_keys(
     Ok(())
 }
 
+/// Scans the cells from a row on (inclusive).
+pub(crate) fn scan_cells(
+    store: &mut dyn Store,
+    from: Row<'_>,
+    visit: &mut VisitRow<'_>,
+) -> Result<(), StoreError> {
+    let mut control = ScanControl::Continue;
+    let mut visit_cell = |row: Row<'_>, key: (KeyAddress<'_>, u64), bytes: &[u8]| {
+        if is_cell_column(row.column) { visit(row, key, bytes) } else { ScanControl::Continue }
+    };
+    if let Some(key) = split_group(from.group) {
+        store.scan_group(from, &mut |column, bytes| {
+            control = visit_cell(Row { column, ..from }, key, bytes);
+            control
+        })?;
+    }
+    match control {
+        ScanControl::Continue => {
+            scan_keys(store, from.shard, &successor(from.group), &mut visit_cell)
+        }
+        ScanControl::Stop => Ok(()),
+    }
+}
+
 /// Splits a group into key and key hash; `None` for derived groups.
 pub(crate) fn split_group(group: &[u8]) -> Option<(KeyAddress<'_>, u64)> {
     let (keyspace, rest) = group.split_first_chunk::<LOCAL_KEYSPACE_SIZE>()?;

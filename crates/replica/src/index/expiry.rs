@@ -180,7 +180,7 @@ impl Replica {
         store: &mut dyn Store,
         group: &[u8],
     ) -> Result<Option<KeyExpiry>, ReplicaError> {
-        let at = Row { shard: self.shard, group, column: &[Family::KeyExpiry as u8] };
+        let at = Row { shard: self.rows, group, column: &[Family::KeyExpiry as u8] };
         let Some(bytes) = store.get(at)? else { return Ok(None) };
         Ok(KeyExpiry::of(&self.decode_row(bytes)?).ok())
     }

@@ -18,7 +18,7 @@ impl Replica {
     /// Derives the key metadata and score indexes of the shard from its cells.
     pub(crate) fn reindex(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let mut by_key: BTreeMap<Vec<u8>, KeyMetadata> = BTreeMap::new();
-        scan_keys(store, self.shard, &[], &mut |row, _, bytes| {
+        scan_keys(store, self.rows, &[], &mut |row, _, bytes| {
             if row.column == REGISTER {
                 return ScanControl::Continue;
             }
@@ -50,7 +50,7 @@ impl Replica {
         group: &[u8],
         mut metadata: KeyMetadata,
     ) -> Result<(), ReplicaError> {
-        let (shard, mut stale) = (self.shard, Vec::new());
+        let (shard, mut stale) = (self.rows, Vec::new());
         store.scan_group(Row { shard, group, column: &[SCORE_COLUMN] }, &mut |column, _| {
             stale.push(column.to_vec());
             ScanControl::Continue

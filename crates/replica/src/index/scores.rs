@@ -82,12 +82,12 @@ impl Replica {
         }
         if let Some(before) = scored.before {
             let column = score_column(before, scored.member);
-            store.delete(Row { shard: self.shard, group, column: &column })?;
+            store.delete(Row { shard: self.rows, group, column: &column })?;
             self.ranks.follow(group, &column[1..], Listed::No);
         }
         if let Some(after) = after {
             let column = score_column(after, scored.member);
-            store.put(Row { shard: self.shard, group, column: &column }, &[])?;
+            store.put(Row { shard: self.rows, group, column: &column }, &[])?;
             self.ranks.follow(group, &column[1..], Listed::Yes);
         }
         Ok(())
@@ -112,7 +112,7 @@ impl Reader<'_> {
             (None, Toward::Up) => vec![SCORE_COLUMN],
             (None, Toward::Down) => vec![SCORE_COLUMN + 1],
         };
-        let at = Row { shard: self.replica.shard, group: &self.group, column: &column };
+        let at = Row { shard: self.replica.rows, group: &self.group, column: &column };
         let mut look = |column: &[u8], _: &[u8]| match column.split_first() {
             Some((&SCORE_COLUMN, key)) if visit(key) == ReadControl::Continue => {
                 ScanControl::Continue

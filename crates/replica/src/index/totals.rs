@@ -1,6 +1,6 @@
 //! How much a replica holds: how many keys there are, by keyspace, and how many bytes.
 //!
-//! Both are updated on every change and recomputed when a replica is opened; they are never stored.
+//! Both are updated on every change, saved with the state, and recomputed by a scrub.
 //! The key count ignores expiry: expired keys that are still stored are found in the expiry indexes
 //! and subtracted on request.
 
@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Millis, SKEW_BOUND_MS};
 use cells::{Cell, CellAddress, Family, KeyAddress, Keyspace};
+use codec::{Coded, DecodeError, Reader};
 use storage::{Row, Store};
 
 use crate::error::ReplicaError;
+use crate::format::COUNTER_MAX;
 use crate::format::layout::{METADATA_COLUMN, REGISTER};
 use crate::index::key_metadata::{Existence, KeyMetadata, is_element};
 use crate::replica::Replica;
@@ -56,7 +58,28 @@ pub(crate) struct TotalsBuilder {
     unsure: Vec<(Keyspace, Vec<u8>)>,
 }
 
+impl Coded for Totals {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.keys.put(out);
+        self.own_bytes.put(out);
+        [self.bytes, self.floors, self.unclearable].iter().for_each(|count| count.put(out));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (keys, own_bytes) = (BTreeMap::read(reader)?, BTreeMap::read(reader)?);
+        let (bytes, floors, unclearable) = (reader.varint()?, reader.varint()?, reader.varint()?);
+        let totals = Self { keys, bytes, own_bytes, floors, unclearable };
+        let counts = totals.keys.values().chain(totals.own_bytes.values());
+        let sum = counts.chain(&[bytes, floors, unclearable]).map(|it| u128::from(*it)).sum();
+        if u128::from(COUNTER_MAX) < sum { Err(DecodeError::Limit("totals")) } else { Ok(totals) }
+    }
+}
+
 impl Totals {
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     pub(crate) fn note_key(&mut self, keyspace: Keyspace, listed: Listed) {
         let count = self.keys.entry(keyspace).or_default();
         match listed {
@@ -302,7 +325,7 @@ impl Replica {
             return Ok(false);
         }
         // Most counter keys have a single family.
-        let is_alone = match store.opening(self.shard, group) {
+        let is_alone = match store.opening(self.rows, group) {
             Some([Some((METADATA_COLUMN, metadata)), _]) => KeyMetadata::only(metadata).is_some(),
             _ => false,
         };
@@ -310,7 +333,7 @@ impl Replica {
     }
 
     fn has_register(&self, store: &mut dyn Store, group: &[u8]) -> Result<bool, ReplicaError> {
-        let Some(bytes) = store.get(Row { shard: self.shard, group, column: REGISTER })? else {
+        let Some(bytes) = store.get(Row { shard: self.rows, group, column: REGISTER })? else {
             return Ok(false);
         };
         let cell = self.decode_row(bytes)?;
@@ -322,7 +345,7 @@ impl Replica {
         store: &mut dyn Store,
         group: &[u8],
     ) -> Result<KeyMetadata, ReplicaError> {
-        let at = Row { shard: self.shard, group, column: METADATA_COLUMN };
+        let at = Row { shard: self.rows, group, column: METADATA_COLUMN };
         let Some(bytes) = store.get(at)? else { return Ok(KeyMetadata::default()) };
         KeyMetadata::decode(bytes).map_err(|source| self.damaged("head", source))
     }

@@ -102,7 +102,7 @@ impl Replica {
         visit: &mut dyn FnMut(CellAddress<'_>, u64, &Cell<'_>),
     ) -> Result<(), ReplicaError> {
         let mut failed = Ok(());
-        scan_keys(store, self.shard, &[], &mut |row, (key, key_hash), bytes| {
+        scan_keys(store, self.rows, &[], &mut |row, (key, key_hash), bytes| {
             if !is_cell_column(row.column) {
                 return ScanControl::Continue;
             }
@@ -130,7 +130,7 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let mut last = Ok(ScanControl::Stop);
         store.scan_group(
-            Row { shard: self.shard, group: index.group(), column: from },
+            Row { shard: self.rows, group: index.group(), column: from },
             &mut |column, _| {
                 last = visit(column);
                 last.unwrap_or(ScanControl::Stop)

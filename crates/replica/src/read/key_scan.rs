@@ -152,7 +152,7 @@ impl Replica {
         let mut from = Some(from.to_vec());
         let (mut last, mut rows) = (Vec::new(), 0);
         while let Some(start) = from.take() {
-            scan_keys(store, self.shard, &start, &mut |row, key, bytes| {
+            scan_keys(store, self.rows, &start, &mut |row, key, bytes| {
                 if row.group != last {
                     rows = 0;
                     row.group.clone_into(&mut last);

@@ -1,13 +1,13 @@
-//! Prefetching: loads the rows of upcoming operations into the CPU cache in one batch.
+//! Prefetching: loads the rows of upcoming operations into the CPU cache, or from disk.
 
 use cells::types::Item;
 use cells::{CellAddress, KeyAddress};
 use smallvec::SmallVec;
-use storage::{ByShard, Entry, Row, Store};
+use storage::{ByShard, Entry, ReadId, Row, Store};
 
-use crate::format::layout::put_group;
+use crate::format::layout::{METADATA_COLUMN, REGISTER, put_group};
 use crate::format::record_cell;
-use crate::replica::Replica;
+use crate::replica::{Replica, Scratch};
 
 /// The most rows that are fetched at once.
 const ROWS_MAX: usize = 32;
@@ -48,7 +48,8 @@ pub fn prefetch<'a>(
             }
             Prefetch::Cell(cell) => (put_group(cell.key, &mut group), cell.column, true),
         };
-        let row = store.prefetched(Row { shard, group: &group, column })?;
+        let rows = replicas.get(shard).map_or(shard, Replica::rows);
+        let row = store.prefetched(Row { shard: rows, group: &group, column })?;
         written.extend(is_write.then_some((shard, hash)));
         Some(row)
     });
@@ -67,4 +68,26 @@ pub fn prefetch_entries(store: &dyn Store, replicas: &ByShard<Replica>, entries:
         .iter()
         .filter_map(|entry| Some((entry.shard, Prefetch::Cell(record_cell(&entry.record).ok()?))));
     prefetch(store, replicas, cells);
+}
+
+impl Replica {
+    /// Begins to read from disk what an access would wait for. Returns a read after which to ask
+    /// again; `None` if there is nothing to wait for.
+    pub fn read_ahead(&mut self, store: &mut dyn Store, access: Prefetch<'_>) -> Option<ReadId> {
+        let Scratch { group, index: column, .. } = &mut self.scratch;
+        let (key, column) = match access {
+            Prefetch::Item { key, item, .. } => {
+                item.put_column(column);
+                (key, &column[..])
+            }
+            Prefetch::Cell(cell) => (cell.key, cell.column),
+        };
+        put_group(key, group);
+        let row = Row { shard: self.rows, group, column };
+        let of_cell = store.read_ahead(row);
+        // A string has no metadata. Any other key's is in the block that its register would be in.
+        let of_key =
+            (column != REGISTER).then(|| store.read_ahead(Row { column: METADATA_COLUMN, ..row }));
+        of_cell.max(of_key.flatten())
+    }
 }

@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
                 replica.read_key_expiry(store, &group)?.filter(|record| record.has_expired(now));
         }
         // The metadata does not count a string's register.
-        let register = Row { shard: replica.shard, group: &group, column: REGISTER };
+        let register = Row { shard: replica.rows, group: &group, column: REGISTER };
         let may_be_string = metadata.is_empty() || store.get(register)?.is_some();
         let mut families = if may_be_string { Families::PLAIN } else { Families::NONE };
         for family in metadata.families() {
@@ -264,7 +264,7 @@ impl<'a> Reader<'a> {
         if self.replica.reused_keys.holds_none(&self.group, &expired) {
             return Ok(false);
         }
-        let from = Row { shard: self.replica.shard, group: &self.group, column: REGISTER };
+        let from = Row { shard: self.replica.rows, group: &self.group, column: REGISTER };
         self.store.scan_group(from, &mut |column, bytes| {
             let Some(family) = Family::of_column(column) else { return ScanControl::Stop };
             let is_hidden = |cell: Cell<'_>| {
@@ -312,7 +312,7 @@ impl<'a> Reader<'a> {
             }
         };
         let from = from.min(&[SCORE_COLUMN]);
-        let at = Row { shard: self.replica.shard, group: &self.group, column: from };
+        let at = Row { shard: self.replica.rows, group: &self.group, column: from };
         let scanned = match toward {
             Toward::Up => self.store.scan_group(at, &mut step),
             Toward::Down => self.store.scan_group_back(at, &mut step),
@@ -330,7 +330,7 @@ impl From<ReplicaError> for TypeError {
 
 impl ReadCells for Reader<'_> {
     fn read<T>(&mut self, column: &[u8], see: impl FnOnce(&Cell<'_>) -> T) -> Result<T, TypeError> {
-        let at = Row { shard: self.replica.shard, group: &self.group, column };
+        let at = Row { shard: self.replica.rows, group: &self.group, column };
         let bytes = self.store.get(at).map_err(ReplicaError::from)?;
         let Some(bytes) = bytes else { return Ok(see(&Cell::default())) };
         // A command can name one large element many times.

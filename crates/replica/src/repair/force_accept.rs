@@ -10,7 +10,6 @@ use crate::format::layout::{is_cell_column, scan_keys};
 use crate::format::{decode_cell, encode_cell};
 use crate::index::totals::Totals;
 use crate::replica::{Condition, Replica};
-use crate::snapshot::Snapshots;
 
 impl Replica {
     /// Accepts the remaining rows of a replica that is quarantined or has lost versions: drops
@@ -25,10 +24,9 @@ impl Replica {
             return Err(ReplicaError::Unexpected("trust in rows that are not in doubt"));
         }
         let cells = self.valid_cells(store)?;
-        store.drop_shard(self.shard)?;
+        self.destroy(store)?;
         self.tree = Tree::for_count(cells.len() as u64);
         self.resize = None;
-        self.snapshots = Snapshots::default();
         self.ranks.clear();
         self.totals = Totals::default();
         (self.state.digest, self.state.element_count, self.state.gone_digest) = (0, 0, 0);
@@ -52,7 +50,7 @@ impl Replica {
         store: &mut dyn Store,
     ) -> Result<Vec<(OwnedCellAddress, Vec<u8>)>, ReplicaError> {
         let mut cells = Vec::new();
-        scan_keys(store, self.shard, &[], &mut |row, (key, _), bytes| {
+        scan_keys(store, self.rows, &[], &mut |row, (key, _), bytes| {
             let Ok(mut cell) = decode_cell(bytes) else { return ScanControl::Continue };
             if is_cell_column(row.column) {
                 cell.live.retain(|version| self.state.is_applied(version.dot));

@@ -6,7 +6,7 @@
 //! which cells are touched by the operations that the source lacks.
 
 use causality::{Clock, HybridTime, Millis};
-use cells::{CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
+use cells::{Cell, CellAddress, CellHash, Family, OwnedCellAddress, Version, element_digest};
 use merkle::{Digest, Tree};
 use storage::Store;
 use wire::shard::{Detail, Reinstate, Summary};
@@ -14,8 +14,9 @@ use wire::shard::{Detail, Reinstate, Summary};
 use crate::error::ReplicaError;
 use crate::index::totals::{Totals, TotalsBuilder};
 use crate::mutation::Mutation;
+use crate::repair::diff::state_version;
 use crate::replica::{Condition, Replica};
-use crate::snapshot::source::state_version;
+use crate::state::DurableState;
 use crate::write::edit::gone_digest;
 
 /// What a scrub found. Anything but `Sound` quarantines the replica.
@@ -34,17 +35,44 @@ pub enum Scrubbed {
 /// more must catch up first.
 const UNKNOWN_COUNT_MAX: u64 = 256;
 
-/// Digests and counts recomputed from the rows.
+/// Digests recomputed from rows.
 #[derive(Debug, Default)]
-struct Sums {
-    tree: Tree,
-    digest: u128,
-    element_count: u64,
-    gone_digest: u128,
-    /// Live versions that were never applied here: rows are corrupt, or do not match the clock.
+pub(crate) struct Digests {
+    pub(crate) tree: Tree,
+    pub(crate) gone: u128,
+    pub(crate) newest: HybridTime,
+    /// Live versions that were never applied: rows are corrupt, or do not match the clock.
     unknown_count: u64,
-    newest: HybridTime,
-    totals: Totals,
+}
+
+impl Digests {
+    /// Adds a cell of the rows that belong to `state`.
+    pub(crate) fn add(
+        &mut self,
+        state: &DurableState,
+        address: CellAddress<'_>,
+        key_hash: u64,
+        cell: &Cell<'_>,
+    ) {
+        let hash = CellHash::new(address);
+        for version in &cell.live {
+            self.tree.add(key_hash, Digest(element_digest(hash, version.dot)));
+            self.newest = self.newest.max(version.time);
+            self.unknown_count += u64::from(!state.is_applied(version.dot));
+        }
+        self.gone = self.gone.wrapping_add(gone_digest(address, &cell.gone));
+    }
+
+    /// Compares the sums of all rows with those that a state records.
+    pub(crate) const fn judge(&self, state: &DurableState) -> Scrubbed {
+        if self.gone != state.gone_digest || self.unknown_count > 0 {
+            Scrubbed::Untrusted
+        } else if self.tree.root().0 != state.digest || self.tree.count() != state.element_count {
+            Scrubbed::VersionsLost
+        } else {
+            Scrubbed::Sound
+        }
+    }
 }
 
 impl Replica {
@@ -53,10 +81,10 @@ impl Replica {
     /// # Errors
     /// A row cannot be read; the replica is quarantined then too.
     pub fn scrub(&mut self, store: &mut dyn Store) -> Result<Scrubbed, ReplicaError> {
-        let sums = self.sum_rows(store).inspect_err(|_| self.quarantine())?;
-        let found = self.judge(&sums);
+        let (digests, totals) = self.sum_rows(store).inspect_err(|_| self.quarantine())?;
+        let found = digests.judge(&self.state);
         match found {
-            Scrubbed::Sound => (self.tree, self.totals) = (sums.tree, sums.totals),
+            Scrubbed::Sound => self.take_sums(digests, totals),
             Scrubbed::VersionsLost | Scrubbed::Untrusted => {
                 self.quarantine();
             }
@@ -72,15 +100,12 @@ impl Replica {
     /// # Errors
     /// A row cannot be read, or the rows are not to be trusted: it stays quarantined.
     pub fn accept_rows(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
-        if self.judge(&self.sum_rows(store)?) == Scrubbed::Untrusted {
+        if self.sum_rows(store)?.0.judge(&self.state) == Scrubbed::Untrusted {
             return Err(ReplicaError::Quarantined);
         }
         self.reindex(store)?;
         // Keys are counted by their metadata, so the totals are summed afterwards.
-        let sums = self.sum_rows(store)?;
-        (self.tree, self.totals) = (sums.tree, sums.totals);
-        self.state.digest = sums.digest;
-        self.state.element_count = sums.element_count;
+        self.recompute_digests(store)?;
         self.state.has_losses = true;
         if self.condition == Condition::Quarantined {
             self.condition = Condition::Serving;
@@ -124,7 +149,7 @@ impl Replica {
     /// The store failed.
     pub fn empty(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         assert!(self.state.counters(self.me).is_empty(), "an emptied replica has a new name");
-        store.drop_shard(self.shard)?;
+        self.destroy(store)?;
         *self = Self::open(self.shard, self.me, self.settings, store)?;
         Ok(())
     }
@@ -134,17 +159,8 @@ impl Replica {
         if self.condition != Condition::Broken {
             self.condition = Condition::Quarantined;
         }
-    }
-
-    const fn judge(&self, sums: &Sums) -> Scrubbed {
-        if sums.gone_digest != self.state.gone_digest || sums.unknown_count > 0 {
-            Scrubbed::Untrusted
-        } else if sums.digest != self.state.digest || sums.element_count != self.state.element_count
-        {
-            Scrubbed::VersionsLost
-        } else {
-            Scrubbed::Sound
-        }
+        self.is_unverified = false;
+        self.abort_snapshot_sync();
     }
 
     /// Returns a version for a peer that has lost it.
@@ -231,24 +247,23 @@ impl Replica {
         Ok(false)
     }
 
-    /// Recomputes digests and totals after a range deletion.
+    /// Takes digest and totals from the rows, whatever they were.
     pub(crate) fn recompute_digests(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
-        let sums = self.sum_rows(store)?;
-        (self.tree, self.totals, self.resize) = (sums.tree, sums.totals, None);
-        self.state.digest = sums.digest;
-        self.state.element_count = sums.element_count;
+        let (digests, totals) = self.sum_rows(store)?;
+        self.take_sums(digests, totals);
+        (self.state.digest, self.state.element_count) = (self.tree.root().0, self.tree.count());
         self.ranks.clear();
         Ok(())
     }
 
     pub(crate) fn rebuild_tree(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         match self.sum_rows(store) {
-            Ok(sums) => {
-                if self.judge(&sums) != Scrubbed::Sound {
+            Ok((digests, totals)) => {
+                if digests.judge(&self.state) != Scrubbed::Sound {
                     self.quarantine();
                 }
-                (self.tree, self.totals) = (sums.tree, sums.totals);
-                self.time.note(sums.newest);
+                self.time.note(digests.newest);
+                self.take_sums(digests, totals);
                 Ok(())
             }
             Err(error) if error.is_damage() => {
@@ -259,27 +274,26 @@ impl Replica {
         }
     }
 
-    fn sum_rows(&self, store: &mut dyn Store) -> Result<Sums, ReplicaError> {
-        // The tree's count is reliable; the stored count may be corrupt.
-        let count_max = self.settings.expected_count_max.max(self.tree.count());
-        let tree = Tree::for_count(self.state.element_count.min(count_max));
-        let mut sums = Sums { tree, ..Sums::default() };
-        let mut builder = TotalsBuilder::default();
+    /// Returns empty sums, with a tree of the depth that the rows will need.
+    pub(crate) fn empty_digests(&self) -> Digests {
+        // The stored count may be corrupt, and so may that of a tree that was made from it.
+        let counted = if self.is_unverified { 0 } else { self.tree.count() };
+        let count = self.state.element_count.min(self.settings.expected_count_max.max(counted));
+        Digests { tree: Tree::for_count(count), ..Digests::default() }
+    }
+
+    fn take_sums(&mut self, digests: Digests, totals: Totals) {
+        (self.tree, self.totals) = (digests.tree, totals);
+        (self.resize, self.is_unverified) = (None, false);
+    }
+
+    fn sum_rows(&self, store: &mut dyn Store) -> Result<(Digests, Totals), ReplicaError> {
+        let (mut digests, mut builder) = (self.empty_digests(), TotalsBuilder::default());
         self.for_each_row(store, &mut |address, key_hash, cell| {
             builder.see(address, cell);
-            let hash = CellHash::new(address);
-            for version in &cell.live {
-                let element = element_digest(hash, version.dot);
-                sums.tree.add(key_hash, Digest(element));
-                sums.digest = sums.digest.wrapping_add(element);
-                sums.element_count += 1;
-                sums.newest = sums.newest.max(version.time);
-                sums.unknown_count += u64::from(!self.state.is_applied(version.dot));
-            }
-            sums.gone_digest = sums.gone_digest.wrapping_add(gone_digest(address, &cell.gone));
+            digests.add(&self.state, address, key_hash, cell);
         })?;
-        sums.totals = self.finish_count(store, builder);
-        Ok(sums)
+        Ok((digests, self.finish_count(store, builder)))
     }
 }
 

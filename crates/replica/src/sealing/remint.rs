@@ -57,6 +57,7 @@ impl Replica {
     ) -> Result<Reminted, ReplicaError> {
         self.check_serving()?;
         self.undo.settle_all();
+        self.abort_snapshot_sync();
         let mut live = self.unlogged_versions(store, uncounted)?;
         let (mut reminted, orphan_count) = (Reminted::default(), self.orphans.len());
         for (actor, counters) in uncounted.iter() {

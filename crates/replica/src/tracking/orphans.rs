@@ -4,7 +4,7 @@
 
 use causality::{Clock, Counters, Dot, Dots};
 use cells::types::register::{self, Held};
-use cells::{Body, Cell, CellAddress, Change, Family, Keyspace, Op, OwnedCellAddress};
+use cells::{Body, Cell, CellAddress, Change, Family, Keyspace, Op, OwnedCellAddress, Version};
 use storage::Store;
 
 use crate::error::ReplicaError;
@@ -17,7 +17,7 @@ pub(crate) struct Orphan {
     address: OwnedCellAddress,
     origin: Dot,
     /// An operation has named the origin. Otherwise it was merely absent when a touch arrived.
-    is_named: bool,
+    pub(crate) is_named: bool,
 }
 
 /// What the log says about a value that is absent.
@@ -130,16 +130,28 @@ impl Replica {
         self.orphans.extend(found.into_iter().map(orphan));
     }
 
-    /// Notes the orphans among the versions that a snapshot adds to a cell.
-    pub(crate) fn note_joined(&mut self, address: CellAddress<'_>, old: &Cell<'_>, new: &Cell<'_>) {
-        if !register::is_register(address.family()) || self.has_losses() {
-            return;
+    /// Returns the orphans among the touches that a cell of a snapshot would add here.
+    pub(crate) fn orphans_in(
+        &self,
+        store: &mut dyn Store,
+        address: CellAddress<'_>,
+        cell: &Cell<'_>,
+    ) -> Result<Vec<Orphan>, ReplicaError> {
+        let is_new_touch =
+            |one: &&Version<'_>| register::origin_of(one).is_some() && !self.is_applied(one.dot);
+        let touches = || cell.live.iter().filter(is_new_touch);
+        if !register::is_register(address.family())
+            || touches().next().is_none()
+            || self.has_losses()
+        {
+            return Ok(Vec::new());
         }
-        let is_applied = |dot| self.state.is_applied(dot);
-        let held = Held { cell: old, is_applied, horizon: self.state.horizon };
-        let origins =
-            new.live.iter().filter(|one| held.has_removed(one)).filter_map(register::origin_of);
-        let orphan = |origin| Orphan { address: address.into(), origin, is_named: false };
-        self.orphans.extend(origins.map(orphan));
+        let row = self.read_row(store, address)?;
+        let (cell, is_applied) = (&self.decode_row(&row)?, |dot| self.state.is_applied(dot));
+        let held = Held { cell, is_applied, horizon: self.state.horizon };
+        let origins = touches().filter(|one| held.has_removed(one)).filter_map(register::origin_of);
+        Ok(origins
+            .map(|origin| Orphan { address: address.into(), origin, is_named: false })
+            .collect())
     }
 }

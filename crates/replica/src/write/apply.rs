@@ -185,7 +185,7 @@ impl Replica {
         let change = match before {
             Some(cell) => self.change_row(Cow::Borrowed(cell), op, row),
             None => {
-                let at = Row { shard: self.shard, group, column: op.cell.column };
+                let at = Row { shard: self.rows, group, column: op.cell.column };
                 let cell = self.read_cell(store, at)?;
                 self.change_row(Cow::Owned(cell), op, row)
             }

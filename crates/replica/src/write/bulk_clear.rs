@@ -39,8 +39,7 @@ impl Replica {
         let key_hash = put_group(key, &mut group);
         let metadata = self.read_metadata(store, &group)?;
         let cell_count: u64 = metadata.families().map(|family| metadata.count(family)).sum();
-        // An open snapshot needs the pre-image of each row.
-        if cell_count < self.settings.bulk_clear_min || !self.snapshots.is_empty() {
+        if cell_count < self.settings.bulk_clear_min {
             return Ok(false);
         }
         let Some(scanned) = self.scan_covered(store, key, &group, covered, cell_count / 3)? else {
@@ -59,7 +58,7 @@ impl Replica {
             survivors.push((address, cell));
         }
 
-        store.drop_groups(self.shard, &group, &successor(&group))?;
+        store.drop_groups(self.rows, &group, &successor(&group))?;
         self.tree.subtract_many(key_hash, Digest(scanned.digest), scanned.version_count);
         self.state.digest = self.state.digest.wrapping_sub(scanned.digest);
         self.state.element_count = self.state.element_count.saturating_sub(scanned.version_count);
@@ -85,7 +84,7 @@ impl Replica {
     ) -> Result<Option<Scanned>, ReplicaError> {
         let mut scanned = Scanned::default();
         let is_too_many = |scanned: &Scanned| scanned.others.len() as u64 > others_max;
-        let from = Row { shard: self.shard, group, column: &[cells::Family::Clear as u8] };
+        let from = Row { shard: self.rows, group, column: &[cells::Family::Clear as u8] };
         store.scan_group(from, &mut |column, bytes| {
             if !is_cell_column(column) || is_too_many(&scanned) {
                 return ScanControl::Stop;

@@ -81,17 +81,16 @@ impl Replica {
         store: &mut dyn Store,
         clear: &Clear,
     ) -> Result<bool, ReplicaError> {
-        let is_simple = self.snapshots.is_empty()
-            && self.state.gone_digest == 0
+        let is_simple = self.state.gone_digest == 0
             && self.totals.is_nearly_all(clear.keyspace)
             && clear.covered.covers(&self.state.whole_clock());
         if !is_simple || self.other_keyspaces_have_expiries(store, clear.keyspace)? {
             return Ok(false);
         }
         let next = first_group(Keyspace(clear.keyspace.0 + 1), 0);
-        store.drop_groups(self.shard, &first_group(clear.keyspace, 0), &next)?;
+        store.drop_groups(self.rows, &first_group(clear.keyspace, 0), &next)?;
         for index in [Index::Expiry, Index::KeyExpiry] {
-            store.drop_groups(self.shard, index.group(), &successor(index.group()))?;
+            store.drop_groups(self.rows, index.group(), &successor(index.group()))?;
         }
         self.recompute_digests(store)?;
         Ok(true)
@@ -112,7 +111,7 @@ impl Replica {
         };
         let next = first_group(Keyspace(keyspace.0 + 1), 0);
         for from in [Vec::new(), next] {
-            scan_keys(store, self.shard, &from, &mut |row, (key, _), bytes| {
+            scan_keys(store, self.rows, &from, &mut |row, (key, _), bytes| {
                 if key.keyspace == keyspace {
                     return ScanControl::Stop;
                 }
@@ -149,12 +148,12 @@ impl Replica {
             ScanControl::Continue
         };
         if clear.key.is_empty() {
-            scan_keyspace(store, self.shard, clear.keyspace, &mut look)?;
+            scan_keyspace(store, self.rows, clear.keyspace, &mut look)?;
         } else {
             let key = KeyAddress { keyspace: clear.keyspace, key: &clear.key };
             let group = group_of(key);
             let (first, last) = range.split_at(range.len() / 2);
-            let from = Row { shard: self.shard, group: &group, column: first };
+            let from = Row { shard: self.rows, group: &group, column: first };
             store.scan_group(from, &mut |column, bytes| {
                 let is_behind = !last.is_empty() && column > last;
                 if is_behind { ScanControl::Stop } else { look(key, column, bytes) }
@@ -243,9 +242,10 @@ mod tests {
         let whole = KeyAddress { keyspace: Keyspace(2), key: &[] };
         assert!(replica.totals.is_nearly_all(Keyspace(2)));
         let clear = replica.mint_clear(&mut store, NOW, whole).unwrap();
-        // An open snapshot forces the per-row path.
-        other.open_snapshot(&mut other_store, NOW, Millis(0)).unwrap();
+        // A dot that the clear does not cover forces the per-row path.
+        other.state.applied.insert(causality::Dot::new(other.actor(), 1));
         other.apply(&mut other_store, NOW, &clear.borrow()).unwrap();
+        other.state.applied.remove(other.actor());
         assert_eq!(replica.summary(), other.summary());
         for (replica, store) in [(&mut replica, &mut store), (&mut other, &mut other_store)] {
             assert_eq!(replica.scrub(store).unwrap(), Scrubbed::Sound);

@@ -1,8 +1,8 @@
 //! The single write path for the rows of cells.
 //!
-//! Every change of a cell (an operation, a clear, expiry, a published snapshot, a reinstated
+//! Every change of a cell (an operation, a clear, expiry, a joined snapshot, a reinstated
 //! version) goes through here, so that derived data stays consistent with the rows: digest and hash
-//! tree, the key's metadata row, the indexes, and preimages for open snapshots.
+//! tree, the key's metadata row, and the indexes.
 //!
 //! Two fast paths bypass it: `overwrite` for a single value, and range deletions for large clears.
 
@@ -20,6 +20,7 @@ use crate::format::layout::{
 use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata};
 use crate::index::scores::written_score;
 use crate::index::totals::bytes_of;
+use crate::repair::scrub::Digests;
 use crate::replica::Replica;
 use crate::tracking::conflicts::NewConflicts;
 
@@ -177,11 +178,7 @@ impl Replica {
         edit: &Edit,
     ) -> Result<(), ReplicaError> {
         let Target { address, key_hash, group, row } = *target;
-        let at = Row { shard: self.shard, group, column: address.column };
-        if !self.snapshots.is_empty() {
-            let old = store.get(at)?;
-            self.snapshots.keep_preimage(group, address.column, old);
-        }
+        let at = Row { shard: self.rows, group, column: address.column };
         let scored = self.score_before(store, address, group, edit);
         let field = self.field_before(store, address, group, edit)?;
         let key_status = self.key_status_before(store, address, group, edit)?;
@@ -220,6 +217,11 @@ impl Replica {
         edit.dropped.iter().for_each(|(dot, _)| self.subtract_version(cell, key_hash, *dot));
         let gone = edit.after.gone_digest.wrapping_sub(edit.before.gone_digest);
         self.state.gone_digest = self.state.gone_digest.wrapping_add(gone);
+        if let Some(resize) = &mut self.resize
+            && let Some(digests) = resize.digests_with(address, key_hash)
+        {
+            digests.gone = digests.gone.wrapping_add(gone);
+        }
         edit.inserted.iter().for_each(|(dot, _)| self.add_version(cell, key_hash, *dot));
     }
 
@@ -233,7 +235,7 @@ impl Replica {
         let digest = element_digest(cell, dot);
         self.tree.subtract(key_hash, Digest(digest));
         if let Some(resize) = &mut self.resize
-            && let Some(tree) = resize.tree_with(address, key_hash)
+            && let Some(Digests { tree, .. }) = resize.digests_with(address, key_hash)
         {
             tree.subtract(key_hash, Digest(digest));
         }
@@ -252,7 +254,7 @@ impl Replica {
         let digest = element_digest(cell, dot);
         self.tree.add(key_hash, Digest(digest));
         if let Some(resize) = &mut self.resize
-            && let Some(tree) = resize.tree_with(address, key_hash)
+            && let Some(Digests { tree, .. }) = resize.digests_with(address, key_hash)
         {
             tree.add(key_hash, Digest(digest));
         }
@@ -300,7 +302,7 @@ impl Replica {
         group: &[u8],
         metadata: &KeyMetadata,
     ) -> Result<(), ReplicaError> {
-        let at = Row { shard: self.shard, group, column: METADATA_COLUMN };
+        let at = Row { shard: self.rows, group, column: METADATA_COLUMN };
         if metadata.is_empty() {
             return Ok(store.delete(at)?);
         }
@@ -340,7 +342,7 @@ impl Replica {
         listed: Listed,
     ) -> Result<(), ReplicaError> {
         let column = &self.scratch.index;
-        let at = Row { shard: self.shard, group: index.group(), column };
+        let at = Row { shard: self.rows, group: index.group(), column };
         match listed {
             Listed::Yes => store.put(at, &[])?,
             Listed::No => store.delete(at)?,

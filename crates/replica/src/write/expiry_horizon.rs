@@ -58,6 +58,7 @@ impl Replica {
         }
         self.state.horizon = self.horizon_limit(now);
         self.state.has_losses = true;
+        self.abort_snapshot_sync();
         Some(ahead_ms)
     }
 

@@ -161,7 +161,7 @@ impl Replica {
         row: &'a mut Vec<u8>,
     ) -> Result<Cell<'a>, ReplicaError> {
         put_group(cell.key, &mut self.scratch.group);
-        let at = Row { shard: self.shard, group: &self.scratch.group, column: cell.column };
+        let at = Row { shard: self.rows, group: &self.scratch.group, column: cell.column };
         let Some(bytes) = store.get(at)? else { return Ok(Cell::default()) };
         row.clear();
         row.extend_from_slice(bytes);

@@ -47,7 +47,7 @@ impl Replica {
             self.state.clears.cover(op.cell.key, op.dot)
                 || self.state.sealed.is_retired(op.dot.actor)
         };
-        if !is_independent || !is_superseded || !self.snapshots.is_empty() || is_refused() {
+        if !is_independent || !is_superseded || is_refused() {
             return None;
         }
         encode_only(&Version { dot: op.dot, time: op.time, expiry: None, payload }, row);
@@ -68,7 +68,7 @@ impl Replica {
         overwrite: Overwrite,
     ) -> Result<(), ReplicaError> {
         let Target { address, key_hash, group, row } = *target;
-        store.put(Row { shard: self.shard, group, column: address.column }, row)?;
+        store.put(Row { shard: self.rows, group, column: address.column }, row)?;
         let cell = (address, CellHash::new(address));
         self.subtract_version(cell, key_hash, overwrite.removed);
         self.add_version(cell, key_hash, overwrite.inserted);

@@ -163,6 +163,7 @@ impl Replica {
         if undo.rows.is_empty() || self.check_serving().is_err() {
             return Ok(Clock::new());
         }
+        self.abort_snapshot_sync();
         let (dots, next): (Clock, _) =
             (undo.rows.iter().map(|row| row.dot).collect(), self.next_dot());
         let mut rows = undo.rows.iter().rev().filter(|row| row.size > 0);

@@ -72,7 +72,11 @@ caught! {
     join_ignores_gone: JoinIgnoresGone in MIX;
     floors_not_raised: FloorsNotRaised in MIX;
     snapshot_not_frozen: SnapshotNotFrozen in MIX;
-    snapshot_without_gone: SnapshotWithoutGone in MIX;
+    no_replay: NoReplay in MIX;
+    replaces_always: ReplacesAlways in MIX;
+    installed_unsaved: InstalledUnsaved in CRASH;
+    saved_behind: SavedBehind in CRASH;
+    dropped_while_saved: DroppedWhileSaved in CRASH;
     source_unverified: SourceUnverified in LOSS;
     reinstated_unproven: ReinstatedUnproven in LOSS;
     freeze_ignored: FreezeIgnored in SEALING;

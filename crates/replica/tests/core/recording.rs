@@ -1,6 +1,10 @@
 //! A store that can crash: it knows its last checkpoint and the entries appended since.
 
-use storage::{Entry, EntryId, MemoryStore, Row, ScanControl, Store, StoreError};
+use std::collections::BTreeMap;
+
+use storage::{
+    Entry, EntryId, MemoryStore, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
+};
 
 /// The current contents, and the state that survives a crash.
 #[derive(Clone, Debug, Default)]
@@ -8,6 +12,11 @@ pub struct RecordingStore {
     now: MemoryStore,
     checkpoint: MemoryStore,
     since: Vec<Entry>,
+    /// Each pin with that of `now`, once a checkpoint has come.
+    pins: BTreeMap<Pin, Option<Pin>>,
+    last_pin: u64,
+    /// A wrong rule: pins show the rows as they are now.
+    pub is_pin_ignored: bool,
 }
 
 impl RecordingStore {
@@ -15,6 +24,11 @@ impl RecordingStore {
     pub fn checkpoint(&mut self) {
         self.checkpoint = self.now.clone();
         self.since.clear();
+        self.pins.values_mut().for_each(|pin| _ = pin.get_or_insert_with(|| self.now.pin()));
+    }
+
+    pub fn pin_count(&self) -> usize {
+        self.pins.len()
     }
 
     /// Counts the entries that a crash may lose.
@@ -26,6 +40,7 @@ impl RecordingStore {
     pub fn crash(&mut self, kept: usize) -> Vec<Entry> {
         self.now = self.checkpoint.clone();
         self.since.truncate(kept);
+        self.pins.clear();
         for entry in &self.since {
             let mut known = Vec::new();
             if !self.now.entry(entry.shard, entry.id, &mut known).unwrap() {
@@ -106,5 +121,39 @@ impl Store for RecordingStore {
 
     fn drop_shard(&mut self, shard: u16) -> Result<(), StoreError> {
         self.now.drop_shard(shard)
+    }
+
+    /// The worse case: it is durable at once.
+    fn drop_rows(&mut self, shard: u16) {
+        self.now.drop_rows(shard);
+        self.checkpoint.drop_rows(shard);
+    }
+
+    fn pin(&mut self) -> Pin {
+        self.last_pin += 1;
+        self.pins.insert(Pin(self.last_pin), None);
+        Pin(self.last_pin)
+    }
+
+    fn unpin(&mut self, pin: Pin) {
+        self.pins.remove(&pin).flatten().into_iter().for_each(|pin| self.now.unpin(pin));
+    }
+
+    fn pinned(&self, pin: Pin, shard: u16) -> Pinned {
+        let state =
+            |pin: &Option<Pin>| pin.map_or(Pinned::Pending, |pin| self.now.pinned(pin, shard));
+        self.pins.get(&pin).map_or(Pinned::Gone, state)
+    }
+
+    fn scan_pinned(
+        &mut self,
+        pin: Pin,
+        from: Row<'_>,
+        size: usize,
+        visit: &mut dyn FnMut(Row<'_>, &[u8]),
+    ) -> Result<Option<RowKey>, StoreError> {
+        let pin = self.pins.get(&pin).copied().flatten().ok_or(StoreError::Unpinned)?;
+        let pin = if self.is_pin_ignored { self.now.pin() } else { pin };
+        self.now.scan_pinned(pin, from, size, visit)
     }
 }

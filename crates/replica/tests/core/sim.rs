@@ -8,29 +8,20 @@ mod node;
 mod profile;
 mod retire;
 mod steps;
+mod syncs;
 
 use std::collections::BTreeMap;
 
 use causality::{Actor, Counters, Dot, Dots, Millis, NodeId};
 use cells::{Family, Keyspace, OwnedCellAddress, OwnedOp};
-use merkle::HashRange;
-use replica::{Mutation, SealingRound, StagedSnapshot};
+use replica::{Mutation, SealingRound};
 
 pub use node::Node;
 pub use profile::{Profile, Step};
+use syncs::SnapshotSync;
 
 /// The error describes the violation; the caller adds the seed.
 pub type CheckResult = Result<(), String>;
-
-/// A snapshot sync in progress.
-pub struct SnapshotSync {
-    pub receiver: usize,
-    pub source: usize,
-    pub staged: StagedSnapshot,
-    pub after: Option<OwnedCellAddress>,
-    /// The ranges left to fetch; the current one is last.
-    pub ranges: Vec<HashRange>,
-}
 
 pub struct Sim {
     pub rng: fastrand::Rng,
@@ -43,7 +34,7 @@ pub struct Sim {
     pub network: Vec<(usize, Dot)>,
     /// Recent client contexts, by cell.
     pub contexts: BTreeMap<OwnedCellAddress, Vec<Dots>>,
-    pub syncs: Vec<SnapshotSync>,
+    syncs: Vec<SnapshotSync>,
     pub sealed: BTreeMap<Actor, Counters>,
     /// The new dots given to late operations of retired actors.
     pub reminted: std::collections::BTreeSet<Dot>,

@@ -4,9 +4,9 @@
 
 use causality::{Actor, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
-use replica::{EVERY_KEY, Replica, SealedDetail, Settings};
+use replica::{Page, Replica, SealedDetail, Settings, SnapshotState, SyncProgress};
 use storage::MemoryStore;
-use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining};
+use wire::shard::{OpsResponse, Remaining, SnapshotId};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
 
 const NOW: Millis = Millis(1_700_000_000_000);
@@ -26,7 +26,13 @@ impl Side {
     fn new(node: u32) -> Self {
         let me = Actor::new(NodeId(node), Incarnation(200_000_000));
         let mut store = MemoryStore::new();
-        let replica = Replica::open(SHARD.0, me, Settings::default(), &mut store).unwrap();
+        let replica = Replica::open(
+            SHARD.0,
+            me,
+            Settings { spare_shard: Some(u16::MAX), ..Settings::default() },
+            &mut store,
+        )
+        .unwrap();
         Self { replica, store, link: Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default()) }
     }
 
@@ -142,27 +148,24 @@ fn a_full_snapshot_sync_has_at_most_two_percent_overhead() {
     let actor = source.replica.actor();
     source.replica.truncate_log(&mut source.store, actor, u64::MAX).unwrap();
 
-    let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
-    let (shard, request) = (SHARD, REQUEST);
-    let mut bytes =
-        source.send(&Message::SnapshotOpened { shard, request, opened: opened.clone() });
-    let session = opened.session;
-    let mut sync = receiver.replica.begin_snapshot_sync(&mut receiver.store, NOW, opened).unwrap();
-    let mut after = None;
-    loop {
-        let (first, last) = (EVERY_KEY.first, EVERY_KEY.last);
-        let (detail, budget) = (Detail::Values, 1 << 20);
-        let query = CellsRequest { session, first, last, after, detail, budget };
-        bytes += receiver.send(&Message::CellsRequest { shard, request, query: query.clone() });
-        let cells = source.replica.snapshot_cells(&mut source.store, &query).unwrap();
-        bytes += source.send(&Message::CellsResponse { shard, request, cells: cells.clone() });
-        after = cells.next.clone();
-        sync.stage(EVERY_KEY, cells).unwrap();
-        if after.is_none() {
-            break;
-        }
+    receiver.replica.expect_snapshot().unwrap();
+    let pin = source.replica.pin_snapshot(&mut source.store).unwrap();
+    let mut snapshot =
+        source.replica.open_snapshot(&source.store, pin, 256 << 10).unwrap().unwrap();
+    let (shard, request, session) = (SHARD, REQUEST, SnapshotId(1));
+    let state = Box::from(snapshot.state());
+    let decoded = SnapshotState::decode(&state).unwrap();
+    let mut bytes = source.send(&Message::SnapshotOpened { shard, request, session, state });
+    receiver.replica.begin_copying(&mut receiver.store, NOW, decoded).unwrap();
+    for number in 0.. {
+        let Some(page) = snapshot.page(&mut source.store, number).unwrap() else { break };
+        receiver.replica.copy_page(&mut receiver.store, &page).unwrap();
+        let Page { rows, is_last } = page;
+        bytes += receiver.send(&Message::PageRequest { shard, session, number });
+        bytes += source.send(&Message::Page { shard, session, number, is_last, rows });
     }
-    receiver.replica.publish(&mut receiver.store, sync).unwrap();
+    let mut step = || receiver.replica.advance_snapshot_sync(&mut receiver.store, NOW).unwrap();
+    assert!((0..10).any(|_| step() == SyncProgress::Installed));
     assert_eq!(receiver.replica.summary(), source.replica.summary());
 
     // Live bytes: key, column, payload, dot and time.
@@ -170,44 +173,6 @@ fn a_full_snapshot_sync_has_at_most_two_percent_overhead() {
     let ratio = bytes as f64 / f64::from(u32::try_from(live).unwrap());
     println!("an empty replica took {bytes} bytes for {live} live bytes: {ratio:.3}");
     assert!(ratio <= 1.02, "{ratio:.3}");
-}
-
-/// A snapshot sync guided by the trees moves the cells of differing leaves only.
-#[test]
-fn an_incremental_snapshot_sync_transfers_only_differing_leaves() {
-    let (mut source, mut receiver) = (Side::new(1), Side::new(2));
-    (0..20_000).for_each(|number| source.write(number));
-    pull(&mut receiver, &mut source);
-    (0..10).for_each(|number| source.write(5_000_000 + number));
-    let actor = source.replica.actor();
-    source.replica.truncate_log(&mut source.store, actor, u64::MAX).unwrap();
-    for side in [&mut source, &mut receiver] {
-        side.replica.fit_tree(&mut side.store, usize::MAX).unwrap();
-    }
-
-    let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
-    let session = opened.session;
-    let mut sync = receiver.replica.begin_snapshot_sync(&mut receiver.store, NOW, opened).unwrap();
-    let mut walk = receiver.replica.start_walk();
-    let mut rounds = 0;
-    while let Some(query) = receiver.replica.walk_request(&walk) {
-        let response = source.replica.snapshot_answer(session, &query).unwrap();
-        receiver.replica.walk_reply(&mut walk, &response).unwrap();
-        rounds += 1;
-    }
-    let mut cell_count = 0;
-    for range in walk.take_ranges() {
-        let (first, last, after) = (range.first, range.last, None);
-        let (detail, budget) = (Detail::Values, 1 << 24);
-        let query = CellsRequest { session, first, last, after, detail, budget };
-        let cells = source.replica.snapshot_cells(&mut source.store, &query).unwrap();
-        cell_count += cells.cells.len();
-        sync.stage(range, cells).unwrap();
-    }
-    receiver.replica.publish(&mut receiver.store, sync).unwrap();
-    assert_eq!(receiver.replica.summary(), source.replica.summary());
-    println!("10 of 20,010 differ: {rounds} rounds, {cell_count} cells moved");
-    assert!(cell_count <= 10 * 128, "{cell_count} cells for 10 differences");
 }
 
 /// A tree that could not grow enough for its elements would be rebuilt from all rows on every
@@ -220,7 +185,7 @@ fn a_tree_grows_beyond_its_initial_size_limit() {
     let settings = Settings { expected_count_max: 2_048, ..Settings::default() };
     let me = side.replica.actor();
     side.replica = Replica::open(SHARD.0, me, settings, &mut side.store).unwrap();
-    side.replica.fit_tree(&mut side.store, usize::MAX).unwrap();
+    assert!((0..2).any(|_| side.replica.fit_tree(&mut side.store, usize::MAX).unwrap()));
     let key = key(1);
     let sums = side.replica.key_sums([KeyAddress { keyspace: Keyspace(1), key: &key }]);
     assert_eq!(sums[0].depth, 2, "16 leaves hold 2,048 elements");

@@ -36,6 +36,7 @@ fn write(dot: Dot, payload: &[u8]) -> OwnedOp {
 impl Side {
     fn new() -> Self {
         let settings = Settings {
+            spare_shard: Some(SHARD + 1),
             key_size_max: 8,
             column_size_max: 8,
             payload_size_max: 8,
@@ -158,9 +159,12 @@ fn snapshot_sync_is_refused_if_either_side_has_a_dot_outside_the_sealed_set() {
     with_seal.replica.learn_sealed(&mut with_seal.store, &sealed).unwrap();
 
     let refuses = |receiver: &mut Side, source: &mut Side| {
-        let opened = source.replica.open_snapshot(&mut source.store, NOW, Millis(0)).unwrap();
+        receiver.replica.expect_snapshot().unwrap();
+        let pin = source.replica.pin_snapshot(&mut source.store).unwrap();
+        let snapshot = source.replica.open_snapshot(&source.store, pin, 1).unwrap().unwrap();
+        let state = replica::SnapshotState::decode(snapshot.state()).unwrap();
         let error = receiver.is_unchanged_by(|receiver| {
-            receiver.replica.begin_snapshot_sync(&mut receiver.store, NOW, opened).unwrap_err()
+            receiver.replica.begin_copying(&mut receiver.store, NOW, state).unwrap_err()
         });
         matches!(error, ReplicaError::Sealed { dot } if dot == Dot::new(retired, 2))
     };

@@ -147,7 +147,7 @@ impl LateWrites {
                     }
                 }
             }
-            (Message::SnapshotRequest { .. } | Message::SnapshotOpened { .. }, _) => {
+            (Message::SnapshotClosed { .. } | Message::SnapshotOpened { .. }, _) => {
                 self.keep_last(world, at);
             }
             _ => {

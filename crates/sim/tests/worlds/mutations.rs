@@ -149,9 +149,6 @@ fn time_mutations_are_caught() {
 
 #[test]
 fn snapshot_sync_mutations_are_caught() {
-    for mutation in node::Mutation::OF_ECHOES {
-        check_caught_in("echoes", Mutation::Node(mutation), 11, 400);
-    }
     for mutation in node::Mutation::OF_SNAPSHOT_SYNCS {
         check_caught_in("behind", Mutation::Node(mutation), 0, 400);
     }

@@ -68,16 +68,7 @@ fn table(members: &[Value]) -> Table {
 /// Formats a member's transfer progress.
 fn moving(progress: &Value) -> String {
     let number = |key: &str| progress[key].as_u64().unwrap_or(0);
-    let (done, total) = (number("shards_done"), number("shards_total"));
-    let mut words = Vec::new();
-    if done < total {
-        let eta = progress["eta_ms"].as_u64().map(|ms| format!(", {} s left", ms.div_ceil(1000)));
-        words.push(format!(
-            "fetched {done} of {total} shards, {} bytes{}",
-            number("bytes_done"),
-            eta.unwrap_or_default()
-        ));
-    }
+    let mut words = Vec::from_iter(progress["summary"].as_str().map(str::to_owned));
     if number("shards_to_drop") > 0 {
         words.push(format!("{} shards to hand off", number("shards_to_drop")));
     }
@@ -93,11 +84,9 @@ mod tests {
         assert_eq!(moving(&Value::Null), "");
         let mut progress = json!({ "shards_done": 3, "shards_total": 3, "shards_to_drop": 0 });
         assert_eq!(moving(&progress), "");
-        progress["shards_done"] = json!(1);
-        progress["eta_ms"] = json!(1_500);
-        progress["bytes_done"] = json!(70);
+        progress["summary"] = json!("fetched 1 of 3 shards");
         progress["shards_to_drop"] = json!(2);
-        let expected = "fetched 1 of 3 shards, 70 bytes, 2 s left; 2 shards to hand off";
+        let expected = "fetched 1 of 3 shards; 2 shards to hand off";
         assert_eq!(moving(&progress), expected);
     }
 }

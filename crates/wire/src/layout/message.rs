@@ -65,13 +65,13 @@ messages! {
     9 => ShardDigests { now, shards },
     10 => OpsRequest { shard, request, query },
     11 => OpsResponse { shard, request, term, response },
-    12 => SnapshotRequest { shard, request, horizon },
-    13 => SnapshotOpened { shard, request, opened },
+    12 => SnapshotRequest { shard, request },
+    13 => SnapshotOpened { shard, request, session, state },
     14 => CellsRequest { shard, request, query },
-    15 => CellsResponse { shard, request, cells },
-    16 => SnapshotClosed { shard, session },
-    17 => TreeRequest { shard, request, session, query },
-    18 => TreeResponse { shard, request, session, response },
+    15 => Page { shard, session, number, is_last, rows },
+    16 => SnapshotClosed { shard, session, is_damaged },
+    17 => TreeRequest { shard, request, query },
+    18 => TreeResponse { shard, request, response },
     19 => Summary { shard, request, summary },
     20 => Reinstate { shard, request, reinstate },
     21 => Sealing { shard, request, sealing },
@@ -93,6 +93,8 @@ messages! {
     38 => Inquiry(bytes),
     39 => Heartbeat(bytes),
     40 => Busy,
+    41 => PageRequest { shard, session, number },
+    42 => SnapshotRefused { shard, session },
 }
 
 fields!(ShardOps { shard, request, term, ops } at least 4);

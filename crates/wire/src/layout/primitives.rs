@@ -29,7 +29,7 @@ macro_rules! as_coded {
     )+};
 }
 
-as_coded!(u32, u64, Millis, NodeId, ShardId, RequestId, SnapshotId, RootHash);
+as_coded!(bool, u32, u64, Millis, NodeId, ShardId, RequestId, SnapshotId, RootHash);
 as_coded!(Outcome, Reason, Repair, api::UserTag);
 
 /// Fixed width, since digests are effectively random and a varint would not be shorter.

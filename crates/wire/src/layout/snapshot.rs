@@ -1,4 +1,4 @@
-//! Snapshot sync and replica comparison: snapshots, their cells, and summaries.
+//! Replica comparison: summaries, and lists of versions.
 //!
 //! ```text
 //! cell    = address (extra: the count of versions * 2 + (any gone)) | versions, ascending by dot
@@ -8,27 +8,21 @@
 //! version = head 1 B (bit 0 payload, bit 2 expiry, bits 5-7 stamp) | stamp | [expiry] | [payload]
 //! ```
 
-use causality::{Clock, Dot, Dots};
+use causality::{Dot, Dots};
 use cells::OwnedCellAddress;
 use codec::DecodeError;
 
 use super::writer::{Stamp, stamp_bits};
 use super::{BodyReader, BodyWriter, Layout, fields, variants};
 use crate::shard::{
-    CellsRequest, CellsResponse, Comparison, Detail, LostVersion, Reinstate, SnapshotOpened,
-    StateCell, StateClear, StateVersion, Summary, VersionList,
+    CellsRequest, Comparison, Detail, LostVersion, Reinstate, StateCell, StateVersion, Summary,
+    VersionList,
 };
 
 const HAS_PAYLOAD: u8 = 1;
 const HAS_EXPIRY: u8 = 1 << 2;
 
-fields!(SnapshotOpened { session, horizon, digest, element_count, applied, sealed, clears });
-fields!(
-    StateClear { cell, dot, covered }
-    at least OwnedCellAddress::SIZE_MIN + Dot::SIZE_MIN + Clock::SIZE_MIN
-);
-fields!(CellsRequest { session, first, last, detail, budget, after });
-fields!(CellsResponse { session, digest, next, cells });
+fields!(CellsRequest { first, last, detail, budget, after });
 fields!(Summary { horizon, digest, element_count, clock });
 fields!(Reinstate { clock, cell, version });
 fields!(VersionList { horizon, clock, next, cells });

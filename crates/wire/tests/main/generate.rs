@@ -6,9 +6,9 @@ use causality::{
 use cells::{Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
-    CellsRequest, CellsResponse, Comparison, Detail, Group, KeySum, LostVersion, Member,
-    OpsRequest, OpsResponse, Reinstate, Remaining, SealedPart, Sealing, SnapshotId, SnapshotOpened,
-    StateCell, StateClear, StateVersion, Summary, VersionList,
+    CellsRequest, Comparison, Detail, Group, KeySum, LostVersion, Member, OpsRequest, OpsResponse,
+    Reinstate, Remaining, SealedPart, Sealing, SnapshotId, StateCell, StateVersion, Summary,
+    VersionList,
 };
 use wire::{
     Challenge, ClockHash, ClusterId, Hello, Kind, Message, Outcome, Proof, ProtocolRange,
@@ -107,31 +107,41 @@ impl Generator {
             Kind::OpsResponse => {
                 Message::OpsResponse { shard, request, term: 3, response: self.ops_response() }
             }
-            Kind::SnapshotRequest => {
-                Message::SnapshotRequest { shard, request, horizon: self.millis() }
-            }
+            Kind::SnapshotRequest => Message::SnapshotRequest { shard, request },
             Kind::SnapshotOpened => {
-                Message::SnapshotOpened { shard, request, opened: self.state_opened() }
+                let (session, state) = (self.session(), self.rng.u128(..).to_le_bytes().into());
+                Message::SnapshotOpened { shard, request, session, state }
             }
             Kind::CellsRequest => {
                 Message::CellsRequest { shard, request, query: self.cells_request() }
             }
-            Kind::CellsResponse => {
-                Message::CellsResponse { shard, request, cells: self.state_cells() }
+            Kind::PageRequest => {
+                Message::PageRequest { shard, session: self.session(), number: self.number() }
             }
-            Kind::SnapshotClosed => Message::SnapshotClosed { shard, session: self.session() },
-            Kind::TreeRequest => Message::TreeRequest {
+            Kind::Page => {
+                let (session, number, is_last) = (self.session(), self.number(), self.rng.bool());
+                Message::Page {
+                    shard,
+                    session,
+                    number,
+                    is_last,
+                    rows: vec![7; self.small()].into(),
+                }
+            }
+            Kind::SnapshotClosed => Message::SnapshotClosed {
                 shard,
-                request,
                 session: self.session(),
-                query: self.walk_request(),
+                is_damaged: self.rng.bool(),
             },
-            Kind::TreeResponse => Message::TreeResponse {
-                shard,
-                request,
-                session: self.session(),
-                response: self.walk_response(),
-            },
+            Kind::SnapshotRefused => {
+                Message::SnapshotRefused { shard, session: self.rng.bool().then(|| self.session()) }
+            }
+            Kind::TreeRequest => {
+                Message::TreeRequest { shard, request, query: self.walk_request() }
+            }
+            Kind::TreeResponse => {
+                Message::TreeResponse { shard, request, response: self.walk_response() }
+            }
             Kind::Summary => Message::Summary { shard, request, summary: self.summary() },
             Kind::Reinstate => Message::Reinstate { shard, request, reinstate: self.reinstate() },
             Kind::Hints => {
@@ -240,38 +250,13 @@ impl Generator {
         Group { cell, members: members.collect() }
     }
 
-    fn state_opened(&mut self) -> SnapshotOpened {
-        let clears = (0..self.small())
-            .map(|_| StateClear { cell: self.clear_cell(), dot: self.dot(), covered: self.clock() })
-            .collect();
-        SnapshotOpened {
-            session: self.session(),
-            applied: self.clock(),
-            sealed: self.sealed(),
-            horizon: self.millis(),
-            clears,
-            digest: self.rng.u128(..),
-            element_count: self.number(),
-        }
-    }
-
     fn cells_request(&mut self) -> CellsRequest {
         CellsRequest {
-            session: self.session(),
             first: self.number(),
             last: self.number(),
             after: self.rng.bool().then(|| self.cell()),
             detail: if self.rng.bool() { Detail::Metadata } else { Detail::Values },
             budget: self.rng.u32(..),
-        }
-    }
-
-    fn state_cells(&mut self) -> CellsResponse {
-        CellsResponse {
-            session: self.session(),
-            cells: (0..self.small()).map(|_| self.state_cell()).collect(),
-            next: self.rng.bool().then(|| self.cell()),
-            digest: self.rng.u128(..),
         }
     }
 
@@ -339,7 +324,8 @@ impl Generator {
     }
 
     fn version_list(&mut self) -> VersionList {
-        let CellsResponse { next, cells, .. } = self.state_cells();
+        let cells = (0..self.small()).map(|_| self.state_cell()).collect();
+        let next = self.rng.bool().then(|| self.cell());
         VersionList { clock: self.clock(), horizon: self.millis(), next, cells }
     }
 

@@ -11,9 +11,9 @@ use causality::{
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedCellAddress, OwnedOp};
 use merkle::{Depth, Digest, FANOUT, Fingerprint, NodeRef, WalkRequest, WalkResponse};
 use wire::shard::{
-    CellsRequest, CellsResponse, Comparison, Detail, Group, KeySum, LostVersion, Member,
-    OpsRequest, OpsResponse, Reinstate, Remaining, SealedPart, Sealing, SnapshotId, SnapshotOpened,
-    StateCell, StateClear, StateVersion, Summary, VersionList,
+    CellsRequest, Comparison, Detail, Group, KeySum, LostVersion, Member, OpsRequest, OpsResponse,
+    Reinstate, Remaining, SealedPart, Sealing, SnapshotId, StateCell, StateVersion, Summary,
+    VersionList,
 };
 use wire::{
     Challenge, ClockHash, ClusterId, Decoder, Hello, Kind, Message, Outcome, Proof, ProtocolRange,
@@ -168,43 +168,32 @@ fn sample(kind: Kind) -> Message {
             let response = OpsResponse::Groups { groups, rest, horizon, sealed };
             Message::OpsResponse { shard, request, term: 3, response }
         }
-        Kind::SnapshotRequest => Message::SnapshotRequest { shard, request, horizon },
+        Kind::SnapshotRequest => Message::SnapshotRequest { shard, request },
         Kind::SnapshotOpened => {
-            let (cell, dot) = (cell(b"", &Family::Clear.column(&[])), Dot::new(actor(2), 77));
-            let clears = vec![StateClear { cell, dot, covered: clock() }];
-            let (applied, sealed) = (clock(), sealed());
-            let opened =
-                SnapshotOpened { session, applied, sealed, horizon, clears, digest, element_count };
-            Message::SnapshotOpened { shard, request, opened }
+            Message::SnapshotOpened { shard, request, session, state: (*b"state").into() }
         }
         Kind::CellsRequest => {
             let after = Some(register(b"key"));
             let (detail, budget) = (Detail::Values, 65_536);
             let (first, last) = (1 << 60, (1 << 61) - 1);
-            let query = CellsRequest { session, first, last, after, detail, budget };
+            let query = CellsRequest { first, last, after, detail, budget };
             Message::CellsRequest { shard, request, query }
         }
-        Kind::CellsResponse => {
-            let versions = vec![version(Some(b"value"), Some(LATER))];
-            let cell = |versions, gone: &[Dot]| StateCell {
-                cell: register(b"key"),
-                versions,
-                gone: Dots::from_slice(gone),
-            };
-            let cells = vec![cell(versions, &[]), cell(Vec::new(), &[Dot::new(actor(2), 600)])];
-            let cells = CellsResponse { session, cells, next: Some(register(b"key")), digest };
-            Message::CellsResponse { shard, request, cells }
+        Kind::PageRequest => Message::PageRequest { shard, session, number: 300 },
+        Kind::Page => {
+            Message::Page { shard, session, number: 300, is_last: true, rows: (*b"rows").into() }
         }
-        Kind::SnapshotClosed => Message::SnapshotClosed { shard, session },
+        Kind::SnapshotClosed => Message::SnapshotClosed { shard, session, is_damaged: true },
+        Kind::SnapshotRefused => Message::SnapshotRefused { shard, session: Some(session) },
         Kind::TreeRequest => {
             let query =
                 WalkRequest::Nodes(vec![NodeRef::ROOT, NodeRef::from_bits(0x0200_00ff).unwrap()]);
-            Message::TreeRequest { shard, request, session, query }
+            Message::TreeRequest { shard, request, query }
         }
         Kind::TreeResponse => {
             let sums = vec![[Fingerprint(0x0a0b); FANOUT]];
             let response = WalkResponse::Children { depth: Depth::new(2).unwrap(), sums };
-            Message::TreeResponse { shard, request, session, response }
+            Message::TreeResponse { shard, request, response }
         }
         Kind::Summary => {
             let summary = Summary { clock: clock(), horizon, digest, element_count };
@@ -274,19 +263,16 @@ fn rare_variants_match_their_golden_bytes() {
         let body: String = bytes[6..].iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(body, expected, "{message:?}");
     };
-    let (shard, request, session) = (ShardId(1), RequestId(2), SnapshotId(3));
+    let (shard, request) = (ShardId(1), RequestId(2));
     let response = |response| Message::OpsResponse { shard, request, term: 0, response };
     check(response(OpsResponse::SnapshotNeeded), "01020001");
     check(response(OpsResponse::SealedNeeded), "01020002");
     let query = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";
-    check(
-        Message::TreeRequest { shard, request, session, query },
-        &format!("01020300{digest}ac02"),
-    );
-    let response = |response| Message::TreeResponse { shard, request, session, response };
-    check(response(WalkResponse::Same), "01020300");
-    check(response(WalkResponse::Shallow { depth: Depth::MIN }), "0102030201");
+    check(Message::TreeRequest { shard, request, query }, &format!("010200{digest}ac02"));
+    let response = |response| Message::TreeResponse { shard, request, response };
+    check(response(WalkResponse::Same), "010200");
+    check(response(WalkResponse::Shallow { depth: Depth::MIN }), "01020201");
     let sealing = |sealing| Message::Sealing { shard, request, sealing };
     let (actor, ballot, counters) = (Actor::from_bits(0x0102_0304), 5, Counters::up_to(6));
     let full_actor = "00000403020100000000";

@@ -38,7 +38,9 @@ fn assert_round_trips(message: &Message, note: &str) {
 fn is_opaque(kind: Kind) -> bool {
     let of_surfaces = [Kind::Forward, Kind::Forwarded, Kind::StatusRequest, Kind::StatusResponse];
     let of_primaries = [Kind::Primaries, Kind::Heartbeat, Kind::Receipts, Kind::Inquiry];
-    kind == Kind::Gossip || of_primaries.contains(&kind) || of_surfaces.contains(&kind)
+    [Kind::Gossip, Kind::SnapshotOpened, Kind::Page].contains(&kind)
+        || of_primaries.contains(&kind)
+        || of_surfaces.contains(&kind)
 }
 
 #[test]
@@ -206,11 +208,11 @@ fn broken_lists_are_refused() {
     let given = |cell: &[u8], members: &[u8]| join(&[&[0, 0, 0, 0, 0, 1], cell, members]);
     check(Kind::OpsResponse, &given(&[2 << 2 | 2, 1, b'k', 1, 3], &twice), Inconsistent("group"));
     check(Kind::OpsResponse, &given(&[2, 1, b'k', 1, 3], &[]), Inconsistent("group"));
-    let cells = |cell: &[u8], rest: &[u8]| join(&[&[0; 20], &[1], cell, rest]);
+    let cells = |cell: &[u8], rest: &[u8]| join(&[&[0; 5], &[1], cell, rest]);
     let versions = cells(&[2 << 3 | 2, 1, b'k', 1, 3], &twice);
-    check(Kind::CellsResponse, &versions, Inconsistent("versions"));
+    check(Kind::VersionList, &versions, Inconsistent("versions"));
     let gone = cells(&[1 << 2 | 2, 1, b'k', 1, 3], &[0]);
-    check(Kind::CellsResponse, &gone, Inconsistent("gone dots"));
+    check(Kind::VersionList, &gone, Inconsistent("gone dots"));
     let beyond_the_last_shard = [0, 1, 0x80, 0x80, 4, 0, 0, 0, 0, 0, 0];
     check(Kind::ShardDigests, &beyond_the_last_shard, Number);
     // Counts that the rest of a body cannot hold.
@@ -229,15 +231,15 @@ fn unknown_forms_are_refused() {
     check(Kind::Refused, &[0, 10, 0], Unknown("Reason"));
     check(Kind::Refused, &[0, 0, 1, 0xff], Inconsistent("text"));
     check(Kind::Refused, &[0, 0, 0x81, 8], Limit("text"));
-    check(Kind::TreeResponse, &[0, 0, 0, 2, 7], Inconsistent("depth"));
-    check(Kind::TreeResponse, &[0, 0, 0, 3], Unknown("WalkResponse"));
-    check(Kind::TreeRequest, &[0, 0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
-    check(Kind::TreeRequest, &[0, 0, 0, 2], Unknown("WalkRequest"));
+    check(Kind::TreeResponse, &[0, 0, 2, 7], Inconsistent("depth"));
+    check(Kind::TreeResponse, &[0, 0, 3], Unknown("WalkResponse"));
+    check(Kind::TreeRequest, &[0, 0, 1, 1, 1, 0, 0, 0], Inconsistent("node"));
+    check(Kind::TreeRequest, &[0, 0, 2], Unknown("WalkRequest"));
     check(Kind::OpsRequest, &[0, 0, 2], Unknown("form of a sealed clock"));
     check(Kind::OpsResponse, &[0, 0, 0, 5], Unknown("form of an ops response"));
     check(Kind::Sealing, &[0, 0, 5, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0], Unknown("Sealing"));
-    check(Kind::CellsRequest, &[[0; 5].as_slice(), &[2]].concat(), Unknown("Detail"));
-    check(Kind::SnapshotClosed, &[0, 0, 0], Trailing);
+    check(Kind::CellsRequest, &[[0; 4].as_slice(), &[2]].concat(), Unknown("Detail"));
+    check(Kind::SnapshotClosed, &[0, 0, 0, 0], Trailing);
     check(Kind::SnapshotClosed, &[0x80, 0x80, 4, 0], Number);
 }
 

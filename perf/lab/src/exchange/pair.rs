@@ -3,7 +3,7 @@
 use causality::{Actor, Dot, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
 use merkle::HashRange;
-use replica::{EVERY_KEY, Replica, SealedDetail, Settings, StagedSnapshot};
+use replica::{Replica, SealedDetail, Settings};
 use storage::MemoryStore;
 use wire::shard::{CellsRequest, Detail, OpsResponse, Remaining};
 use wire::{Encoder, FrameLimit, Message, ProtocolVersion, RequestId, ShardId};
@@ -98,87 +98,46 @@ impl Pair {
         self.take_cost()
     }
 
-    /// Finds the differing ranges by Merkle tree and fetches their cells, as a snapshot sync does.
-    /// The receiver is left unchanged.
+    /// Finds the differing ranges by Merkle tree and fetches their cells. The receiver is left
+    /// unchanged.
     pub(super) fn compare_trees(&mut self) -> Cost {
-        let mut staged = self.open();
-        let ranges = self.walk(&staged);
-        for range in ranges {
-            self.fetch(&mut staged, range);
+        for range in self.walk() {
+            self.fetch(range);
         }
-        self.close(&staged)
+        self.take_cost()
     }
 
     /// Fetches everything; the receiver is left unchanged.
     pub(super) fn copy(&mut self) -> Cost {
-        let mut staged = self.open();
-        self.fetch(&mut staged, EVERY_KEY);
-        self.close(&staged)
+        self.fetch(HashRange { first: 0, last: u64::MAX });
+        self.take_cost()
     }
 
-    fn open(&mut self) -> StagedSnapshot {
-        let (shard, request, horizon) = (SHARD, REQUEST, Millis(0));
-        self.receiver.send(&Message::SnapshotRequest { shard, request, horizon });
-        let Side { replica, store, .. } = &mut self.source;
-        let opened = replica.open_snapshot(store, NOW, horizon).expect("the rows are valid");
-        self.source.send(&Message::SnapshotOpened { shard, request, opened: opened.clone() });
-        let Side { replica, store, .. } = &mut self.receiver;
-        replica.begin_snapshot_sync(store, NOW, opened).expect("the sync can start")
-    }
-
-    fn walk(&mut self, staged: &StagedSnapshot) -> Vec<HashRange> {
-        let (shard, request, session) = (SHARD, REQUEST, staged.opened().session);
+    fn walk(&mut self) -> Vec<HashRange> {
+        let (shard, request) = (SHARD, REQUEST);
         let mut walk = self.receiver.replica.start_walk();
         while let Some(query) = self.receiver.replica.walk_request(&walk) {
-            self.receiver.send(&Message::TreeRequest {
-                shard,
-                request,
-                session,
-                query: query.clone(),
-            });
-            let response =
-                self.source.replica.snapshot_answer(session, &query).expect("the sync is open");
-            self.source.send(&Message::TreeResponse {
-                shard,
-                request,
-                session,
-                response: response.clone(),
-            });
+            let response = self.source.replica.walk_answer(&query).expect("the request is valid");
             self.receiver.replica.walk_reply(&mut walk, &response).expect("the reply matches");
+            self.receiver.send(&Message::TreeRequest { shard, request, query });
+            self.source.send(&Message::TreeResponse { shard, request, response });
         }
         walk.take_ranges()
     }
 
-    fn fetch(&mut self, staged: &mut StagedSnapshot, range: HashRange) {
-        let (shard, request, session) = (SHARD, REQUEST, staged.opened().session);
-        let mut after = None;
+    fn fetch(&mut self, HashRange { first, last }: HashRange) {
+        let (shard, request, mut after) = (SHARD, REQUEST, None);
         loop {
-            let query = CellsRequest {
-                session,
-                first: range.first,
-                last: range.last,
-                after,
-                detail: Detail::Values,
-                budget: BUDGET,
-            };
-            self.receiver.send(&Message::CellsRequest { shard, request, query: query.clone() });
+            let query = CellsRequest { first, last, after, detail: Detail::Values, budget: BUDGET };
             let Side { replica, store, .. } = &mut self.source;
-            let cells = replica.snapshot_cells(store, &query).expect("the sync is open");
-            self.source.send(&Message::CellsResponse { shard, request, cells: cells.clone() });
-            after = cells.next.clone();
-            staged.stage(range, cells).expect("the cells are in the range");
+            let list = replica.version_list(store, &query).expect("the rows are valid");
+            after = list.next.clone();
+            self.receiver.send(&Message::CellsRequest { shard, request, query });
+            self.source.send(&Message::VersionList { shard, request, list });
             if after.is_none() {
                 return;
             }
         }
-    }
-
-    fn close(&mut self, staged: &StagedSnapshot) -> Cost {
-        let session = staged.opened().session;
-        self.receiver.send(&Message::SnapshotClosed { shard: SHARD, session });
-        self.source.replica.close_snapshot(session);
-        self.receiver.replica.abort_snapshot_sync();
-        self.take_cost()
     }
 
     /// What both sides have sent since the last call.
@@ -193,8 +152,7 @@ impl Side {
     fn new(node: u32) -> Self {
         let me = Actor::new(NodeId(node), Incarnation(200_000_000));
         let mut store = MemoryStore::new();
-        let settings = Settings { snapshot_bytes_max: usize::MAX, ..Settings::default() };
-        let opened = Replica::open(SHARD.0, me, settings, &mut store);
+        let opened = Replica::open(SHARD.0, me, Settings::default(), &mut store);
         let replica = opened.expect("an empty store opens");
         let link = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
         Self { replica, store, link, sent: Cost::default() }

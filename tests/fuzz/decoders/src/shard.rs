@@ -2,9 +2,9 @@
 
 use causality::{Dots, Millis};
 use cells::{Change, Family};
-use replica::{EVERY_KEY, Replica, ReplicaError, StagedSnapshot};
+use replica::{Page, Replica, ReplicaError, SnapshotState, SyncProgress};
 use storage::MemoryStore;
-use wire::shard::{CellsRequest, Detail, OpsResponse, SnapshotId};
+use wire::shard::{CellsRequest, Detail, OpsResponse};
 use wire::{Kind, Message};
 
 use crate::link::decode;
@@ -12,37 +12,28 @@ use crate::script::Script;
 use crate::stored::{KEY, NOW, open, read_everything, view_everything};
 
 /// Requests the metadata of every live version.
-const ALL_VERSIONS: CellsRequest = CellsRequest {
-    session: SnapshotId::LIVE,
-    first: EVERY_KEY.first,
-    last: EVERY_KEY.last,
-    after: None,
-    detail: Detail::Metadata,
-    budget: 0,
-};
+const ALL_VERSIONS: CellsRequest =
+    CellsRequest { first: 0, last: u64::MAX, after: None, detail: Detail::Metadata, budget: 0 };
 
 /// The input is a peer's messages; each one that decodes is handled as if it had been requested.
 pub(crate) fn replica_peer(input: &[u8]) {
     let mut script = Script::new(input);
     let mut store = MemoryStore::new();
     let mut replica = open(&mut store).expect("an empty store opens");
-    let mut taking = None;
     while !script.is_empty() {
         let kind = Kind::ALL[usize::from(script.byte()) % Kind::ALL.len()];
         if let Some(message) = decode(kind, script.part()) {
-            let _ = take(&mut replica, &mut store, &mut taking, message);
+            let _ = take(&mut replica, &mut store, message);
         }
     }
-    if let Some(taking) = taking {
-        let _ = replica.publish(&mut store, taking);
-    }
+    let mut step = || replica.advance_snapshot_sync(&mut store, NOW);
+    while matches!(step(), Ok(SyncProgress::Working) | Err(_)) {}
     read_everything(&mut replica, &mut store);
 }
 
 fn take(
     replica: &mut Replica,
     store: &mut MemoryStore,
-    taking: &mut Option<StagedSnapshot>,
     message: Message,
 ) -> Result<(), ReplicaError> {
     match message {
@@ -64,15 +55,14 @@ fn take(
             }
             drop(replica.apply_groups(store, NOW, horizon, &groups)?);
         }
-        Message::SnapshotRequest { horizon, .. } => {
-            drop(replica.open_snapshot(store, NOW, horizon)?);
-        }
-        Message::SnapshotOpened { opened, .. } if taking.is_none() => {
-            *taking = Some(replica.begin_snapshot_sync(store, NOW, opened)?);
+        Message::SnapshotOpened { state, .. } => {
+            if let Some(state) = SnapshotState::decode(&state) {
+                replica.expect_snapshot()?;
+                replica.begin_copying(store, NOW, state)?;
+            }
         }
         Message::CellsRequest { query, .. } => {
             drop(replica.version_list(store, &query)?);
-            drop(replica.snapshot_cells(store, &query)?);
         }
         Message::VersionList { list, .. } => {
             drop(replica.differences(store, &ALL_VERSIONS, &list)?);
@@ -82,16 +72,8 @@ fn take(
                 drop(replica.offer_version(store, &lost.cell, lost.dot));
             }
         }
-        Message::CellsResponse { cells, .. } => {
-            if let Some(taking) = taking {
-                taking.stage(EVERY_KEY, cells)?;
-            }
-        }
-        Message::SnapshotClosed { session, .. } => replica.close_snapshot(session),
-        Message::TreeRequest { session, query, .. } => {
-            drop(replica.walk_answer(&query)?);
-            drop(replica.snapshot_answer(session, &query)?);
-        }
+        Message::Page { rows, is_last, .. } => replica.copy_page(store, &Page { rows, is_last })?,
+        Message::TreeRequest { query, .. } => drop(replica.walk_answer(&query)?),
         Message::TreeResponse { response, .. } => {
             let mut walk = replica.start_walk();
             replica.walk_reply(&mut walk, &response)?;

@@ -31,7 +31,8 @@ pub(crate) fn me() -> Actor {
 }
 
 pub(crate) fn open(store: &mut MemoryStore) -> Result<Replica, ReplicaError> {
-    Replica::open(SHARD, me(), Settings::default(), store)
+    let settings = Settings { spare_shard: Some(SHARD + 1), ..Settings::default() };
+    Replica::open(SHARD, me(), settings, store)
 }
 
 /// The input is the state blob.
@@ -114,14 +115,14 @@ pub(crate) fn read_everything(replica: &mut Replica, store: &mut MemoryStore) {
     give_everything(replica, store);
     view_everything(replica, store);
     let _ = replica.for_each_cell(store, &mut |_, _| {});
-    if let Ok(opened) = replica.open_snapshot(store, NOW, Millis(0)) {
-        let (session, budget) = (opened.session, 1000);
-        for detail in [Detail::Metadata, Detail::Values] {
-            let (first, last, after) = (0, u64::MAX, None);
-            let wanted = CellsRequest { session, first, last, after, detail, budget };
-            let _ = replica.snapshot_cells(store, &wanted);
-        }
-        replica.close_snapshot(session);
+    for detail in [Detail::Metadata, Detail::Values] {
+        let wanted = CellsRequest { first: 0, last: u64::MAX, after: None, detail, budget: 1000 };
+        let _ = replica.version_list(store, &wanted);
+    }
+    if let Ok(pin) = replica.pin_snapshot(store)
+        && let Ok(Some(mut snapshot)) = replica.open_snapshot(store, pin, 1000)
+    {
+        let _ = snapshot.page(store, 0);
     }
     let _ = replica.scrub(store);
     assert_eq!(replica.whole_clock(), clock, "reading changed the clock");
@@ -166,9 +167,6 @@ fn ignore_refusal<T>(outcome: Result<T, ReplicaError>) -> Result<(), ReplicaErro
 
 /// Serves an exchange to an empty peer.
 fn give_everything(replica: &Replica, store: &mut MemoryStore) {
-    if replica.condition() == Condition::Fetching {
-        return;
-    }
     let whole = replica.groups_request(1000, SealedDetail::Whole);
     let hash = replica.groups_request(1000, SealedDetail::Hash);
     for sealed in [whole.sealed, hash.sealed, SealedPart::Hash(0)] {

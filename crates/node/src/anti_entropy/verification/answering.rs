@@ -2,7 +2,7 @@
 
 use merkle::WalkRequest;
 use wire::Message;
-use wire::shard::{CellsRequest, Comparison, LostVersion, SnapshotId, Summary};
+use wire::shard::{CellsRequest, Comparison, LostVersion, Summary};
 
 use super::Verification;
 use super::reinstating::size_of_list;
@@ -106,7 +106,6 @@ pub(crate) fn on_tree_request(cx: &mut Context, rpc: Rpc, query: &WalkRequest) {
     let Rpc { peer, shard, request } = rpc;
     let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
     if let Ok(response) = replica.walk_answer(query) {
-        let session = SnapshotId::LIVE;
-        cx.send(peer, Message::TreeResponse { shard, request, session, response });
+        cx.send(peer, Message::TreeResponse { shard, request, response });
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use causality::Instant;
 use cells::OwnedCellAddress;
 use merkle::{HashRange, WalkResponse};
-use wire::shard::{CellsRequest, Comparison, Detail, SnapshotId};
+use wire::shard::{CellsRequest, Comparison, Detail};
 use wire::{Message, RequestId, ShardId};
 
 use super::schedule::Pair;
@@ -212,7 +212,7 @@ impl Verification {
             Step::Walk(walk) => {
                 let query = replica.walk_request(walk)?;
                 self.charge(ENVELOPE_SIZE);
-                Message::TreeRequest { shard: at, request, session: SnapshotId::LIVE, query }
+                Message::TreeRequest { shard: at, request, query }
             }
             Step::List { ranges, after } => {
                 let query = list_request(*ranges.last()?, after.clone(), LIST_BUDGET);
@@ -363,8 +363,7 @@ pub(super) fn list_request(
     after: Option<OwnedCellAddress>,
     budget: u32,
 ) -> CellsRequest {
-    let (session, detail) = (SnapshotId::LIVE, Detail::Metadata);
-    CellsRequest { session, first: range.first, last: range.last, after, detail, budget }
+    CellsRequest { first: range.first, last: range.last, after, detail: Detail::Metadata, budget }
 }
 
 /// The approximate encoded size of a clock, in bytes.

@@ -81,8 +81,12 @@ fn rate_of(per_second: u64) -> i64 {
 mod tests {
     use super::*;
 
-    const CONFIG: VerificationConfig =
-        VerificationConfig { period_ms: 1, bytes_per_second: 10_000, requests_per_second: 40 };
+    const CONFIG: VerificationConfig = VerificationConfig {
+        period_ms: 1,
+        bytes_per_second: 10_000,
+        requests_per_second: 40,
+        read_at_start_max: 0,
+    };
 
     /// Counts the requests allowed in ten seconds, given the size of each response.
     fn requests(waiting: usize, answer_size: usize) -> usize {

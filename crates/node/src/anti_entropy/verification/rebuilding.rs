@@ -157,7 +157,7 @@ impl Verification {
         self.rebuilding.reports.remove(&shard);
         self.counts.rebuilt += 1;
         self.notify(Notice::Emptied { shard });
-        snapshot_syncs.forget(shard);
+        snapshot_syncs.forget(cx, shard);
         begin_bootstrap(cx, [shard]);
         cx.unstable.insert(shard);
         cx.out.is_checkpoint_due = true;

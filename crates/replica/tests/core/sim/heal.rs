@@ -1,15 +1,11 @@
 //! The end of every run: no more faults, all replicas exchange until nothing is missing.
 
-use replica::Condition;
-
 use super::{CheckResult, Sim};
 
 impl Sim {
     /// Repairs until all live replicas should match each other and the history.
     pub fn heal(&mut self) -> CheckResult {
-        while !self.syncs.is_empty() {
-            self.abort_sync(0);
-        }
+        self.finish_syncs()?;
         self.now = self.now.plus(1_000_000);
         let alive = self.alive();
         for at in &alive {
@@ -32,7 +28,7 @@ impl Sim {
             for receiver in &alive {
                 for source in &alive {
                     if receiver != source && self.exchange(*receiver, *source, false)? {
-                        self.sync_full_snapshot(*receiver, *source)?;
+                        self.sync_whole(*receiver, *source)?;
                     }
                 }
             }
@@ -64,17 +60,6 @@ impl Sim {
                     self.verify(*source, *receiver)?;
                 }
             }
-        }
-        Ok(())
-    }
-
-    fn sync_full_snapshot(&mut self, receiver: usize, source: usize) -> CheckResult {
-        self.begin_snapshot_sync(receiver, source)?;
-        while !self.syncs.is_empty() {
-            self.continue_sync(0, 1 << 20)?;
-        }
-        if self.nodes[receiver].replica.condition() == Condition::Fetching {
-            return Err("the replica is still fetching after its snapshot sync".into());
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use causality::{Clock, Dot};
 use cells::KeyAddress;
-use replica::{Condition, ReplicaError, SealedDetail};
+use replica::{Condition, SealedDetail};
 use wire::shard::{OpsResponse, Remaining};
 
 use super::{CheckResult, Sim};
@@ -54,7 +54,6 @@ impl Sim {
             match node.replica.serve_key_groups(&mut node.store, &wanted, &keys) {
                 Ok(OpsResponse::SealedNeeded) => {}
                 Ok(given) => return Ok(Some(given)),
-                Err(ReplicaError::Fetching) => return Ok(None),
                 Err(error) => return Err(format!("serve key groups: {error}")),
             }
         }

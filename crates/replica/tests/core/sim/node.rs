@@ -17,7 +17,9 @@ pub const SETTINGS: Settings = Settings {
     key_size_max: 64,
     column_size_max: 64,
     payload_size_max: 64,
-    snapshot_bytes_max: 1_500,
+    spare_shard: Some(SHARD + 1),
+    sync_step_count: 1,
+    read_at_open_max: 3,
     bulk_clear_min: 2,
     unlisted_max: 2,
     expected_count_max: 1_024,
@@ -36,6 +38,7 @@ pub struct Node {
 impl Node {
     pub fn new(id: NodeId, skew_ms: u64, mutation: Option<Mutation>) -> Self {
         let mut store = RecordingStore::default();
+        store.is_pin_ignored = mutation == Some(Mutation::SnapshotNotFrozen);
         let me = Actor::new(id, Incarnation(1));
         let mut replica = Replica::open(SHARD, me, SETTINGS, &mut store).unwrap();
         replica.mutate(mutation);
@@ -95,7 +98,7 @@ impl Node {
 
     /// Removes a live version from the store, bypassing the replica.
     pub fn lose(&mut self, cell: &OwnedCellAddress, dot: Dot) {
-        replica::lose_version(&mut self.store, SHARD, cell.borrow(), dot);
+        replica::lose_version(&mut self.store, self.replica.rows(), cell.borrow(), dot);
     }
 
     fn each_cell(&mut self, mut visit: impl FnMut(cells::CellAddress<'_>, &Cell<'_>)) {

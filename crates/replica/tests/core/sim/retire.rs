@@ -71,7 +71,7 @@ impl Sim {
                 let node = &mut self.nodes[at];
                 let answer = match node.replica.handle_sealing(&mut node.store, &step) {
                     Ok(answer) => answer,
-                    Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
+                    Err(ReplicaError::Syncing | ReplicaError::Quarantined) => return Ok(()),
                     Err(error) => return Err(format!("seal: {error}")),
                 };
                 // Persist before replying.

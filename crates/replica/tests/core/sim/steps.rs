@@ -2,11 +2,10 @@
 
 use causality::{Actor, Clock, Dot, Dots, Millis, Sealed};
 use cells::{Change, KeyAddress, OwnedBody};
-use merkle::HashRange;
-use replica::{Condition, EVERY_KEY, Mutation, ReplicaError, Scrubbed, SealedDetail};
-use wire::shard::{CellsRequest, Detail, Group, OpsResponse, SnapshotId};
+use replica::{Mutation, ReplicaError, Scrubbed, SealedDetail};
+use wire::shard::{Group, OpsResponse};
 
-use super::{CheckResult, Sim, SnapshotSync, Step};
+use super::{CheckResult, Sim, Step};
 
 impl Sim {
     /// Takes one random step of the profile.
@@ -36,8 +35,11 @@ impl Sim {
             Step::Prune => self.prune(),
             Step::Checkpoint => {
                 let at = self.some_alive();
-                self.nodes[at].checkpoint();
-                Ok(())
+                let node = &mut self.nodes[at];
+                node.checkpoint();
+                // After a crash this verifies the rows, while they change.
+                let fitted = node.replica.fit_tree(&mut node.store, self.rng.usize(1..4));
+                fitted.map(drop).map_err(|error| format!("fit tree: {error}"))
             }
             Step::Crash => self.crash(),
             Step::Die => self.die(),
@@ -97,7 +99,7 @@ impl Sim {
     fn minted(&mut self, at: usize, minted: Result<cells::OwnedOp, ReplicaError>) -> CheckResult {
         let op = match minted {
             Ok(op) => op,
-            Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
+            Err(ReplicaError::Quarantined) => return Ok(()),
             Err(error) => return Err(format!("mint: {error}")),
         };
         self.note(|| format!("node {at} mints {op:?}"));
@@ -143,7 +145,7 @@ impl Sim {
         self.note(|| format!("node {to} gets {dot}: {applied:?}"));
         match applied {
             Ok(_) => self.mutate_context(to, &op.removed),
-            Err(ReplicaError::Fetching | ReplicaError::Quarantined) => {}
+            Err(ReplicaError::Quarantined) => {}
             Err(ReplicaError::Frozen { .. }) => self.network.push((to, dot)),
             Err(ReplicaError::Sealed { .. }) => {
                 let node = &mut self.nodes[to];
@@ -181,11 +183,10 @@ impl Sim {
         let budget = if is_cut { 1 } else { 1 << 20 };
         let mut wanted = self.nodes[receiver].replica.groups_request(budget, SealedDetail::Hash);
         let mut given = self.serve(source, &wanted)?;
-        if given == Some(OpsResponse::SealedNeeded) {
+        if given == OpsResponse::SealedNeeded {
             wanted = self.nodes[receiver].replica.groups_request(budget, SealedDetail::Whole);
             given = self.serve(source, &wanted)?;
         }
-        let Some(given) = given else { return Ok(false) };
         let OpsResponse::Groups { mut groups, horizon, sealed, .. } = given else {
             return Ok(true);
         };
@@ -204,13 +205,10 @@ impl Sim {
         &mut self,
         source: usize,
         wanted: &wire::shard::OpsRequest,
-    ) -> Result<Option<OpsResponse>, String> {
+    ) -> Result<OpsResponse, String> {
         let node = &mut self.nodes[source];
-        match node.replica.serve_groups(&mut node.store, wanted) {
-            Ok(given) => Ok(Some(given)),
-            Err(ReplicaError::Fetching) => Ok(None),
-            Err(error) => Err(format!("serve groups: {error}")),
-        }
+        let given = node.replica.serve_groups(&mut node.store, wanted);
+        given.map_err(|error| format!("serve groups: {error}"))
     }
 
     pub(super) fn apply_groups(
@@ -229,7 +227,7 @@ impl Sim {
         self.note(|| format!("node {receiver} takes from {source}: {groups:?}: {taken:?}"));
         match taken {
             Ok(_) => {}
-            Err(ReplicaError::Fetching | ReplicaError::Quarantined) => return Ok(()),
+            Err(ReplicaError::Quarantined) => return Ok(()),
             // A loss, or a horizon that this node's clock does not allow yet.
             Err(ReplicaError::NoEvidence { dots }) => self.explain_no_evidence(receiver, &dots)?,
             Err(error) => return Err(format!("take: {error}")),
@@ -275,133 +273,6 @@ impl Sim {
         }
     }
 
-    fn step_snapshot_sync(&mut self) -> CheckResult {
-        if self.syncs.is_empty() || self.rng.u8(0..4) == 0 {
-            let Some((receiver, source)) = self.some_pair() else { return Ok(()) };
-            return self.begin_snapshot_sync(receiver, source);
-        }
-        let at = self.rng.usize(0..self.syncs.len());
-        if self.rng.u8(0..12) == 0 {
-            self.abort_sync(at);
-            return Ok(());
-        }
-        let budget = self.rng.u32(1..200);
-        self.continue_sync(at, budget)
-    }
-
-    pub fn begin_snapshot_sync(&mut self, receiver: usize, source: usize) -> CheckResult {
-        let (receiver_now, source_now) = (self.clock_of(receiver), self.clock_of(source));
-        if self.nodes[receiver].replica.condition() != Condition::Serving {
-            return Ok(());
-        }
-        let horizon = self.nodes[receiver].replica.horizon();
-        let node = &mut self.nodes[source];
-        let opened = match node.replica.open_snapshot(&mut node.store, source_now, horizon) {
-            Ok(opened) => opened,
-            Err(
-                ReplicaError::Fetching | ReplicaError::Quarantined | ReplicaError::HorizonAhead(_),
-            ) => return Ok(()),
-            Err(error) => return Err(format!("open snapshot: {error}")),
-        };
-        let node = &mut self.nodes[receiver];
-        match node.replica.begin_snapshot_sync(&mut node.store, receiver_now, opened) {
-            Ok(staged) => {
-                let is_walked = self.rng.bool();
-                let ranges = match is_walked {
-                    true => self.walk((receiver, source), staged.opened().session)?,
-                    false => vec![EVERY_KEY],
-                };
-                self.syncs.push(SnapshotSync { receiver, source, staged, after: None, ranges });
-                if is_walked && self.syncs.last().is_some_and(|sync| sync.ranges.is_empty()) {
-                    return self.publish(self.syncs.len() - 1);
-                }
-                Ok(())
-            }
-            Err(ReplicaError::HorizonAhead(_)) => Ok(()),
-            Err(error) => Err(format!("begin snapshot sync: {error}")),
-        }
-    }
-
-    /// Finds where a replica differs from a snapshot.
-    fn walk(
-        &mut self,
-        (receiver, source): (usize, usize),
-        session: SnapshotId,
-    ) -> Result<Vec<HashRange>, String> {
-        let mut walk = self.nodes[receiver].replica.start_walk();
-        while let Some(ask) = self.nodes[receiver].replica.walk_request(&walk) {
-            let response = self.nodes[source].replica.snapshot_answer(session, &ask);
-            let response = response.map_err(|error| format!("walk over a snapshot: {error}"))?;
-            let taken = self.nodes[receiver].replica.walk_reply(&mut walk, &response);
-            taken.map_err(|error| format!("walk: {error}"))?;
-        }
-        Ok(walk.take_ranges())
-    }
-
-    pub fn continue_sync(&mut self, at: usize, budget: u32) -> CheckResult {
-        let sync = &mut self.syncs[at];
-        let range = *sync.ranges.last().expect("an open sync has a range left");
-        let wanted = CellsRequest {
-            session: sync.staged.opened().session,
-            first: range.first,
-            last: range.last,
-            after: sync.after.clone(),
-            detail: Detail::Values,
-            budget,
-        };
-        let source = &mut self.nodes[sync.source];
-        match source.replica.snapshot_cells(&mut source.store, &wanted) {
-            Ok(cells) => {
-                sync.after = cells.next.clone();
-                match sync.staged.stage(range, cells) {
-                    Ok(()) if sync.after.is_none() => {
-                        sync.ranges.pop();
-                        if sync.ranges.is_empty() { self.publish(at) } else { Ok(()) }
-                    }
-                    Ok(()) => Ok(()),
-                    Err(ReplicaError::SnapshotDamaged) if self.profile.lossy => {
-                        self.abort_sync(at);
-                        Ok(())
-                    }
-                    Err(error) => Err(format!("stage: {error}")),
-                }
-            }
-            Err(
-                ReplicaError::SnapshotGone | ReplicaError::Fetching | ReplicaError::Quarantined,
-            ) => {
-                self.abort_sync(at);
-                Ok(())
-            }
-            Err(error) => Err(format!("snapshot: {error}")),
-        }
-    }
-
-    fn publish(&mut self, at: usize) -> CheckResult {
-        let sync = self.syncs.remove(at);
-        let session = sync.staged.opened().session;
-        let node = &mut self.nodes[sync.receiver];
-        let published = node.replica.publish(&mut node.store, sync.staged);
-        published.map_err(|error| format!("publish: {error}"))?;
-        node.checkpoint();
-        self.nodes[sync.source].replica.close_snapshot(session);
-        self.note(|| format!("node {} synced from {}", sync.receiver, sync.source));
-        Ok(())
-    }
-
-    pub fn abort_sync(&mut self, at: usize) {
-        let sync = self.syncs.remove(at);
-        self.nodes[sync.receiver].replica.abort_snapshot_sync();
-        let session = sync.staged.opened().session;
-        self.nodes[sync.source].replica.close_snapshot(session);
-    }
-
-    fn abort_syncs_of(&mut self, node: usize) {
-        while let Some(at) = self.syncs.iter().position(|t| t.receiver == node || t.source == node)
-        {
-            self.abort_sync(at);
-        }
-    }
-
     fn truncate(&mut self) -> CheckResult {
         let at = self.some_alive();
         let node = &mut self.nodes[at];
@@ -432,11 +303,15 @@ impl Sim {
 
     fn crash(&mut self) -> CheckResult {
         let at = self.some_alive();
-        self.abort_syncs_of(at);
+        self.end_syncs_of(at);
         let now = self.clock_of(at);
         let tail = self.nodes[at].store.tail_len();
         let kept = self.rng.usize(0..=tail);
+        let before = self.nodes[at].replica.whole_clock();
         self.nodes[at].crash(kept, now)?;
+        if kept == tail && !self.nodes[at].replica.covers(&before) {
+            return Err(format!("node {at} has lost more than its log's tail: had {before:?}"));
+        }
         self.note(|| format!("node {at} crashes, keeps {kept} of {tail}"));
         self.abandon_rounds();
         Ok(())
@@ -445,7 +320,7 @@ impl Sim {
     fn die(&mut self) -> CheckResult {
         if self.alive().len() > 2 {
             let at = self.some_alive();
-            self.abort_syncs_of(at);
+            self.end_syncs_of(at);
             self.nodes[at].is_alive = false;
             self.note(|| format!("node {at} dies"));
             self.abandon_rounds();
@@ -477,7 +352,7 @@ impl Sim {
                 node.checkpoint();
                 Ok(())
             }
-            Err(ReplicaError::Fetching | ReplicaError::Quarantined) => Ok(()),
+            Err(ReplicaError::Quarantined) => Ok(()),
             Err(error) => Err(format!("learn sealed: {error}")),
         }
     }
@@ -487,7 +362,7 @@ impl Sim {
         let now = self.clock_of(at);
         let node = &mut self.nodes[at];
         match node.replica.expire(&mut node.store, now) {
-            Ok(()) | Err(ReplicaError::Fetching | ReplicaError::Quarantined) => Ok(()),
+            Ok(()) | Err(ReplicaError::Quarantined) => Ok(()),
             Err(error) => Err(format!("expire: {error}")),
         }
     }
@@ -522,9 +397,6 @@ impl Sim {
 
     pub fn scrub_node(&mut self, at: usize) -> CheckResult {
         let node = &mut self.nodes[at];
-        if node.replica.condition() == Condition::Fetching {
-            return Ok(());
-        }
         let found = node.replica.scrub(&mut node.store).map_err(|error| format!("{error}"))?;
         if found != Scrubbed::Sound {
             let accepted = node.replica.accept_rows(&mut node.store);
@@ -559,11 +431,7 @@ impl Sim {
                 let node = &mut self.nodes[receiver];
                 match node.replica.reinstate(&mut node.store, &given) {
                     Ok(())
-                    | Err(
-                        ReplicaError::NotReinstated { .. }
-                        | ReplicaError::Fetching
-                        | ReplicaError::Quarantined,
-                    ) => {}
+                    | Err(ReplicaError::NotReinstated { .. } | ReplicaError::Quarantined) => {}
                     Err(error) => return Err(format!("reinstate: {error}")),
                 }
             }

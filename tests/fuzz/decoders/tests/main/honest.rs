@@ -4,9 +4,9 @@ use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::{key, list, map, set, string, zset};
 use cells::{Draft, KeyAddress, Keyspace, OwnedOp};
 use fastrand::Rng;
-use replica::{Replica, SealedDetail, Settings};
+use replica::{Page, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
-use wire::shard::{CellsRequest, Detail, Sealing};
+use wire::shard::{CellsRequest, Detail, Sealing, SnapshotId};
 use wire::{
     Encoder, FrameLimit, HEADER_SIZE, Kind, Message, Outcome, ProtocolVersion, Repair, RequestId,
     RootHash, ShardId,
@@ -91,11 +91,12 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
     let query = one.replica.groups_request(10_000, SealedDetail::Whole);
     let response = other.replica.serve_groups(&mut other.store, &query).unwrap();
     let keys = one.replica.key_sums([KEY]);
-    let opened = other.replica.open_snapshot(&mut other.store, NOW, Millis(0)).unwrap();
-    let (session, after, budget) = (opened.session, None, 10_000);
+    let pin = other.replica.pin_snapshot(&mut other.store).unwrap();
+    let mut snapshot = other.replica.open_snapshot(&other.store, pin, 10_000).unwrap().unwrap();
+    let Page { rows, is_last } = snapshot.page(&mut other.store, 0).unwrap().unwrap();
+    let (session, state, number) = (SnapshotId(1), Box::from(snapshot.state()), 0);
     let (first, last, detail) = (0, u64::MAX, Detail::Values);
-    let cells_request = CellsRequest { session, first, last, after, detail, budget };
-    let cells = other.replica.snapshot_cells(&mut other.store, &cells_request).unwrap();
+    let cells_request = CellsRequest { first, last, after: None, detail, budget: 10_000 };
     let walk = one.replica.start_walk();
     let tree_query = one.replica.walk_request(&walk).unwrap();
     let tree_response = other.replica.walk_answer(&tree_query).unwrap();
@@ -122,13 +123,13 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
         Message::OpsRequest { shard, request, query },
         Message::OpsResponse { shard, request, term: 0, response },
         Message::Replicate { shard, request, term: 0, ops: other.minted.into() },
-        Message::SnapshotRequest { shard, request, horizon: Millis(0) },
+        Message::SnapshotRequest { shard, request },
         Message::CellsRequest { shard, request, query: cells_request },
-        Message::TreeRequest { shard, request, session, query: tree_query },
-        Message::TreeResponse { shard, request, session, response: tree_response },
+        Message::TreeRequest { shard, request, query: tree_query },
+        Message::TreeResponse { shard, request, response: tree_response },
         Message::Sealing { shard, request, sealing },
-        Message::SnapshotOpened { shard, request, opened },
-        Message::CellsResponse { shard, request, cells },
+        Message::SnapshotOpened { shard, request, session, state },
+        Message::Page { shard, session, number, is_last, rows },
         Message::Summary { shard, request, summary: one.replica.summary() },
         Message::Acknowledged {
             shard,
@@ -136,7 +137,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
             outcome: Outcome::Applied,
             clock: Some(other.replica.whole_clock()),
         },
-        Message::SnapshotClosed { shard, session },
+        Message::SnapshotClosed { shard, session, is_damaged: false },
     ];
     said.retain(|_| rng.u8(..4) > 0);
     said.into_iter().map(|message| (message.kind(), body_of(&message))).collect()
