@@ -44,11 +44,12 @@ impl Host {
     /// Connects a node with the world. `links` gets the inbox for what peers send, and the users.
     pub fn open(
         mut config: Config,
-        node: Node<DurableStore>,
+        mut node: Node<DurableStore>,
         (platform, directory): (Rc<dyn Platform>, Rc<dyn Directory>),
         links: impl FnOnce(Rc<Inbox>, Rc<Guard>) -> Box<dyn Links>,
     ) -> Self {
         config.node.shard_count = node.settings().now.shard_count;
+        node.set_key_lister(redis::list_keys);
         let view = view::of(&config, (platform.process().0, platform.now()), &node);
         let inbox = Rc::new(Inbox::new(Rc::clone(&platform)));
         let caller = Rc::new(Caller::new(Rc::clone(&inbox)));

@@ -15,6 +15,7 @@ pub(crate) mod delay;
 mod held;
 pub(crate) mod inbox;
 pub(crate) mod profile;
+mod reads;
 pub(crate) mod slice;
 mod stall;
 mod upkeep;
@@ -29,7 +30,7 @@ use std::time::Duration;
 use causality::{Instant, NodeId};
 use node::{Event, Micros, Node, Outbox};
 use redis::Work;
-use storage::{DurableStore, FlushResult, GroupCommit, Store, StoreError};
+use storage::{DurableStore, FlushResult, GroupCommit, StoreError};
 use wire::Message;
 
 use crate::clients::view;
@@ -42,6 +43,7 @@ use delay::Delay;
 use held::{Held, answers_size};
 use inbox::{Arrivals, Source, driver_size, source_of};
 use profile::Phase;
+use reads::Reads;
 use slice::{FEW_COUNT, Slice};
 use upkeep::Upkeep;
 
@@ -79,6 +81,7 @@ pub(crate) struct Turns<'a> {
     upkeep: Upkeep,
     held: Held<(Outbox, Served)>,
     flushing: Option<Task<'static, Flushed>>,
+    reads: Reads,
     delay: Delay,
     timer: Timer,
     group_commit: GroupCommit,
@@ -105,6 +108,7 @@ impl<'a> Turns<'a> {
             upkeep: Upkeep::new(Rc::clone(&shared.platform), shared.config.work_divisor),
             held: Held::new(HELD_COUNT_MAX, HELD_SIZE_MAX),
             flushing: None,
+            reads: Reads::default(),
             delay: Delay::default(),
             timer: Timer::default(),
             group_commit: GroupCommit::default(),
@@ -158,6 +162,7 @@ impl<'a> Turns<'a> {
 
     fn poll_cause(&mut self, due: Option<Micros>, context: &mut Context<'_>) -> Poll<Cause> {
         let (Shared { node, inbox, platform, .. }, clients) = (self.shared, self.clients);
+        self.reads.poll(self.shared, context);
         if let Some(flushing) = &mut self.flushing
             && let Poll::Ready(flushed) = flushing.as_mut().poll(context)
         {
@@ -462,27 +467,6 @@ impl<'a> Turns<'a> {
         let replies = turns.iter_mut().flat_map(|out| out.replies.drain(..));
         self.clients.answer(served, replies.filter_map(|one| self.shared.caller.take(one)));
         turns.pop().into_iter().for_each(|out| self.recycle(out));
-    }
-
-    /// Runs a slice of the store's background work.
-    fn maintain_store(&mut self, node: &mut Node<DurableStore>, is_idle: bool) {
-        let upkeep = &mut self.upkeep;
-        if self.shared.platform.is_mutated(Mutation::CheckpointInTransaction)
-            && node.store_mut().is_in_transaction()
-        {
-            node.store_mut().end_transaction();
-            _ = checkpoint(node);
-            node.store_mut().begin_transaction();
-        }
-        if upkeep.is_checkpoint_due(node.store_mut()) {
-            let is_skipped = self.shared.platform.is_mutated(Mutation::CheckpointWithoutClocks);
-            match if is_skipped { Ok(()) } else { node.save_states() } {
-                Ok(()) => upkeep.begin_checkpoint(node.store_mut()),
-                Err(error) => upkeep.failed(&error),
-            }
-        }
-        upkeep.work(node.store_mut(), is_idle);
-        self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
     }
 
     /// Updates the links and the clients' view from the node. Nothing else writes the view.

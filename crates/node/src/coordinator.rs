@@ -7,6 +7,7 @@
 mod acknowledgements;
 mod call;
 pub(crate) mod calls;
+pub(crate) mod disk_reads;
 mod doubts;
 mod envelope;
 mod fallback_nodes;
@@ -46,6 +47,7 @@ use crate::mutation::Mutation;
 use crate::primaries::Primaries;
 use call::IncomingCall;
 use calls::Calls;
+use disk_reads::DiskReads;
 use doubts::Doubts;
 use forwards::Forwards;
 use gathering::Gathering;
@@ -66,6 +68,7 @@ pub(crate) struct Coordinator {
     pub(crate) forwards: Forwards,
     pub(crate) receipts: Receipts,
     doubts: Doubts,
+    pub(crate) disk_reads: DiskReads,
     pub(crate) primaries: Primaries,
     pub(crate) sessions: Sessions,
     pub(crate) waits: Waits,
@@ -110,6 +113,7 @@ impl Coordinator {
             self.pipelines.next_deadline(),
             self.forwards.next_deadline(cx),
             self.doubts.next_deadline(),
+            self.disk_reads.next_deadline(),
         ];
         deadlines.into_iter().flatten().fold(self.primaries.next_deadline(), Instant::min)
     }
@@ -133,10 +137,12 @@ impl Coordinator {
     fn is_full(&self, cx: &Context) -> bool {
         let (count, bytes) = self.forwards.load();
         let (held_count, held_bytes) = self.pipelines.load();
+        let (cold_count, cold_bytes) = self.disk_reads.load();
         let limits = &cx.config.coordination;
         let waiting_count = self.parked.len() + self.rights.waiting_count() + self.doubts.len();
-        self.calls.waiting.len() + count + waiting_count + held_count >= limits.calls_max
-            || self.calls.bytes + bytes + held_bytes >= limits.call_bytes_max
+        self.calls.waiting.len() + count + waiting_count + held_count + cold_count
+            >= limits.calls_max
+            || self.calls.bytes + bytes + held_bytes + cold_bytes >= limits.call_bytes_max
     }
 
     /// Whether a call must wait for a transaction that spans several turns.

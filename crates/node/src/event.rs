@@ -3,6 +3,7 @@
 use api::{Call, KeyChange, Outcome, SessionId, UserTag};
 use causality::{Incarnation, Instant, NodeId};
 use cells::Keyspace;
+use storage::ReadId;
 use wire::Message;
 
 use crate::cluster::levels::AckPolicy;
@@ -58,6 +59,8 @@ pub enum Event {
     LinkDown(NodeId),
     /// A peer's port refuses connections: its process is gone, or a firewall pretends so.
     Gone(NodeId),
+    /// A read that the store had asked for has ended.
+    ReadEnded(ReadId),
     /// The time from `Node::next_deadline` has come.
     Woken,
 }

@@ -49,6 +49,7 @@ pub use config::{
 };
 pub use context::shard_state::ReplicaHealth;
 pub use context::{Delivered, LeftoverCounts};
+pub use coordinator::disk_reads::KeyLister;
 pub use coordinator::forwards::HedgeCounts;
 pub use coordinator::transactions::RunTime;
 pub use error::{OpenError, SettingsRefused};

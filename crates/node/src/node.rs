@@ -6,6 +6,7 @@
 mod admin;
 mod calls;
 mod changes;
+mod cold_messages;
 #[cfg(feature = "mutation")]
 mod damage;
 mod deferring;
@@ -26,11 +27,13 @@ use crate::cluster::bootstrap::drop_checkpointed;
 use crate::cluster::changes::apply_ordered_change;
 use crate::context::Context;
 use crate::coordinator::Coordinator;
+use crate::coordinator::disk_reads::KeyLister;
 use crate::event::{Event, Outbox};
 use crate::ledger::histogram::Micros;
 use crate::maintenance::Maintenance;
 use crate::replication::Replication;
 use crate::startup::Startup;
+use cold_messages::ColdMessages;
 use deferring::Deferred;
 
 /// One node. It owns its store; the driver reaches it through [`Node::store_mut`].
@@ -45,6 +48,7 @@ pub struct Node<S: ?Sized> {
     pub(crate) maintenance: Maintenance,
     startup: Startup,
     deferred: Deferred,
+    cold_messages: ColdMessages,
     /// When the background tasks ran last.
     timers_ran: Instant,
     /// When the stream of changes is next told of expiries.
@@ -111,9 +115,18 @@ impl Node<dyn Store> {
                 true => self.startup.call_later(&mut self.cx, request, call),
                 false => self.coordinator.on_call(&mut self.cx, request, call),
             },
-            Event::Received { from, message } => self.receive(from, message),
+            Event::Received { from, message } => self.receive_when_read(from, message),
             Event::LinkUp(peer) => self.link_up(peer),
-            Event::LinkDown(peer) => self.link_down(peer),
+            Event::LinkDown(peer) => {
+                self.receive_cold_messages();
+                self.link_down(peer);
+            }
+            Event::ReadEnded(read) => {
+                self.cold_messages.on_read_ended(read);
+                self.advance_cold_messages();
+                self.coordinator.disk_reads.on_read_ended(read);
+                self.coordinator.advance_disk_reads(&mut self.cx);
+            }
             Event::Gone(peer) => self.coordinator.primaries.peer_is_gone(peer),
             Event::Woken => {}
         }
@@ -136,6 +149,11 @@ impl Node<dyn Store> {
     pub fn note_busy(&mut self, now: Instant) {
         self.cx.now = now;
         self.cx.note_busy();
+    }
+
+    /// Sets how the keys of a transaction are found, so that their rows can be read ahead.
+    pub const fn set_key_lister(&mut self, list_keys: KeyLister) {
+        self.coordinator.disk_reads.list_keys = Some(list_keys);
     }
 
     /// Sets the wall clock reading.

@@ -17,6 +17,7 @@ pub(crate) mod crossing;
 pub(crate) mod execution;
 mod format;
 pub(crate) mod loading;
+pub(crate) mod named_keys;
 pub(crate) mod running_script;
 pub(crate) mod script_forwarding;
 mod script_lookup;

@@ -14,7 +14,7 @@ mod delivery;
 mod events;
 mod measuring;
 mod publishing;
-mod settings;
+pub(crate) mod settings;
 pub(crate) mod tracking;
 mod usage;
 mod waiters;

@@ -49,6 +49,7 @@ mod whole_value;
 mod work;
 
 pub use atomic::execution::Execution;
+pub use atomic::named_keys::list_keys;
 pub use atomic::running_script::RunningScript;
 pub use atomic::script_forwarding::script_operation;
 pub use atomic::world::World;
@@ -59,6 +60,7 @@ pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
 pub use continuation::{AcksWanted, Blocked, Pending, finish};
 pub use dispatch::begin;
 pub use hub::crossings::Crossing;
+pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{
     ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Message, Push, UnblockReason,

@@ -17,13 +17,14 @@ pub(crate) const fn number(event: &Event) -> u64 {
         Event::LinkDown(_) => 3,
         Event::Woken => 4,
         Event::Gone(_) => 5,
+        Event::ReadEnded(_) => 6,
     }
 }
 
 /// Describes an event; `None` for one that is traced elsewhere.
 pub(crate) fn event(event: &Event) -> Option<String> {
     match event {
-        Event::Called { .. } => None,
+        Event::Called { .. } | Event::ReadEnded(_) => None,
         Event::Received { from, message } => Some(format!("<- n{} {}", from.0, describe(message))),
         Event::LinkUp(peer) => Some(format!("link to n{} up", peer.0)),
         Event::LinkDown(peer) => Some(format!("link to n{} down", peer.0)),

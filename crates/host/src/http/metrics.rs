@@ -115,6 +115,9 @@ families! { |it|
     Counter "starling_incarnations_begun"
         "Incarnations begun since the start because peers knew more of the one before."
         => count(it.status.incarnations_begun);
+    Counter "starling_disk_waits"
+        "Calls that waited for rows to be read from disk, while others went on."
+        => count(it.status.disk_waits);
     Counter "starling_leftovers_removed"
         "Cells of deleted or expired keys and parts of reset counters that were removed."
         => count(it.status.leftovers.removed);

@@ -43,7 +43,7 @@ pub(crate) const fn source_of(event: &Event) -> Source {
         | Event::LinkDown(peer)
         | Event::Gone(peer) => Source::Peer(*peer),
         Event::Called { request, .. } => Source::User(request.user()),
-        Event::Woken => Source::Timer,
+        Event::ReadEnded(_) | Event::Woken => Source::Timer,
     }
 }
 

@@ -3,10 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use node::Micros;
-use storage::{DurableStore, Work};
+use node::{Micros, Node};
+use storage::{DurableStore, Store, Work};
 
+use super::Turns;
+use crate::mutation::Mutation;
 use crate::platform::Platform;
+use crate::shared::checkpoint;
 
 /// The background work of an idle turn, in bytes: about a millisecond.
 const WORK_SIZE: usize = 256 * 1024;
@@ -70,5 +73,28 @@ impl Upkeep {
         self.platform.warn(format_args!("background work is postponed: {error}"));
         self.is_more = false;
         self.paused_until = Some(self.platform.steady() + WORK_PAUSE);
+    }
+}
+
+impl Turns<'_> {
+    /// Runs a slice of the store's background work.
+    pub(super) fn maintain_store(&mut self, node: &mut Node<DurableStore>, is_idle: bool) {
+        let upkeep = &mut self.upkeep;
+        if self.shared.platform.is_mutated(Mutation::CheckpointInTransaction)
+            && node.store_mut().is_in_transaction()
+        {
+            node.store_mut().end_transaction();
+            _ = checkpoint(node);
+            node.store_mut().begin_transaction();
+        }
+        if upkeep.is_checkpoint_due(node.store_mut()) {
+            let is_skipped = self.shared.platform.is_mutated(Mutation::CheckpointWithoutClocks);
+            match if is_skipped { Ok(()) } else { node.save_states() } {
+                Ok(()) => upkeep.begin_checkpoint(node.store_mut()),
+                Err(error) => upkeep.failed(&error),
+            }
+        }
+        upkeep.work(node.store_mut(), is_idle);
+        self.is_write_stalled = !upkeep.is_paused() && node.store_mut().is_write_stalled();
     }
 }

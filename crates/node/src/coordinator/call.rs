@@ -4,6 +4,7 @@ use api::{Call, CallError, Level, Outcome, Staleness};
 use causality::{Clock, Instant, NodeId};
 use replica::Replica;
 
+use super::disk_reads::DiskWaits;
 use super::sessions::Needs;
 use crate::cluster::levels::{FallbackNode, Nodes, Owner, Requirement};
 use crate::event::{ReplyTo, Requester};
@@ -23,17 +24,19 @@ pub(crate) struct IncomingCall {
     pub(crate) is_ahead: bool,
     /// The level at which its keys have been fetched into this replica since it arrived.
     pub(crate) read_at: Option<Level>,
+    pub(crate) disk_waits: DiskWaits,
 }
 
 impl IncomingCall {
-    pub(super) const fn new(
+    pub(super) fn new(
         requester: Requester,
         shard: u16,
         call: Call,
         needs: Needs,
         deadline: Instant,
     ) -> Self {
-        Self { requester, shard, call, needs, deadline, is_ahead: false, read_at: None }
+        let (read_at, disk_waits) = (None, DiskWaits::default());
+        Self { requester, shard, call, needs, deadline, is_ahead: false, read_at, disk_waits }
     }
 
     /// The error for a call that waits to be retried at its deadline.

@@ -8,6 +8,7 @@ use api::{
 };
 use cells::types::Item;
 use cells::{KeyAddress, Op, OwnedOp};
+use replica::Prefetch;
 
 use super::Coordinator;
 use crate::cluster::levels::AckPolicy;
@@ -30,7 +31,8 @@ impl Coordinator {
         answer: impl FnOnce(PointResult<'_>) -> T,
     ) -> Option<T> {
         let (key, shard) = (call.key, cx.topology.shard_of(call.key.key));
-        if !self.may_run_point(cx, shard, call) {
+        let access = Prefetch::Item { key, item: call.operation.item(), is_write: false };
+        if !self.may_run_point(cx, shard, call) || cx.read_ahead(shard, access).is_some() {
             return None;
         }
         let (time, before) = match call.operation.is_write() {
@@ -88,6 +90,9 @@ impl Coordinator {
         let shard = cx.topology.shard_of(&call.key);
         let is_mine = self.is_sole_owner(cx, shard, call.write) && self.has_all(cx, shard, session);
         if !is_mine || operation.needs_room() && cx.store.admit().is_err() {
+            return None;
+        }
+        if self.disk_reads.begin(cx, shard, call).is_some() {
             return None;
         }
         let (outcome, ops) = match execute(cx, &self.primaries, (shard, ReplicaKind::Owned), call) {

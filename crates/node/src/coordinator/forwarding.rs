@@ -219,6 +219,7 @@ impl Coordinator {
         let lost = self.forwards.sent_to(owner).collect();
         self.lose(cx, owner, lost);
         self.close_windows(owner);
+        self.end_disk_waits_of(owner);
     }
 
     /// Handles calls that were forwarded to a replaced primary, which may never answer.

@@ -63,6 +63,11 @@ impl Coordinator {
             self.wait_for_window(cx, incoming, ack_policy);
             return false;
         }
+        // Beside a read phase the disk has time enough.
+        if let Some(on_disk) = self.awaited_read(cx, &incoming).filter(|_| is_one(read)) {
+            self.wait_for_disk(cx, on_disk, incoming, ack_policy);
+            return false;
+        }
         let IncomingCall { requester, shard, call, needs, deadline, .. } = incoming;
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };

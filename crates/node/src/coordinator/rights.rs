@@ -367,13 +367,6 @@ fn own_call(cx: &Context, id: u64, key: &KeyOf, operation: BoundedOperation) -> 
         order: CallOrder::Primary,
         operation: operation.into(),
     };
-    IncomingCall {
-        requester: Requester::Mover(id),
-        shard: cx.topology.shard_of(&call.key),
-        call,
-        needs: Needs::Nothing,
-        deadline: cx.deadline(),
-        is_ahead: false,
-        read_at: None,
-    }
+    let shard = cx.topology.shard_of(&call.key);
+    IncomingCall::new(Requester::Mover(id), shard, call, Needs::Nothing, cx.deadline())
 }

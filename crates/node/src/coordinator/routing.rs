@@ -46,6 +46,9 @@ impl Coordinator {
         } else if self.is_full(cx) {
             self.fail(requester, CallError::Busy);
         } else {
+            if matches!(route, Route::Here | Route::Near) {
+                self.disk_reads.begin(cx, shard, &incoming.call);
+            }
             self.pipelines.hold(position, incoming);
         }
     }
@@ -244,6 +247,7 @@ impl Coordinator {
                     self.forwards.pin_sequence(cx, from, role, incoming.requester, None);
                     return self.fail(incoming.requester, CallError::Busy);
                 }
+                self.disk_reads.begin(cx, incoming.shard, &incoming.call);
                 self.pipelines.hold(position, incoming);
             }
             position => {

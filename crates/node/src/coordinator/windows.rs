@@ -50,13 +50,21 @@ struct Sent {
     until: Instant,
 }
 
+/// A call that could run, but waits for room in its window, or for the disk.
 #[derive(Debug)]
-struct Waiting {
-    incoming: IncomingCall,
+pub(super) struct Waiting {
+    pub(super) incoming: IncomingCall,
     ack_policy: AckPolicy,
     /// The hash around its keys. If they change, what it has read may no longer be enough.
     hash: u128,
-    size: usize,
+    pub(super) size: usize,
+}
+
+impl Waiting {
+    pub(super) fn new(cx: &Context, incoming: IncomingCall, ack_policy: AckPolicy) -> Self {
+        let hash = leaf_hash(cx, incoming.shard, &incoming.call);
+        Self { size: incoming.call.to_bytes().len(), incoming, ack_policy, hash }
+    }
 }
 
 impl Window {
@@ -135,12 +143,11 @@ impl Coordinator {
         ack_policy: AckPolicy,
     ) {
         let call = &self.forwards.peer_calls[&incoming.requester];
-        let (windows, size) = (&mut self.forwards.windows, incoming.call.to_bytes().len());
+        let (windows, waiting) =
+            (&mut self.forwards.windows, Waiting::new(cx, incoming, ack_policy));
         windows.waiting_count += 1;
-        windows.waiting_bytes += size;
-        let window = windows.open.entry((call.from, call.user)).or_default();
-        let hash = leaf_hash(cx, incoming.shard, &incoming.call);
-        window.waiting.push_back(Waiting { incoming, ack_policy, hash, size });
+        windows.waiting_bytes += waiting.size;
+        windows.open.entry((call.from, call.user)).or_default().waiting.push_back(waiting);
     }
 
     /// Frees the room of an answer, and of earlier ones: they were taken before it, or are lost.
@@ -174,19 +181,24 @@ impl Coordinator {
         while cx.counts.elements < work_end && self.replies_size < LONG_SIZE_MIN {
             work_end -= 1;
             let Some(waiting) = self.forwards.windows.take_due(cx) else { return };
-            let Waiting { mut incoming, ack_policy, hash, .. } = waiting;
-            if cx.due(incoming.deadline) <= cx.now {
-                self.fail(incoming.requester, CallError::Busy);
-                continue;
-            }
-            incoming.read_at.take_if(|_| hash != leaf_hash(cx, incoming.shard, &incoming.call));
-            // The driver makes a transaction's answer after this event.
-            let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
-            self.resume(cx, incoming, ack_policy);
-            if is_atomic {
+            if self.end_wait(cx, waiting) {
                 return;
             }
         }
+    }
+
+    /// Goes on with a call, or refuses it if it has waited too long. Returns whether it may be a
+    /// transaction that the driver runs after this event, so that no other call should follow.
+    pub(super) fn end_wait(&mut self, cx: &mut Context, waiting: Waiting) -> bool {
+        let Waiting { mut incoming, ack_policy, hash, .. } = waiting;
+        if cx.due(incoming.deadline) <= cx.now {
+            self.fail(incoming.requester, CallError::Busy);
+            return false;
+        }
+        incoming.read_at.take_if(|_| hash != leaf_hash(cx, incoming.shard, &incoming.call));
+        let is_atomic = matches!(incoming.call.operation, Operation::Atomic { .. });
+        self.resume(cx, incoming, ack_policy);
+        is_atomic
     }
 }
 

@@ -84,7 +84,7 @@ impl Node<dyn Store> {
     }
 }
 
-fn leaves_replicas_alone(message: &Message) -> bool {
+pub(super) fn leaves_replicas_alone(message: &Message) -> bool {
     match message {
         Message::Acknowledged { .. }
         | Message::Forward { .. }
@@ -117,7 +117,7 @@ fn may_change_view(message: &Message) -> bool {
     )
 }
 
-fn size_of_message(message: &Message) -> usize {
+pub(super) fn size_of_message(message: &Message) -> usize {
     match message {
         Message::OpsResponse { .. } | Message::Page { .. } => RESPONSE_SIZE,
         _ => MESSAGE_SIZE + message.ops().map(|(_, op)| op.size()).sum::<usize>(),

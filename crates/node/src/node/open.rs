@@ -115,6 +115,7 @@ impl<S: Store + 'static> Node<S> {
             maintenance: Maintenance::default(),
             startup: Startup::new(cx.now),
             deferred: Deferred::default(),
+            cold_messages: super::ColdMessages::default(),
             expiries_due: Instant(0),
             timers_ran: Instant(0),
             cx,

@@ -4,11 +4,26 @@ use api::PointOperation;
 use cells::KeyAddress;
 use cells::types::Item;
 use replica::{Prefetch, prefetch};
-use storage::Store;
+use storage::{ReadId, Store};
 use wire::Message;
 
 use super::Node;
+use crate::context::Context;
 use crate::event::Event;
+
+impl Context {
+    /// Whether some rows of a shard are only on disk.
+    #[inline]
+    pub(crate) fn has_rows_on_disk(&self, shard: u16) -> bool {
+        self.replicas.get(shard).is_some_and(|it| self.store.has_rows_on_disk(it.rows()))
+    }
+
+    /// Begins to read from disk what an access would wait for; see [`Store::read_ahead`].
+    #[inline]
+    pub(crate) fn read_ahead(&mut self, shard: u16, access: Prefetch<'_>) -> Option<ReadId> {
+        self.replicas.get_mut(shard)?.read_ahead(&mut self.store, access)
+    }
+}
 
 impl Node<dyn Store> {
     /// Prefetches for the events that come next. This affects only speed.

@@ -15,6 +15,7 @@ type Task = fn(&mut Node<dyn Store>);
 const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| cx.report_failed_shard(),
     |Node { coordinator, cx, .. }| coordinator.age_latencies(cx.now),
+    |Node { coordinator, cx, .. }| coordinator.disk_reads.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.receipts.forget_old(cx.now),
     |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
@@ -37,6 +38,7 @@ const EACH_ROUND: &[Task] = &[
 
 /// The tasks with deadlines of their own; [`Node::next_deadline`] is the earliest.
 const BY_DEADLINE: &[Task] = &[
+    Node::advance_cold_messages,
     Node::say_expired,
     |Node { maintenance, cx, .. }| maintenance.expiry.remove_expired(cx, &mut maintenance.walk),
     |Node { maintenance, coordinator, cx, .. }| {
@@ -57,6 +59,7 @@ const BY_DEADLINE: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
     |Node { coordinator, cx, .. }| coordinator.release_held(cx),
     |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
+    |Node { coordinator, cx, .. }| coordinator.advance_disk_reads(cx),
     |Node { coordinator, cx, .. }| coordinator.move_rights(cx),
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
@@ -66,11 +69,13 @@ const BY_DEADLINE: &[Task] = &[
 
 /// Those of them that go on while a transaction that has written is suspended.
 const IN_TRANSACTION: &[Task] = &[
+    Node::advance_cold_messages,
     |Node { coordinator, cx, .. }| gossiping::gossip(cx, coordinator.calls.len()),
     |Node { coordinator, cx, .. }| coordinator.hedge_forwards(cx),
     |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
     |Node { coordinator, cx, .. }| coordinator.release_held(cx),
     |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
+    |Node { coordinator, cx, .. }| coordinator.advance_disk_reads(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
     |Node { coordinator, cx, .. }| coordinator.inquire(cx),
@@ -82,7 +87,11 @@ impl Node<dyn Store> {
     pub fn next_deadline(&self) -> Option<Instant> {
         if self.cx.has_unfinished_writes() {
             let of_members = self.cx.next_round.min(self.cx.membership.next_deadline());
-            return Some(of_members.min(self.coordinator.next_deadline_in_transaction(&self.cx)));
+            let of_calls = self.coordinator.next_deadline_in_transaction(&self.cx);
+            return [of_members, of_calls]
+                .into_iter()
+                .chain(self.cold_messages.next_deadline())
+                .min();
         }
         let deadlines = [
             Some(self.cx.next_round),
@@ -92,6 +101,7 @@ impl Node<dyn Store> {
             self.coordinator.next_deadline(&self.cx),
             self.replication.next_deadline(),
             self.anti_entropy.snapshot_syncs.next_deadline(),
+            self.cold_messages.next_deadline(),
             self.expiries_deadline(),
             self.is_starting().then(|| self.startup.deadline()),
         ];

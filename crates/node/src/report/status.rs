@@ -63,6 +63,8 @@ pub struct Status {
     pub late_count: u64,
     /// Incarnations begun since startup because peers knew more of the previous one than this node.
     pub incarnations_begun: u64,
+    /// Calls that have waited for rows to be read from disk.
+    pub disk_waits: u64,
     /// Statistics of read repair.
     pub repairs: RepairCounts,
     /// The cleanup after deleted and expired keys.
@@ -116,6 +118,7 @@ impl Node<dyn Store> {
             primary_count: self.coordinator.primaries.primary_count(),
             late_count: self.cx.counts.late_count,
             incarnations_begun: self.cx.counts.incarnations_begun,
+            disk_waits: self.cx.counts.disk_waits,
             repairs: self.anti_entropy.repairs.counts,
             leftovers: self.cx.counts.leftovers,
             peers: peers.collect(),

@@ -183,7 +183,8 @@ fn resolve(name: &str) -> Option<(&'static str, &'static Setting)> {
 }
 
 /// Parses a number of bytes with its unit.
-fn parse_memory(text: &str) -> Option<u64> {
+#[must_use]
+pub fn parse_memory(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
     let at = lower.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(lower.len());
     let (digits, unit) = lower.split_at(at);

@@ -73,7 +73,12 @@ pub fn prefetch_entries(store: &dyn Store, replicas: &ByShard<Replica>, entries:
 impl Replica {
     /// Begins to read from disk what an access would wait for. Returns a read after which to ask
     /// again; `None` if there is nothing to wait for.
+    #[inline]
     pub fn read_ahead(&mut self, store: &mut dyn Store, access: Prefetch<'_>) -> Option<ReadId> {
+        store.has_rows_on_disk(self.rows).then(|| self.begin_reads(store, access))?
+    }
+
+    fn begin_reads(&mut self, store: &mut dyn Store, access: Prefetch<'_>) -> Option<ReadId> {
         let Scratch { group, index: column, .. } = &mut self.scratch;
         let (key, column) = match access {
             Prefetch::Item { key, item, .. } => {

@@ -1,0 +1,215 @@
+//! Calls whose rows are on disk wait here while those are read, so that other calls go on.
+//!
+//! Invariant: this affects only speed. To its pipeline a waiting call is one in flight, and when it
+//! runs it reads for itself whatever is still missing.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use api::{Call, CallError, Operation, ZsetOperation};
+use causality::{Instant, NodeId};
+use cells::types::Item;
+use cells::{CellAddress, Family, KeyAddress};
+use replica::Prefetch;
+use storage::ReadId;
+
+use super::Coordinator;
+use super::call::IncomingCall;
+use super::routing::RELEASE_WORK_MAX;
+use super::windows::Waiting;
+use crate::cluster::levels::AckPolicy;
+use crate::context::Context;
+use crate::event::Requester;
+
+/// How often a call waits for new reads. A row takes two, a filter and a block; but a small cache
+/// may lose the one before the other has come.
+const WAITS_COUNT_MAX: u8 = 8;
+
+/// The most keys of a call, and elements of a key, that are read ahead.
+const ACCESSES_COUNT_MAX: usize = 1_024;
+
+/// Lists the keys that the command of an [`Operation::Atomic`] names.
+pub type KeyLister = fn(&[u8], &mut dyn FnMut(KeyAddress<'_>));
+
+/// The calls that wait for the disk.
+#[derive(Debug, Default)]
+pub(crate) struct DiskReads {
+    waiting: BTreeMap<ReadId, Vec<Waiting>>,
+    /// Those whose read has ended, or whose time is over.
+    due: VecDeque<Waiting>,
+    count: usize,
+    bytes: usize,
+    pub(crate) list_keys: Option<KeyLister>,
+}
+
+/// How often a call has waited for the disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct DiskWaits {
+    count: u8,
+    newest: Option<ReadId>,
+}
+
+impl DiskReads {
+    /// The number and the bytes of the waiting calls.
+    pub(super) const fn load(&self) -> (usize, usize) {
+        (self.count, self.bytes)
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        (!self.due.is_empty()).then_some(Instant(0))
+    }
+
+    pub(crate) fn on_read_ended(&mut self, read: ReadId) {
+        self.due.extend(self.waiting.remove(&read).into_iter().flatten());
+    }
+
+    /// Ends the waits for a disk that has not answered in time.
+    pub(crate) fn time_out(&mut self, cx: &Context) {
+        let is_late = |one: &mut Waiting| cx.due(one.incoming.deadline) <= cx.now;
+        self.due.extend(self.waiting.values_mut().flat_map(|all| all.extract_if(.., is_late)));
+    }
+
+    const fn discount(&mut self, waiting: &Waiting) {
+        self.count -= 1;
+        self.bytes -= waiting.size;
+    }
+
+    /// Begins to read what a call needs from disk. Returns a read after which to ask again.
+    #[inline]
+    pub(super) fn begin(&self, cx: &mut Context, shard: u16, call: &Call) -> Option<ReadId> {
+        match &call.operation {
+            Operation::Atomic { command, .. } => self.begin_for_command(cx, command),
+            _ if !cx.has_rows_on_disk(shard) => None,
+            Operation::OnShard { .. } => None,
+            Operation::Batch(batch) => {
+                let parts = batch.parts.iter().take(ACCESSES_COUNT_MAX).map(|part| {
+                    let key = KeyAddress { keyspace: part.keyspace, key: &part.key };
+                    read_for(cx, shard, key, &part.operation)
+                });
+                parts.max().flatten()
+            }
+            operation => {
+                let key = KeyAddress { keyspace: call.keyspace, key: &call.key };
+                read_for(cx, shard, key, operation)
+            }
+        }
+    }
+
+    fn begin_for_command(&self, cx: &mut Context, command: &[u8]) -> Option<ReadId> {
+        let list_keys = self.list_keys.filter(|_| cx.store.has_any_rows_on_disk())?;
+        let (mut last, mut count) = (None, 0);
+        list_keys(command, &mut |key| {
+            count += 1;
+            if count <= ACCESSES_COUNT_MAX && !key.key.is_empty() {
+                let shard = cx.topology.shard_of(key.key);
+                last = last.max(read_for(cx, shard, key, &Operation::Exists));
+            }
+        });
+        last
+    }
+}
+
+impl Coordinator {
+    /// Returns the read that a call should wait for, if any.
+    #[inline]
+    pub(super) fn awaited_read(&self, cx: &mut Context, incoming: &IncomingCall) -> Option<ReadId> {
+        let may_wait = matches!(incoming.requester, Requester::Client(_) | Requester::Peer(_))
+            && incoming.disk_waits.count < WAITS_COUNT_MAX;
+        may_wait.then(|| self.disk_reads.begin(cx, incoming.shard, &incoming.call))?
+    }
+
+    pub(super) fn wait_for_disk(
+        &mut self,
+        cx: &mut Context,
+        read: ReadId,
+        mut incoming: IncomingCall,
+        ack_policy: AckPolicy,
+    ) {
+        let waits = &mut incoming.disk_waits;
+        cx.counts.disk_waits += u64::from(waits.newest.is_none());
+        // Reads end in any order: waiting for an earlier one is no new attempt.
+        if waits.newest < Some(read) {
+            *waits = DiskWaits { count: waits.count + 1, newest: Some(read) };
+        }
+        let (reads, waiting) = (&mut self.disk_reads, Waiting::new(cx, incoming, ack_policy));
+        reads.count += 1;
+        reads.bytes += waiting.size;
+        reads.waiting.entry(read).or_default().push(waiting);
+    }
+
+    /// Gives up the calls of a peer that is out of reach: it could not be told that they have run.
+    pub(super) fn end_disk_waits_of(&mut self, peer: NodeId) {
+        let (reads, calls) = (&mut self.disk_reads, &self.forwards.peer_calls);
+        let is_of_peer = |one: &mut Waiting| {
+            calls.get(&one.incoming.requester).is_some_and(|call| call.from == peer)
+        };
+        let mut due = Vec::from(std::mem::take(&mut reads.due));
+        let all = reads.waiting.values_mut().chain([&mut due]);
+        let ended: Vec<Waiting> = all.flat_map(|all| all.extract_if(.., is_of_peer)).collect();
+        reads.due = due.into();
+        for waiting in ended {
+            self.disk_reads.discount(&waiting);
+            self.fail(waiting.incoming.requester, CallError::Busy);
+        }
+    }
+
+    /// Goes on with the calls whose reads have ended.
+    pub(crate) fn advance_disk_reads(&mut self, cx: &mut Context) {
+        let mut work_end = cx.counts.elements + RELEASE_WORK_MAX;
+        while cx.counts.elements < work_end && !self.has_answered_enough() {
+            work_end -= 1;
+            let Some(waiting) = self.disk_reads.due.pop_front() else { return };
+            self.disk_reads.discount(&waiting);
+            if !cx.serves(waiting.incoming.shard) {
+                // It is routed anew, with what its session has seen here.
+                self.park(cx, waiting.incoming);
+            } else if self.end_wait(cx, waiting) {
+                return;
+            }
+        }
+    }
+}
+
+/// Begins to read the elements that an operation names, or else the beginning of its key.
+fn read_for(
+    cx: &mut Context,
+    shard: u16,
+    key: KeyAddress<'_>,
+    operation: &Operation,
+) -> Option<ReadId> {
+    use {Operation as O, ZsetOperation as Z};
+    let (replica, store) = (cx.replicas.get_mut(shard)?, &mut cx.store);
+    let (mut last, mut count) = (None, 0);
+    let mut read = |access: Prefetch<'_>| {
+        count += 1;
+        if count <= ACCESSES_COUNT_MAX {
+            last = last.max(replica.read_ahead(store, access));
+        }
+    };
+    let mut item = |item| read(Prefetch::Item { key, item, is_write: false });
+    match operation {
+        O::SetAdd { members } | O::SetRemove { members } | O::SetContains { members } => {
+            members.iter().for_each(|member| item(Item::Member(member)));
+        }
+        O::MapGet { fields } | O::MapRemove { fields } => {
+            fields.iter().for_each(|field| item(Item::Field(field)));
+        }
+        O::MapSet { fields } => fields.iter().for_each(|(field, _)| item(Item::Field(field))),
+        O::MapIncrement { field, .. }
+        | O::MapIncrementDecimal { field, .. }
+        | O::MapSetAbsent { field, .. } => item(Item::Field(field)),
+        O::Zset(operation) => {
+            let mut scored = |member: &Vec<u8>| {
+                let column = &Family::ZsetMember.column(member);
+                read(Prefetch::Cell(CellAddress { key, column }));
+            };
+            match operation {
+                Z::Add { members, .. } => members.iter().for_each(|(_, member)| scored(member)),
+                Z::Remove { members } | Z::Scores { members } => members.iter().for_each(scored),
+                Z::Increment { member, .. } | Z::Rank { member, .. } => scored(member),
+                _ => scored(&Vec::new()),
+            }
+        }
+        _ => item(Item::String),
+    }
+    last
+}
