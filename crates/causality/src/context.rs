@@ -17,7 +17,7 @@ use codec::{DecodeError, Reader, put_slice, put_varint};
 use siphasher::sip::SipHasher24;
 use thiserror::Error;
 
-use crate::{Actor, Dot, Incarnation, NodeId};
+use crate::{Actor, Dot};
 
 const FORMAT: u8 = 1;
 const MAC_SIZE: usize = 8;
@@ -106,8 +106,9 @@ impl Context {
         out.push(FORMAT);
         put_varint(&mut out, self.dots.len() as u64);
         for dot in &self.dots {
-            put_varint(&mut out, u64::from(dot.actor.node().0));
-            out.extend_from_slice(&dot.actor.incarnation().0.to_le_bytes());
+            let (high, low) = dot.actor.halves();
+            put_varint(&mut out, u64::from(high));
+            out.extend_from_slice(&low.to_le_bytes());
             put_varint(&mut out, dot.counter);
         }
         if !self.additions.is_empty() {
@@ -181,18 +182,19 @@ impl ContextScope {
 }
 
 fn decode_dot(reader: &mut Reader<'_>) -> Result<Dot, DecodeError> {
-    let node = u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
-    let incarnation = u32::from_le_bytes(reader.array()?);
+    let high = u32::try_from(reader.varint()?).map_err(|_| DecodeError::Number)?;
+    let low = u32::from_le_bytes(reader.array()?);
     let counter = reader.varint()?;
     if counter == 0 {
         return Err(DecodeError::Inconsistent("counter"));
     }
-    Ok(Dot::new(Actor::new(NodeId(node), Incarnation(incarnation)), counter))
+    Ok(Dot::new(Actor::from_halves(high, low), counter))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Incarnation, NodeId, Tag};
 
     const SCOPE: ContextScope = ContextScope { cluster: 7, shard: 3, key: 99 };
 
@@ -215,6 +217,9 @@ mod tests {
             assert_eq!(Context::open(&bytes, &key(), SCOPE), Ok(context));
             assert!(bytes.len() as u64 <= 16 + 10 * count, "{count}: {}", bytes.len());
         }
+        let actor = Actor::new(NodeId(3), Incarnation(7)).with_tag(Tag(0xabcd));
+        let tagged = Context::new([Dot::new(actor, 1)]);
+        assert_eq!(Context::open(&tagged.seal(&key(), SCOPE), &key(), SCOPE), Ok(tagged));
         assert_eq!(sample(5_000).dots.len(), Context::DOTS_MAX);
     }
 

@@ -14,7 +14,7 @@ mod hybrid;
 mod instant;
 mod sealed;
 
-pub use actor::{Actor, Incarnation, NodeId};
+pub use actor::{Actor, Incarnation, NodeId, Tag};
 pub use clock::Clock;
 pub use context::{Context, ContextError, ContextKey, ContextScope};
 pub use counters::{Counters, Run};

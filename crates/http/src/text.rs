@@ -2,8 +2,8 @@
 
 use causality::Dot;
 
-/// A dot as `NODE.INCARNATION:COUNTER`.
+/// A dot as `NODE.INCARNATION.TAG:COUNTER`; a tag of 0 is left out.
 #[must_use]
 pub fn dot(dot: Dot) -> String {
-    format!("{}.{}:{}", dot.actor.node().0, dot.actor.incarnation().0, dot.counter)
+    format!("{}:{}", dot.actor.to_string().trim_start_matches('n'), dot.counter)
 }

@@ -1,7 +1,7 @@
 //! The configuration of a node, and its defaults. The simulator and the tests start from them, and
 //! a test of the server checks that its default settings give the same.
 
-use causality::{ContextKey, Incarnation, NodeId};
+use causality::{Actor, ContextKey, Incarnation, NodeId, Tag};
 use placement::{ClusterSettings, PrimaryMode, QuorumMode, Setting};
 
 /// One node of the cluster.
@@ -119,6 +119,10 @@ pub struct Config {
     pub me: NodeId,
     /// This node's incarnation; it must be new if earlier dots may have been forgotten.
     pub incarnation: Incarnation,
+    /// The last incarnation that its disk knew of before; `None` for a new disk.
+    pub previous_incarnation: Option<Incarnation>,
+    /// Drawn at random for each process.
+    pub tag: Tag,
     /// This node's datacenter.
     pub datacenter: String,
     /// The nodes that founded the cluster, this one included. Used only by a founder without saved
@@ -163,6 +167,8 @@ impl Config {
         Self {
             me: member.id,
             incarnation: Incarnation(1),
+            previous_incarnation: None,
+            tag: Tag(0),
             datacenter: member.datacenter.clone(),
             members: vec![member.clone()],
             cluster: 1,
@@ -176,6 +182,12 @@ impl Config {
             coordination: CoordinationConfig::default(),
             verification: VerificationConfig::default(),
         }
+    }
+
+    /// Returns the actor that this node mints as.
+    #[must_use]
+    pub const fn actor(&self) -> Actor {
+        Actor::new(self.me, self.incarnation).with_tag(self.tag)
     }
 
     /// Returns the settings of a cluster that this node founds.

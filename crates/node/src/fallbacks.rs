@@ -80,8 +80,7 @@ impl Fallbacks {
         entries: &[Entry],
         now: Millis,
     ) -> Result<(Self, Vec<(NodeId, OpRef)>), OpenError> {
-        let (actor, shard_count) =
-            (fallback_actor(config.me, config.incarnation), config.shard_count);
+        let (actor, shard_count) = (fallback_actor(config.actor()), config.shard_count);
         let (mut fallbacks, mut hints) =
             (Self { actor, shard_count, ..Self::default() }, Vec::new());
         for shard in 0..shard_count {
@@ -213,8 +212,8 @@ impl Fallbacks {
     }
 
     /// Switches to a new node incarnation.
-    pub(crate) fn begin_incarnation(&mut self, now: Millis, incarnation: Incarnation) {
-        self.actor = fallback_actor(self.actor.node(), incarnation);
+    pub(crate) fn begin_incarnation(&mut self, now: Millis, me: Actor) {
+        self.actor = fallback_actor(me);
         self.spent.clear();
         self.open.values_mut().for_each(|fallback| fallback.replica.reincarnate(now, self.actor));
     }

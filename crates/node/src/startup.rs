@@ -21,7 +21,7 @@ use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
 use crate::context::Context;
 use crate::event::{Reply, RequestId};
-use crate::fallbacks::actor::fallback_actor;
+use crate::fallbacks::actor::{is_fallback_actor, node_incarnation};
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
@@ -99,8 +99,13 @@ impl Startup {
         minted: &[MintedIn],
     ) {
         let incarnations = minted.iter().filter_map(|one| last_incarnation_in(cx, &one.clock));
-        let last_incarnation = incarnations.chain([incarnation]).max().unwrap_or_default();
-        let evidence = if last_incarnation > cx.config.incarnation {
+        let incarnations: BTreeSet<Incarnation> = incarnations.chain([incarnation]).collect();
+        let last_incarnation = incarnations.last().copied().unwrap_or_default();
+        // A run between the one that this disk remembers and this one has written elsewhere.
+        let is_skipped = cx.config.previous_incarnation.is_some_and(|previous| {
+            incarnations.iter().any(|one| previous < *one && *one < cx.config.incarnation)
+        });
+        let evidence = if last_incarnation > cx.config.incarnation || is_skipped {
             Some(Notice::IncarnationOutdated { reported: last_incarnation })
         } else {
             minted.iter().find_map(|one| unknown_in(cx, from, one))
@@ -136,7 +141,8 @@ impl Startup {
     }
 }
 
-/// Sends a starting peer its own incarnation and dots, as far as they are known here.
+/// Sends a starting peer its own incarnation and dots, as far as they are known here, and the dots
+/// of others that it has reported to have.
 pub(crate) fn on_history_request(
     cx: &mut Context,
     waiting_ops: &WaitingOps,
@@ -144,8 +150,8 @@ pub(crate) fn on_history_request(
     assumed: Incarnation,
 ) {
     let is_relevant = |actor: Actor| {
-        actor.node() == from && actor.incarnation().0 <= LAST_INCARNATION
-            || actor == fallback_actor(from, assumed)
+        actor.node() == from
+            && (actor.incarnation().0 <= LAST_INCARNATION || node_incarnation(actor) == assumed)
     };
     let minted = |(shard, clock): (u16, Clock)| {
         let own = clock.iter().filter(|(actor, _)| is_relevant(*actor));
@@ -155,19 +161,31 @@ pub(crate) fn on_history_request(
     };
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
     let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
-    let (incarnation, minted) = (cx.incarnation_of(from), known.filter_map(minted).collect());
+    // A follower mints little. What it has said that it has is the evidence then.
+    let reported = cx.replicas.iter().filter_map(|(shard, replica)| {
+        let mut clock = Clock::new();
+        let others = replica.reported_by(from)?.iter().filter(|(actor, _)| actor.node() != from);
+        others.for_each(|(actor, counters)| clock.insert_all(actor, counters));
+        (!clock.is_empty()).then_some(MintedIn { shard: ShardId(shard), clock })
+    });
+    let minted = known.filter_map(minted).chain(reported).collect();
+    let incarnation = cx.incarnation_of(from);
     cx.send(from, ControlMessage::HistoryResponse { incarnation, minted }.into());
 }
 
-/// Returns a notice if a peer has dots of this node that the local replica lacks.
+/// Returns a notice if the local replica lacks dots that it has minted, or has reported to a peer.
 fn unknown_in(cx: &Context, peer: NodeId, MintedIn { shard, clock }: &MintedIn) -> Option<Notice> {
     let shard = shard.0;
-    if let Some(used) = clock.get(fallback_actor(cx.config.me, cx.config.incarnation)) {
+    let own = || clock.iter().filter(|(actor, _)| actor.node() == cx.config.me);
+    if let Some((_, used)) = own().find(|(actor, _)| is_fallback_actor(*actor)) {
         return Some(Notice::RolledBack { shard, peer, unknown: used.highest() });
     }
     let replica = cx.replicas.get(shard)?;
     // A bootstrapping or damaged replica is expected to lack its own operations.
-    if cx.transfers.lacks(shard) || cx.is_damaged(shard) || replica.covers(clock) {
+    let is_own = own().next().is_some();
+    let is_covered =
+        if is_own { replica.covers(clock) } else { replica.covers_except_retired(clock) };
+    if cx.transfers.lacks(shard) || cx.is_damaged(shard) || is_covered {
         return None;
     }
     let unknown = clock.count_beyond(&replica.whole_clock());

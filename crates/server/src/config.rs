@@ -195,6 +195,8 @@ impl Config {
         node::Config {
             me: self.me,
             incarnation,
+            previous_incarnation: None,
+            tag: causality::Tag(0),
             datacenter: self.own().datacenter.clone(),
             members: members.collect(),
             cluster: self.cluster,

@@ -203,7 +203,10 @@ fn open(
     let kept = saved_time::read(&config.data);
     let clocks = Clocks { now: clock::now(), wall: clock::wall(), kept };
     let incarnation = identity.incarnation();
-    let of_node = config.of_node(incarnation, origin);
+    let mut tag = [0; 2];
+    crate::tls::fill_random(&mut tag);
+    let (previous_incarnation, tag) = (identity.previous, causality::Tag(u16::from_le_bytes(tag)));
+    let of_node = node::Config { previous_incarnation, tag, ..config.of_node(incarnation, origin) };
     let node = Node::open(of_node.clone(), store, clocks)?;
     let of_host = host::Config {
         clients_count_max: connections.clients,

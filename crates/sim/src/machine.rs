@@ -4,7 +4,7 @@
 use std::cell::Ref;
 use std::rc::Rc;
 
-use causality::{ContextKey, Incarnation, Millis, NodeId};
+use causality::{ContextKey, Incarnation, Millis, NodeId, Tag};
 use host::Member;
 use host::simulated::SimPlatform;
 use node::{
@@ -68,6 +68,7 @@ pub(crate) struct Machine {
     roster: Option<Roster>,
     seed: u64,
     opened: u64,
+    previous_incarnation: Option<Incarnation>,
 }
 
 /// An old copy of a machine's directory.
@@ -105,6 +106,7 @@ impl Machine {
             roster,
             seed,
             opened: 0,
+            previous_incarnation: None,
         }
     }
 
@@ -130,6 +132,7 @@ impl Machine {
         }
         let wall = self.clock.wall(now);
         let incarnation = &self.files.incarnation;
+        self.previous_incarnation = Some(Incarnation(incarnation.get())).filter(|it| it.0 > 0);
         if incarnation.get() == 0 {
             incarnation.set(incarnation_at(wall).0);
         } else if !setup.is_broken(Mutation::IncarnationKept) {
@@ -178,6 +181,13 @@ impl Machine {
     /// Half of the machines treat the few rows of a run as if they were many.
     fn scaled<T>(&self, usual: T, small: T) -> T {
         if self.seed.count_ones().is_multiple_of(2) { usual } else { small }
+    }
+
+    /// Makes a scaled machine read its rows from disk again, as if its memory were too small.
+    pub(crate) fn drop_caches(&self) {
+        if let Some(process) = self.scaled(None, self.process.as_ref()) {
+            process.host.node_mut().store_mut().drop_caches();
+        }
     }
 
     fn start_error(&self, error: &StoreError) -> StartError {
@@ -390,6 +400,11 @@ impl Machine {
         Config {
             me: self.id,
             incarnation: Incarnation(self.files.incarnation.get()),
+            previous_incarnation: self.previous_incarnation,
+            tag: match setup.is_broken(Mutation::IncarnationKept) {
+                true => Tag(0),
+                false => Tag(fastrand::Rng::with_seed(self.seed ^ self.opened << 32).u16(..)),
+            },
             datacenter: format!("dc{}", self.datacenter),
             members: founders().map(member).collect(),
             cluster: 7,

@@ -17,11 +17,11 @@
 //!           c0, a0, e0         likewise after it; so 20..63 < 80 < a0..e3 is the walk
 //! kind:     1 forward, 2 actor spelled out
 //! index:    distance from 0; below 0 its complement
-//! actor:    node number | incarnation 4 B, big-endian
+//! actor:    tag and node, as a number | incarnation 4 B, big-endian
 //! offset:   distance from the run's counter; in a backward run its complement
 //! ```
 
-use causality::{Actor, Dot, Incarnation, NodeId};
+use causality::{Actor, Dot};
 use codec::{DecodeError, Reader};
 
 use super::TypeError;
@@ -215,8 +215,9 @@ impl Gap<'_> {
         let kind = direction.bit() | if is_spelled { SPELLED } else { 0 };
         put_place(out, place, kind);
         if is_spelled {
-            put_number(out, u64::from(actor.node().0));
-            out.extend_from_slice(&actor.incarnation().0.to_be_bytes());
+            let (high, low) = actor.halves();
+            put_number(out, u64::from(high));
+            out.extend_from_slice(&low.to_be_bytes());
         }
         put_number(out, counter);
         put_flipped(out, direction.flip(), 0);
@@ -382,9 +383,8 @@ fn read_place(reader: &mut Reader<'_>) -> Result<(Side, i64, u8), DecodeError> {
 }
 
 fn read_actor(reader: &mut Reader<'_>) -> Result<Actor, DecodeError> {
-    let node = u32::try_from(read_number(reader, 0)?).map_err(|_| DecodeError::Limit("node"))?;
-    let incarnation = u32::from_be_bytes(reader.array()?);
-    Ok(Actor::new(NodeId(node), Incarnation(incarnation)))
+    let high = u32::try_from(read_number(reader, 0)?).map_err(|_| DecodeError::Limit("node"))?;
+    Ok(Actor::from_halves(high, u32::from_be_bytes(reader.array()?)))
 }
 
 /// Returns how many bytes a number needs, and its bytes.

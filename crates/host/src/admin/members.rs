@@ -128,6 +128,9 @@ impl Shared {
         {
             return Err("ERR its `cluster_id` does not match".into());
         }
+        if NodeId(request.id) > NodeId::MAX {
+            return Err(format!("ERR its `node_id` is above {}", NodeId::MAX.0));
+        }
         self.check_stated(&request.settings)?;
         Ok(MemberChange::Admit(Admission {
             id: NodeId(request.id),

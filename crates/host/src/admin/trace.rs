@@ -169,7 +169,9 @@ fn ids(value: &Value) -> Vec<NodeId> {
 fn parse_dot(text: &str) -> Option<Dot> {
     let (actor, counter) = text.split_once(':')?;
     let (node, incarnation) = actor.split_once('.')?;
-    let actor = Actor::new(NodeId(node.parse().ok()?), Incarnation(incarnation.parse().ok()?));
+    let (incarnation, tag) = incarnation.split_once('.').unwrap_or((incarnation, "0"));
+    let actor = Actor::new(NodeId(node.parse().ok()?), Incarnation(incarnation.parse().ok()?))
+        .with_tag(causality::Tag(u16::from_str_radix(tag, 16).ok()?));
     let counter = counter.parse().ok().filter(|counter| (1..1 << 48).contains(counter))?;
     Some(Dot::new(actor, counter))
 }
@@ -180,7 +182,7 @@ mod tests {
 
     #[test]
     fn the_peer_encoding_round_trips() {
-        let dot = Dot::new(Actor::new(NodeId(3), Incarnation(7)), 12);
+        let dot = Dot::new(Actor::new(NodeId(3), Incarnation(7)).with_tag(causality::Tag(26)), 12);
         assert_eq!(parse_dot(&text::dot(dot)), Some(dot));
         for wrong in ["", "1:2", "1.2:0", "1.2:x", "a.b:1", "1.2:999999999999999"] {
             assert_eq!(parse_dot(wrong), None, "{wrong}");

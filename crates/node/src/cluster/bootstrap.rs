@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Clock, Dot, Incarnation, Instant, NodeId};
+use causality::{Clock, Dot, Incarnation, Instant, NodeId};
 use replica::{Replica, Settings};
 use storage::Store;
 
@@ -41,7 +41,7 @@ pub(crate) fn open_replica(
     let spare_shard = Some(2 * config.shard_count + 1 + shard);
     let read_at_open_max = config.verification.read_at_start_max;
     let settings = Settings { spare_shard, read_at_open_max, ..Settings::default() };
-    let opened = Replica::open(shard, Actor::new(config.me, config.incarnation), settings, store);
+    let opened = Replica::open(shard, config.actor(), settings, store);
     opened.map_err(|source| OpenError::Shard { shard, source })
 }
 

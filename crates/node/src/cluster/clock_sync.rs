@@ -3,7 +3,7 @@
 use causality::{Instant, NodeId};
 use wire::ControlMessage;
 
-use super::incarnations::{check_horizons, check_write_times};
+use super::incarnations::{check_horizons, check_write_times, detect_twin};
 use crate::context::Context;
 use crate::notice::Notice;
 use crate::time::cluster_clock::{ClockAgreement, Reading, Trust};
@@ -76,6 +76,7 @@ fn agree_on_time(cx: &mut Context) {
         cx.out.notices.push(Notice::Clock(ClockNotice::Moved { by_ms }));
     }
     cx.out.saved_time = cx.clock.take_unsaved().or(cx.out.saved_time);
+    detect_twin(cx);
     check_write_times(cx);
     check_horizons(cx);
     let agreement = cx.clock.status().agreement;

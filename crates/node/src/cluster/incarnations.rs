@@ -72,6 +72,20 @@ pub(super) fn detect_newer_incarnation(cx: &mut Context, reported: Incarnation) 
     }
 }
 
+/// Begins a new incarnation if an earlier process has used the current one: this disk is a backup
+/// that did not know of it. The tags have kept their dots apart, but neither can be retired so.
+pub(super) fn detect_twin(cx: &mut Context) {
+    let me = cx.config.actor();
+    let is_twin = |actor: Actor| {
+        (actor.node(), node_incarnation(actor)) == (me.node(), me.incarnation())
+            && actor.tag() != me.tag()
+    };
+    if cx.replicas.values().any(|replica| replica.clock().iter().any(|it| is_twin(it.0))) {
+        cx.out.notices.push(Notice::IncarnationOutdated { reported: me.incarnation() });
+        begin_incarnation(cx, Incarnation::default());
+    }
+}
+
 /// Begins a new incarnation because one replica may lack, or is about to forget, its own dots.
 pub(crate) fn begin_incarnation_for(cx: &mut Context, shard: u16) {
     cx.out.notices.push(Notice::IncarnationRenewed { shard });
@@ -131,12 +145,12 @@ fn renew_incarnation(cx: &mut Context, above: Incarnation) {
 fn switch_incarnation(cx: &mut Context, above: Incarnation) {
     let next = next_incarnation(cx, above);
     cx.config.incarnation = next;
-    let (me, time) = (Actor::new(cx.config.me, next), cx.time());
+    let (me, time) = (cx.config.actor(), cx.time());
     cx.replicas
         .iter_mut()
         .map(|(_, replica)| replica)
         .for_each(|replica| replica.reincarnate(time, me));
-    cx.fallbacks.begin_incarnation(time, next);
+    cx.fallbacks.begin_incarnation(time, me);
     cx.emit(Effect::IncarnationBegan);
     cx.out.incarnation = Some(next);
     cx.out.is_checkpoint_due = true;
@@ -167,11 +181,12 @@ pub fn incarnation_at(now: Millis) -> Incarnation {
     Incarnation(u32::try_from(seconds).unwrap_or(LAST_MOMENT).clamp(1, LAST_MOMENT))
 }
 
-/// Returns an incarnation after `known`, which may be in the future if a clock was wrong. The step
-/// varies, because a restored backup does not know which incarnations were used since.
+/// Returns an incarnation after `known`. That may be in the future if a clock was wrong. Then the
+/// step varies, because a restored backup does not know which were used since.
 #[must_use]
 pub fn incarnation_after(known: Incarnation, now: Millis) -> Incarnation {
-    let step = u32::try_from(now.0 % INCARNATION_STEP_MAX).unwrap_or_default() + 1;
+    let spread = if incarnation_at(now) < known { now.0 % INCARNATION_STEP_MAX } else { 0 };
+    let step = u32::try_from(spread).unwrap_or_default() + 1;
     let next = known.0.saturating_add(step).min(LAST_INCARNATION);
     incarnation_at(now).max(Incarnation(next))
 }

@@ -103,8 +103,9 @@ pub(crate) fn on_roster(cx: &mut Context, from: NodeId, theirs: &Roster) {
 /// incarnation of it that it does not remember, and members that it does not know.
 fn is_forgotten_member_of(cx: &Context, theirs: &Roster) -> bool {
     let incarnation = roster::incarnation_of(theirs, cx.config.me);
-    let actor = Actor::new(cx.config.me, incarnation);
-    let is_remembered = || cx.replicas.values().any(|one| one.whole_clock().get(actor).is_some());
+    let is_it = |actor: Actor| (actor.node(), actor.incarnation()) == (cx.config.me, incarnation);
+    let knows_it = |replica: &replica::Replica| replica.whole_clock().iter().any(|it| is_it(it.0));
+    let is_remembered = || cx.replicas.values().any(knows_it);
     let is_unknown =
         |member: &Member| member.state == MemberState::Active && !cx.has_member(member.id);
     incarnation > Incarnation(0)

@@ -98,7 +98,7 @@ impl Context {
     /// Whether an actor provably mints no more dots.
     pub(crate) fn is_over(&self, actor: Actor) -> bool {
         let (node, incarnation) = (actor.node(), actor.incarnation());
-        if actor == Actor::new(self.config.me, self.config.incarnation) {
+        if actor == self.config.actor() {
             return false;
         }
         if self.is_mutated(Mutation::RetiredTooEarly) {

@@ -1,9 +1,9 @@
 //! The actor that fallback replicas mint as.
 //!
-//! It derives from the node's incarnation, so it is as unique as that is, also after a restored
+//! It derives from the node's own actor, so it is as unique as that is, also after a restored
 //! backup. A shard uses it once: after it is sealed there, the node needs a new incarnation.
 
-use causality::{Actor, Incarnation, NodeId};
+use causality::{Actor, Incarnation};
 
 /// Incarnations of fallback replicas have the top bit set; those of nodes do not.
 const FALLBACK_BIT: u32 = 1 << 31;
@@ -11,9 +11,9 @@ const FALLBACK_BIT: u32 = 1 << 31;
 /// The first incarnation of fallback replicas; a node's own uses neither of these two bits.
 const FALLBACK_BASE: u32 = FALLBACK_BIT | 1 << 30;
 
-/// Returns the actor of a node's fallback replicas during one of its incarnations.
-pub(crate) const fn fallback_actor(node: NodeId, incarnation: Incarnation) -> Actor {
-    Actor::new(node, Incarnation(incarnation.0 | FALLBACK_BASE))
+/// Returns the actor of a node's fallback replicas while the node is `actor`.
+pub(crate) const fn fallback_actor(actor: Actor) -> Actor {
+    actor.with_incarnation(Incarnation(actor.incarnation().0 | FALLBACK_BASE))
 }
 
 /// Returns the incarnation that a node was in when it minted as an actor.

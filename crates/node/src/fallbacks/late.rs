@@ -43,8 +43,8 @@ pub(crate) fn apply_late(
 /// The late dot of an operation. Those minted by a fallback replica have none: its actor is sealed
 /// only when every owner has them.
 pub(crate) fn late_dot(dot: Dot) -> Option<Dot> {
-    let (node, Incarnation(incarnation)) = (dot.actor.node(), dot.actor.incarnation());
-    let actor = Actor::new(node, Incarnation(incarnation | LATE_BIT));
+    let Incarnation(incarnation) = dot.actor.incarnation();
+    let actor = dot.actor.with_incarnation(Incarnation(incarnation | LATE_BIT));
     (incarnation < LATE_BIT).then_some(Dot { actor, counter: dot.counter })
 }
 

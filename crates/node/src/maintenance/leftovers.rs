@@ -225,7 +225,7 @@ impl Walk {
         }
         let limits = reap_limits(cx, shard);
         let known = BirthRules {
-            me: Actor::new(cx.config.me, cx.config.incarnation),
+            me: cx.config.actor(),
             settled: match found.has_floors {
                 false => BTreeSet::new(),
                 true => self.settled_births(cx, shard),

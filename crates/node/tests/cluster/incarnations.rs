@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use api::{Level, Lifetime, Operation, Outcome, SetCondition};
-use causality::Incarnation;
+use api::{Call, Level, Lifetime, Operation, Outcome, SetCondition};
+use causality::{Incarnation, Tag};
 use node::{Mutation, Notice};
 use storage::MemoryStore;
 
@@ -238,5 +238,63 @@ fn every_incarnation_mutation_is_caught() {
             let caught = (0..3).any(|seed| run(seed, Some(mutation)).is_err());
             assert!(caught, "scenario {at} does not catch {mutation:?}");
         }
+    }
+}
+
+/// A backup takes an incarnation that has been used since, and writes while it reaches no peer.
+fn take_an_incarnation_twice(seed: u64, tag: Tag) -> CheckResult {
+    let mut net = Net::start_with(&[3], seed, |config| config.verification.period_ms = 0);
+    let (copy, mut acknowledged) = (net.backup(id(2)), Acknowledged::new());
+    write(&mut net, 2, 40, &mut acknowledged)?;
+    net.isolate(id(2));
+    net.config_mut(id(2)).tag = tag;
+    net.restore(id(2), copy);
+    net.run(3_000);
+    for value in 0..40 {
+        let key = format!("alone{value}");
+        let outcome = net.ask(id(2), Call { write: Level::One, ..call(&key, set(value)) });
+        check(outcome == Outcome::Done, || format!("{key}: {outcome:?}"))?;
+        acknowledged.insert(key, value);
+    }
+    net.heal();
+    check_all_keys(&mut net, &acknowledged)?;
+    let clocks = net.nodes[&id(1)].open_clocks();
+    let mut actors = clocks.iter().flat_map(|(_, clock)| clock.iter());
+    check(actors.all(|(actor, _)| actor.node() != id(2)), || "both are not retired".into())
+}
+
+#[test]
+fn tags_keep_two_runs_of_one_incarnation_apart() {
+    (0..3).for_each(|seed| assert_eq!(take_an_incarnation_twice(seed, Tag(7)), Ok(())));
+    assert!(take_an_incarnation_twice(0, Tag(0)).is_err(), "equal tags reuse dots");
+}
+
+#[test]
+fn a_restored_node_that_never_wrote_is_noticed() {
+    let (mut net, mut acknowledged) = (start(4, None), Acknowledged::new());
+    write(&mut net, 1, 40, &mut acknowledged).unwrap();
+    let copy = net.backup(id(2));
+    write(&mut net, 1, 100, &mut acknowledged).unwrap();
+    net.run(2_500);
+    net.restore(id(2), copy);
+    for (key, value) in &acknowledged {
+        let outcome = net.ask(id(2), Call { read: Level::One, ..call(key, Operation::Get) });
+        assert_eq!(outcome, Outcome::Value(value.to_le_bytes().into()), "{key}");
+    }
+    assert_eq!(reported(&net, |notice| matches!(notice, Notice::RolledBack { .. })), 1);
+}
+
+#[test]
+fn a_disk_that_has_missed_a_whole_run_is_noticed() {
+    for (previous, expected_count) in [(5, 0), (1, 1)] {
+        let mut net = start(4, None);
+        let (store, _) = net.backup(id(2));
+        net.restart_as(id(2), 5);
+        net.run(3_000);
+        net.config_mut(id(2)).previous_incarnation = Some(Incarnation(previous));
+        net.restore(id(2), (store, Incarnation(9)));
+        net.run(3_000);
+        let count = reported(&net, |notice| matches!(notice, Notice::IncarnationOutdated { .. }));
+        assert_eq!(count, expected_count, "after incarnation {previous}");
     }
 }

@@ -369,6 +369,11 @@ impl Net {
         self.open_again(node, held.into_store());
     }
 
+    /// The configuration of a node's next start.
+    pub fn config_mut(&mut self, node: NodeId) -> &mut Config {
+        self.configs.get_mut(&node).unwrap()
+    }
+
     /// A node's current incarnation.
     pub fn incarnation_of(&self, node: NodeId) -> u32 {
         self.configs[&node].incarnation.0

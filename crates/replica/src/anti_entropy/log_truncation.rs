@@ -17,6 +17,12 @@ impl Replica {
         self.reported.insert(node, clock);
     }
 
+    /// Returns the clock that another owner has last reported.
+    #[must_use]
+    pub fn reported_by(&self, node: NodeId) -> Option<&Clock> {
+        self.reported.get(&node)
+    }
+
     /// Returns whether another owner has reported that it has an operation.
     #[must_use]
     pub fn is_reported(&self, node: NodeId, dot: Dot) -> bool {

@@ -89,7 +89,8 @@ impl Record {
 pub(crate) struct Identity {
     path: PathBuf,
     record: Record,
-    is_new: bool,
+    /// The incarnation that the directory had; `None` if it had no identity file.
+    pub(crate) previous: Option<Incarnation>,
     /// Keeps other processes out for as long as it is open.
     _lock: File,
 }
@@ -107,7 +108,7 @@ impl Identity {
         }
         let lock = lock(directory)?;
         let cluster = format!("{:016x}", config.cluster);
-        let is_new = known.is_none();
+        let previous = known.as_ref().map(|record| Incarnation(record.incarnation));
         let incarnation = match known {
             Some(record) if (&record.cluster, record.node) != (&cluster, config.me.0) => {
                 let path = directory.clone();
@@ -117,7 +118,7 @@ impl Identity {
             None => incarnation_at(now),
         };
         let record = Record::new(cluster, config.me.0, incarnation.0);
-        Ok(Self { path, record, is_new, _lock: lock })
+        Ok(Self { path, record, previous, _lock: lock })
     }
 
     /// Persists an incarnation that the running node has started.
@@ -131,7 +132,7 @@ impl Identity {
 
     /// Whether the directory had no identity file.
     pub(crate) const fn is_new(&self) -> bool {
-        self.is_new
+        self.previous.is_none()
     }
 
     pub(crate) const fn incarnation(&self) -> Incarnation {
