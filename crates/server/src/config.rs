@@ -10,8 +10,10 @@
 mod check;
 mod error;
 mod explain;
+mod memory;
 mod settings;
 mod spelling;
+mod units;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -27,7 +29,9 @@ pub use error::ConfigError;
 pub use explain::explain;
 pub(crate) use explain::sharding;
 pub use host::{Address, Member};
+pub use memory::store_memory;
 pub use settings::Settings;
+pub use units::{Size, Span};
 
 use crate::log::Log;
 use crate::tls::{ClientsTls, TlsConfig};

@@ -12,13 +12,15 @@ use redis::MemoryLimits;
 use redis::{ClientHub, Secret};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::memory::{STORE_MEMORY_MIN, store_memory};
+use super::units::{Size, Span};
 use super::{Address, Config, ConfigError, Flush, Listen, Member, Settings};
 use crate::log::{Format, LEVELS, Log};
 use crate::tls::{ClientsTls, TlsConfig};
 
 const NODES_COUNT_MAX: usize = 1024;
-/// With less memory, the store would write tables constantly.
-const STORE_MEMORY_MIN: usize = 16 << 20;
+const FLUSHES: [(&str, Flush); 3] =
+    [("always", Flush::Always), ("periodic", Flush::Periodic), ("never", Flush::Never)];
 
 impl Settings {
     /// Parses the settings, with defaults for unset keys.
@@ -37,8 +39,7 @@ impl Settings {
         let (tls, secret) = (tls(&settings)?, secret(&settings)?);
         let verification = verification(&settings)?;
         let is_guarded = choice(&settings.auth, "auth", &[("on", true), ("off", false)])?;
-        let flushes =
-            [("always", Flush::Always), ("periodic", Flush::Periodic), ("never", Flush::Never)];
+        let given_memory = settings.store_memory_max.map(Size::in_memory);
         let password = settings.password_file.as_deref();
         let password = password.map(|path| secret_in("password_file", path)).transpose()?;
         let config = Config {
@@ -53,28 +54,28 @@ impl Settings {
             shard_count: founding.shard_count,
             replication: founding.replication,
             stated,
-            flush: choice(&settings.flush, "flush", &flushes)?,
-            exchange_interval_ms: required(settings.exchange_interval_ms, "exchange_interval_ms")?,
-            gossip_interval_ms: required(settings.gossip_interval_ms, "gossip_interval_ms")?,
+            flush: choice(&settings.flush, "flush", &FLUSHES)?,
+            exchange_interval_ms: millis(settings.exchange_interval_ms, "exchange_interval_ms")?,
+            gossip_interval_ms: millis(settings.gossip_interval_ms, "gossip_interval_ms")?,
             gossip_fanout: required(settings.gossip_fanout, "gossip_fanout")?,
-            request_timeout_ms: required(settings.request_timeout_ms, "request_timeout_ms")?,
+            request_timeout_ms: millis(settings.request_timeout_ms, "request_timeout_ms")?,
             coordination,
             verification,
             http_origins: http_origins(settings.http_origins.unwrap_or_default())?,
             redis_parameters: redis_parameters(settings.redis_parameters.unwrap_or_default())?,
             clients_count_max: required(settings.clients_count_max, "clients_count_max")?,
-            request_size_max: required(settings.request_size_max, "request_size_max")?,
+            request_size_max: memory(settings.request_size_max, "request_size_max")?,
             clients_memory: MemoryLimits {
-                client: required(settings.client_memory_max, "client_memory_max")?,
-                all: required(settings.all_clients_memory_max, "all_clients_memory_max")?,
+                client: memory(settings.client_memory_max, "client_memory_max")?,
+                all: memory(settings.all_clients_memory_max, "all_clients_memory_max")?,
             },
-            store_memory_max: required(settings.store_memory_max, "store_memory_max")?,
-            disk_free_min: required(settings.disk_free_min, "disk_free_min")?,
-            log_size_max: required(settings.log_size_max, "log_size_max")?,
-            peer_queue_size_max: required(settings.peer_queue_size_max, "peer_queue_size_max")?,
-            simulated_latency_ms: required(settings.simulated_latency_ms, "simulated_latency_ms")?,
+            store_memory_max: given_memory.unwrap_or_else(|| store_memory(1)),
+            disk_free_min: required(settings.disk_free_min, "disk_free_min")?.0,
+            log_size_max: required(settings.log_size_max, "log_size_max")?.0,
+            peer_queue_size_max: memory(settings.peer_queue_size_max, "peer_queue_size_max")?,
+            simulated_latency_ms: millis(settings.simulated_latency_ms, "simulated_latency_ms")?,
             simulated_cuts: settings.simulated_cuts,
-            ready_lag_max_ms: required(settings.ready_lag_max_ms, "ready_lag_max_ms")?,
+            ready_lag_max_ms: millis(settings.ready_lag_max_ms, "ready_lag_max_ms")?,
             log,
         };
         check_numbers(&config)?;
@@ -99,6 +100,14 @@ impl Settings {
 
 fn required<T>(value: Option<T>, key: &'static str) -> Result<T, ConfigError> {
     value.ok_or(ConfigError::Missing(key))
+}
+
+fn millis(setting: Option<Span>, key: &'static str) -> Result<u64, ConfigError> {
+    required(setting, key).map(|span| span.0)
+}
+
+fn memory(setting: Option<Size>, key: &'static str) -> Result<usize, ConfigError> {
+    required(setting, key).map(Size::in_memory)
 }
 
 /// Parses a setting that is one of a few words.
@@ -131,8 +140,8 @@ fn at_least(size: usize, key: &'static str, least: usize) -> Result<(), ConfigEr
     if size < least { Err(invalid(key, size, format!("at least {least}"))) } else { Ok(()) }
 }
 
-fn rate(setting: Option<u64>, key: &'static str) -> Result<u64, ConfigError> {
-    match required(setting, key)? {
+fn rate(setting: Option<Size>, key: &'static str) -> Result<u64, ConfigError> {
+    match required(setting, key)?.0 {
         0 => Err(invalid(key, 0, "more than 0")),
         rate => Ok(rate),
     }
@@ -243,14 +252,14 @@ fn coordination(
     let per_mille = required(settings.read_repair_per_mille, "read_repair_per_mille")?;
     Ok(CoordinationConfig {
         quorum: cluster.quorum,
-        hint_ttl_ms: required(settings.hint_ttl_ms, "hint_ttl_ms")?,
-        hint_bytes_max: required(settings.hint_bytes_max, "hint_bytes_max")?,
+        hint_ttl_ms: millis(settings.hint_ttl_ms, "hint_ttl_ms")?,
+        hint_bytes_max: required(settings.hint_bytes_max, "hint_bytes_max")?.0,
         hint_bytes_per_second: rate(settings.hint_bytes_per_second, "hint_bytes_per_second")?,
         calls_max: required(settings.calls_max, "calls_max")?,
-        call_bytes_max: required(settings.call_bytes_max, "call_bytes_max")?,
+        call_bytes_max: memory(settings.call_bytes_max, "call_bytes_max")?,
         command_reads_max: element_limit(settings.command_reads_max, "command_reads_max")?,
         command_writes_max: element_limit(settings.command_writes_max, "command_writes_max")?,
-        receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?,
+        receipt_bytes_max: required(settings.receipt_bytes_max, "receipt_bytes_max")?.0,
         read_repair: choice(&settings.read_repair, "read_repair", &repairs)?,
         read_repair_per_mille: within(per_mille, "read_repair_per_mille", 0..=1_000)?,
         spreads_primaries: cluster.primaries == PrimaryMode::Spread,
@@ -267,7 +276,7 @@ fn element_limit(setting: Option<usize>, name: &'static str) -> Result<usize, Co
 
 fn verification(settings: &Settings) -> Result<VerificationConfig, ConfigError> {
     Ok(VerificationConfig {
-        period_ms: required(settings.verification_period_ms, "verification_period_ms")?,
+        period_ms: millis(settings.verification_period_ms, "verification_period_ms")?,
         bytes_per_second: rate(
             settings.verification_bytes_per_second,
             "verification_bytes_per_second",
@@ -302,6 +311,9 @@ fn members(settings: &Settings, me: NodeId) -> Result<Vec<Member>, ConfigError> 
     members.sort_by_key(|member| member.id);
     if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
         return Err(ConfigError::Members(format!("two members have the id {}", pair[0].id)));
+    }
+    if let Some(last) = members.last().filter(|member| member.id() > NodeId::MAX) {
+        return Err(ConfigError::Members(format!("the id {} is above {}", last.id, NodeId::MAX.0)));
     }
     if members.len() > NODES_COUNT_MAX {
         return Err(ConfigError::Members(format!("more than {NODES_COUNT_MAX} members")));

@@ -14,6 +14,9 @@ const OPENING: &str = "\
 Every setting of a node is a key in its configuration file, a flag of `starling serve`, and an
 environment variable. Flags win over the environment, the environment over the file.
 `starling config default` prints a file with all keys and these explanations.
+
+Sizes are written like `512kb`, `64mb` or `4gb`, and durations like `80ms`, `30s`, `10m`, `3h` or
+`7d`. A plain number means bytes, or milliseconds.
 ";
 
 const TABLE_HEAD: &str = "| key | default | flag | environment variable |\n|---|---|---|---|\n";

@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::error::ConfigError;
 use super::spelling;
+use super::units::{Size, Span};
 use host::Member;
 
 /// Declares the keys: the struct, the list of their names, and the layering. A row is a key, its
@@ -97,13 +98,13 @@ settings! {
     /// When bytes are made durable: always, periodic, never
     flush: String, "WHEN", "STARLING_FLUSH";
     /// The interval of anti-entropy exchanges
-    exchange_interval_ms: u64, "MS", "STARLING_EXCHANGE_INTERVAL_MS";
+    exchange_interval_ms: Span, "DURATION", "STARLING_EXCHANGE_INTERVAL_MS";
     /// The interval of gossip and liveness probes
-    gossip_interval_ms: u64, "MS", "STARLING_GOSSIP_INTERVAL_MS";
+    gossip_interval_ms: Span, "DURATION", "STARLING_GOSSIP_INTERVAL_MS";
     /// With how many random peers a round gossips
     gossip_fanout: usize, "COUNT", "STARLING_GOSSIP_FANOUT";
     /// How long a request may wait for owners
-    request_timeout_ms: u64, "MS", "STARLING_REQUEST_TIMEOUT_MS";
+    request_timeout_ms: Span, "DURATION", "STARLING_REQUEST_TIMEOUT_MS";
     /// How a read repairs a stale owner: blocking, background, off
     read_repair: String, "MODE", "STARLING_READ_REPAIR";
     /// How many of a thousand reads at one owner compare with the others
@@ -111,48 +112,48 @@ settings! {
     /// How many calls may wait for other nodes at once
     calls_max: usize, "COUNT", "STARLING_CALLS_MAX";
     /// The total size of the calls that wait for other nodes
-    call_bytes_max: usize, "BYTES", "STARLING_CALL_BYTES_MAX";
+    call_bytes_max: Size, "SIZE", "STARLING_CALL_BYTES_MAX";
     /// How many elements one command may scan
     command_reads_max: usize, "COUNT", "STARLING_COMMAND_READS_MAX";
     /// How many elements of a key one command may write or remove one by one
     command_writes_max: usize, "COUNT", "STARLING_COMMAND_WRITES_MAX";
     /// The most bytes of answers that are kept for one user's idempotency keys
-    receipt_bytes_max: u64, "BYTES", "STARLING_RECEIPT_BYTES_MAX";
+    receipt_bytes_max: Size, "SIZE", "STARLING_RECEIPT_BYTES_MAX";
     /// How long hints are kept for an absent owner
-    hint_ttl_ms: u64, "MS", "STARLING_HINT_TTL_MS";
-    /// The most hints for one absent owner, in bytes
-    hint_bytes_max: u64, "BYTES", "STARLING_HINT_BYTES_MAX";
-    /// The rate of hint replay, in bytes a second
-    hint_bytes_per_second: u64, "BYTES", "STARLING_HINT_BYTES_PER_SECOND";
+    hint_ttl_ms: Span, "DURATION", "STARLING_HINT_TTL_MS";
+    /// The most hints for one absent owner
+    hint_bytes_max: Size, "SIZE", "STARLING_HINT_BYTES_MAX";
+    /// The rate of hint replay, per second
+    hint_bytes_per_second: Size, "SIZE", "STARLING_HINT_BYTES_PER_SECOND";
     /// How often every shard is compared with each other owner, row sums included; 0: never
-    verification_period_ms: u64, "MS", "STARLING_VERIFICATION_PERIOD_MS";
-    /// The rate limit of verification, in bytes a second
-    verification_bytes_per_second: u64, "BYTES", "STARLING_VERIFICATION_BYTES_PER_SECOND";
-    /// The store's memory budget, in bytes
-    store_memory_max: usize, "BYTES", "STARLING_STORE_MEMORY_MAX";
-    /// Refuse writes below this much free disk space, in bytes
-    disk_free_min: u64, "BYTES", "STARLING_DISK_FREE_MIN";
-    /// Stop keeping the log for owners that are down above this size, in bytes; 0 for no limit
-    log_size_max: u64, "BYTES", "STARLING_LOG_SIZE_MAX";
+    verification_period_ms: Span, "DURATION", "STARLING_VERIFICATION_PERIOD_MS";
+    /// The rate limit of verification, per second
+    verification_bytes_per_second: Size, "SIZE", "STARLING_VERIFICATION_BYTES_PER_SECOND";
+    /// The store's memory budget; by default a third of the machine's or the cgroup's
+    store_memory_max: Size, "SIZE", "STARLING_STORE_MEMORY_MAX";
+    /// Refuse writes below this much free disk space
+    disk_free_min: Size, "SIZE", "STARLING_DISK_FREE_MIN";
+    /// Stop keeping the log for owners that are down above this size; 0 for no limit
+    log_size_max: Size, "SIZE", "STARLING_LOG_SIZE_MAX";
     /// A parameter of Redis with its value, as CONFIG SET takes it; several, or joined by ';'
     #[arg(value_delimiter = ';')]
     redis_parameters: Vec<String>, "NAME VALUE", "STARLING_REDIS_PARAMETERS";
     /// How many clients may be connected
     clients_count_max: usize, "COUNT", "STARLING_CLIENTS_COUNT_MAX";
-    /// The largest request of a client, in bytes
-    request_size_max: usize, "BYTES", "STARLING_REQUEST_SIZE_MAX";
-    /// The memory that one connection may hold, in bytes
-    client_memory_max: usize, "BYTES", "STARLING_CLIENT_MEMORY_MAX";
-    /// The memory that all connections together may hold, in bytes
-    all_clients_memory_max: usize, "BYTES", "STARLING_ALL_CLIENTS_MEMORY_MAX";
-    /// The size limit of the send queue to one peer, in bytes
-    peer_queue_size_max: usize, "BYTES", "STARLING_PEER_QUEUE_SIZE_MAX";
+    /// The largest request of a client
+    request_size_max: Size, "SIZE", "STARLING_REQUEST_SIZE_MAX";
+    /// The memory that one connection may hold
+    client_memory_max: Size, "SIZE", "STARLING_CLIENT_MEMORY_MAX";
+    /// The memory that all connections together may hold
+    all_clients_memory_max: Size, "SIZE", "STARLING_ALL_CLIENTS_MEMORY_MAX";
+    /// The size limit of the send queue to one peer
+    peer_queue_size_max: Size, "SIZE", "STARLING_PEER_QUEUE_SIZE_MAX";
     /// Delay messages to other datacenters
-    simulated_latency_ms: u64, "MS", "STARLING_SIMULATED_LATENCY_MS";
+    simulated_latency_ms: Span, "DURATION", "STARLING_SIMULATED_LATENCY_MS";
     /// A file with the ids of nodes whose links are cut; read while running
     simulated_cuts: PathBuf, "FILE", "STARLING_SIMULATED_CUTS";
     /// How far a node may lag behind others of its datacenter and still be ready
-    ready_lag_max_ms: u64, "MS", "STARLING_READY_LAG_MAX_MS";
+    ready_lag_max_ms: Span, "DURATION", "STARLING_READY_LAG_MAX_MS";
     /// The log level: error, warn, info, debug
     log_level: String, "LEVEL", "STARLING_LOG_LEVEL";
     /// The log format: text, json

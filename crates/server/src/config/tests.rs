@@ -42,7 +42,7 @@ fn the_default_settings_are_those_that_are_simulated() {
     assert_eq!(format!("{served:#?}"), format!("{expected:#?}"));
 
     let (served, usual) = (config.of_store(0), Options::default());
-    let expected = Options { cluster: served.cluster, ..usual };
+    let expected = Options { cluster: served.cluster, memory_bytes: store_memory(1), ..usual };
     assert_eq!(format!("{served:#?}"), format!("{expected:#?}"));
 }
 
@@ -73,7 +73,9 @@ fn the_default_file_is_valid_when_uncommented() {
     assert_eq!(filled.simulated_cuts, Some("cuts".into()));
     assert_eq!(filled.tls.as_ref().unwrap().ca.to_str(), Some("certs/ca.pem"));
     assert_eq!(filled.stated, Setting::ALL);
-    let plain = Config { simulated_cuts: None, tls: None, stated: Vec::new(), ..filled };
+    assert_eq!(filled.store_memory_max, 4 << 30);
+    let (stated, store_memory_max) = (Vec::new(), store_memory(1));
+    let plain = Config { simulated_cuts: None, tls: None, stated, store_memory_max, ..filled };
     assert_eq!(plain, config("node_id = 1").unwrap());
 }
 

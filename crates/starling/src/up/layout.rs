@@ -230,10 +230,12 @@ impl Layout {
         let mut config = format!(
             "# Written by `starling up`; it will write it again.\n\
              node_id = {node}\ncluster_id = \"up\"\ncluster_secret = \"{secret:016x}\"\n\
-             data_directory = {}\nsimulated_cuts = {}\nsimulated_latency_ms = {}\n",
+             data_directory = {}\nsimulated_cuts = {}\nsimulated_latency_ms = {}\n\
+             store_memory_max = \"{}mb\"\n",
             text(&directory.join("data")),
             text(&directory.join("cut")),
             self.latency_ms,
+            server::config::store_memory(self.nodes_count) >> 20,
         );
         if self.is_tls {
             let certificate = |name: &str| text(&self.certificates().join(name));
