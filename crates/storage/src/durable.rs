@@ -137,6 +137,15 @@ pub struct DurableStore {
     dropped_bytes: Option<u64>,
     turns_since_disk_check: u32,
     disk_free_bytes: u64,
+    times: Times,
+}
+
+/// The time of the turn, and when the last checkpoint and the last compaction of all tables began.
+#[derive(Debug, Default)]
+struct Times {
+    now: u64,
+    checkpointed: u64,
+    compacted: u64,
 }
 
 impl DurableStore {
@@ -186,6 +195,7 @@ impl DurableStore {
 
     /// Sets the cluster time, in milliseconds, that the log's next marks record.
     pub const fn set_time(&mut self, time: u64) {
+        self.times.now = time;
         self.log.set_time(time);
     }
 
@@ -291,6 +301,10 @@ impl Store for DurableStore {
         self.begin_reads(self.hashed(row))
     }
 
+    fn read_scan_ahead(&mut self, from: Row<'_>, size: usize) -> Option<ReadId> {
+        self.has_rows_on_disk(from.shard).then(|| self.begin_scan_reads(from, size))?
+    }
+
     fn prefetched(&self, row: Row<'_>) -> Option<Prefetched> {
         self.memtable.is_worth_prefetching().then(|| self.hash_seed.prefetched(row))
     }
@@ -352,6 +366,10 @@ impl Store for DurableStore {
 
     fn has_room_for_copies(&self) -> bool {
         self.disk_free_bytes >= self.options.free_bytes_min / 2
+    }
+
+    fn has_room_for_removals(&self) -> bool {
+        self.disk_free_bytes >= self.reserve_bytes() / 8
     }
 
     fn is_log_too_large(&self) -> bool {

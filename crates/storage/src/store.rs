@@ -169,6 +169,12 @@ pub trait Store: fmt::Debug {
         None
     }
 
+    /// Like [`Store::read_ahead`], for a scan of a shard over about `size` bytes.
+    fn read_scan_ahead(&mut self, from: Row<'_>, size: usize) -> Option<ReadId> {
+        let _ = (from, size);
+        None
+    }
+
     /// Writes one row; durable through the log entry that causes it, or the next checkpoint.
     fn put(&mut self, row: Row<'_>, value: &[u8]) -> Result<(), StoreError>;
 
@@ -209,6 +215,11 @@ pub trait Store: fmt::Debug {
     /// Returns whether there is space for replicated writes. Client writes are refused much
     /// earlier; below this limit only deletes and background work continue.
     fn has_room_for_copies(&self) -> bool {
+        true
+    }
+
+    /// Returns whether removals can be logged. A log that cannot be written would stop reads too.
+    fn has_room_for_removals(&self) -> bool {
         true
     }
 

@@ -11,6 +11,7 @@ use cells::{KeyAddress, Op, OwnedOp};
 use replica::Prefetch;
 
 use super::Coordinator;
+use super::writes::lack_of_space;
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::execute::execute;
@@ -89,7 +90,7 @@ impl Coordinator {
         }
         let shard = cx.topology.shard_of(&call.key);
         let is_mine = self.is_sole_owner(cx, shard, call.write) && self.has_all(cx, shard, session);
-        if !is_mine || operation.needs_room() && cx.store.admit().is_err() {
+        if !is_mine || lack_of_space(cx, call).is_some() {
             return None;
         }
         if self.disk_reads.begin(cx, shard, call).is_some() {

@@ -198,7 +198,8 @@ pub(super) fn admit_call(cx: &mut Context, shard: u16, call: &Call) -> Result<()
 pub(super) fn lack_of_space(cx: &mut Context, call: &Call) -> Option<CallError> {
     let is_parameters = call.keyspace == Keyspace::OWN && call.key == PARAMETERS_KEY.as_bytes();
     if !call.operation.needs_room() || is_parameters {
-        return None;
+        let fits = !call.operation.is_write() || cx.store.has_room_for_removals();
+        return (!fits).then(|| CallError::Full { what: "disk".into() });
     }
     match cx.store.admit() {
         Ok(()) => None,

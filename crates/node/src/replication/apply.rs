@@ -78,7 +78,7 @@ pub(super) fn apply_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outc
 /// Whether the store has room for remote operations. Removals fit even on a nearly full disk.
 pub(super) fn has_room_for(cx: &Context, ops: &[OwnedOp]) -> bool {
     let is_removal = |op: &OwnedOp| !matches!(op.body, cells::OwnedBody::Insert { .. });
-    cx.store.has_room_for_copies() || ops.iter().all(is_removal)
+    cx.store.has_room_for_copies() || cx.store.has_room_for_removals() && ops.iter().all(is_removal)
 }
 
 pub(crate) fn acknowledge(

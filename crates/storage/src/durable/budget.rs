@@ -120,13 +120,19 @@ impl DurableStore {
         }
         // Entries before the last checkpoint may have been forgotten since.
         self.log.release(&mut *self.disk, self.manifest.log.position)?;
-        let spare = (self.options.free_bytes_min / DISK_RESERVE_PART).min(DISK_RESERVE_BYTES_MAX);
-        if spare > 0 && free > self.options.free_bytes_min.saturating_add(2 * spare) {
+        // On a disk that is already short, compaction needs most of what is left.
+        let spare = self.reserve_bytes().min(self.disk_free_bytes / DISK_RESERVE_PART);
+        if spare > 0 {
             // Some file systems cannot preallocate; a full disk then stalls writes.
             let _ = reserve_space(&mut *self.disk, spare);
         }
         self.share_memory();
         Ok(())
+    }
+
+    /// The size of the disk reserve.
+    pub(super) fn reserve_bytes(&self) -> u64 {
+        (self.options.free_bytes_min / DISK_RESERVE_PART).min(DISK_RESERVE_BYTES_MAX)
     }
 
     pub(super) fn is_disk_low(&self) -> bool {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::DurableStore;
+use crate::disk::give_back;
 use crate::log;
 use crate::manifest::Manifest;
 use crate::memtable::Slice;
@@ -31,6 +32,8 @@ const URGENT_BYTES: usize = 256 << 10;
 /// frees the log and lets compaction drop deleted rows.
 const LOG_BYTES_ON_LOW_DISK: u64 = 4 << 20;
 const ROWS_ON_LOW_DISK: usize = 4096;
+/// So does any change after this time: a few removals may be of much data.
+const MS_ON_LOW_DISK: u64 = 2_000;
 
 /// Whether there is background work left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +77,8 @@ impl DurableStore {
                 || self.is_disk_low()
                     && (self.has_new_range_tombstone
                         || self.memtable.changed_count() >= ROWS_ON_LOW_DISK
+                        || self.memtable.changed_count() > 0
+                            && self.times.now.abs_diff(self.times.checkpointed) >= MS_ON_LOW_DISK
                         || log_bytes >= LOG_BYTES_ON_LOW_DISK)
                 || self.memtable.changed_bytes() >= self.changed_bytes_max()
                 || log_bytes >= self.options.replay_bytes_max)
@@ -90,6 +95,7 @@ impl DurableStore {
             return;
         }
         self.log.mark();
+        self.times.checkpointed = self.times.now;
         (self.is_checkpoint_asked, self.has_new_range_tombstone) = (false, false);
         let number = self.take_table_number();
         let age = self.next_age;
@@ -159,11 +165,19 @@ impl DurableStore {
         Ok(if self.memtable.sort_ahead(bytes) { Work::More } else { Work::Done })
     }
 
-    /// Finishes any running checkpoint, then runs a new one to completion.
+    /// Finishes any running checkpoint, then runs a new one to completion. The owner waits for it,
+    /// so it may use the disk reserve.
     ///
     /// # Errors
     /// As [`DurableStore::maintain`].
     pub fn checkpoint(&mut self) -> Result<(), StoreError> {
+        match self.run_checkpoint() {
+            Err(StoreError::Full { .. }) if give_back(&mut *self.disk) => self.run_checkpoint(),
+            outcome => outcome,
+        }
+    }
+
+    fn run_checkpoint(&mut self) -> Result<(), StoreError> {
         while self.checkpointing.is_some() {
             self.work(usize::MAX)?;
         }

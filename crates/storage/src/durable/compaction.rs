@@ -16,6 +16,9 @@ use crate::table::{Blocks, Direction, Extent, Merge, Table, TableWriter};
 /// This many tables of one level are merged.
 const FAN_IN: usize = 4;
 
+/// While the disk is low, all tables are merged this often if any row may be dead.
+const MS_ON_LOW_DISK: u64 = 10_000;
+
 /// A running compaction.
 #[derive(Debug)]
 pub(super) struct Compaction {
@@ -114,7 +117,11 @@ impl DurableStore {
     /// advance, so one that ran out of space is not retried with the same tables.
     fn may_gain_space(&self) -> bool {
         let newest = self.tables.first().map(|table| table.info.number);
-        self.is_disk_low() && may_hide_much(&self.tables) && self.failed_compaction_at != newest
+        let is_time = self.tables.len() > 1
+            && self.times.now.abs_diff(self.times.compacted) >= MS_ON_LOW_DISK;
+        self.is_disk_low()
+            && (is_time || may_hide_much(&self.tables))
+            && self.failed_compaction_at != newest
     }
 
     /// Free space that compaction must leave.
@@ -145,6 +152,9 @@ impl DurableStore {
 
     fn begin_compaction(&mut self, inputs: Range<usize>) -> Result<(), StoreError> {
         let is_oldest = inputs.end == self.tables.len();
+        if is_oldest {
+            self.times.compacted = self.times.now;
+        }
         let inputs = &self.tables[inputs];
         let age = inputs[0].info.age;
         let level = inputs.iter().map(|table| table.info.level).max().unwrap_or(0) + 1;

@@ -58,8 +58,7 @@ impl DurableStore {
         let is_at_end = closed_at == Some(opened.end);
         report.is_clean = is_at_end && report.cut.is_none() && report.damage.is_empty();
         (identity.run_in_data, identity.run) = (opened.run, opened.run);
-        let is_empty = tables.is_empty() && manifest.tables.is_empty();
-        let below = if is_empty { InTables::Absent } else { InTables::Possible };
+        let below = if manifest.tables.is_empty() { InTables::Absent } else { InTables::Possible };
         let hash_seed = HashSeed(seed_of(identity.store));
         let mut store = Self {
             hash_seed,
@@ -96,6 +95,7 @@ impl DurableStore {
             dropped_bytes: None,
             turns_since_disk_check: 0,
             disk_free_bytes: u64::MAX,
+            times: super::Times::default(),
         };
         for shard in opened.dropped {
             store.states.remove(&shard);

@@ -11,7 +11,7 @@ use super::DurableStore;
 use super::lookup::tables_of_group;
 use crate::disk::ReadTask;
 use crate::memtable::Hashed;
-use crate::store::ReadId;
+use crate::store::{ReadId, Row};
 use crate::table::{Piece, Table};
 
 /// The most reads that run at once, and their bytes. Others wait their turn.
@@ -102,6 +102,22 @@ impl DurableStore {
             table.keep_piece(&mut self.caches, piece, &bytes);
         }
         id
+    }
+
+    /// Asks for the next blocks of each table, in proportion to its size; returns the last read.
+    pub(super) fn begin_scan_reads(&mut self, from: Row<'_>, size: usize) -> Option<ReadId> {
+        let Self { tables, caches, reads, .. } = self;
+        let of_shard = || tables.iter().filter(|table| table.has_shard(from.shard));
+        let all_bytes: u64 = of_shard().map(|table| table.info.bytes()).sum();
+        let mut last = None;
+        for table in of_shard() {
+            // With a margin, since rows are not spread evenly.
+            let share = 2 * size as u64 / (all_bytes / table.info.bytes().max(1)).max(1);
+            for piece in table.missing_pieces(caches, from, share) {
+                last = last.max(Some(reads.ask(table.info.number, piece)));
+            }
+        }
+        last
     }
 
     /// Asks for what each table would have to read next for a row; returns the last such read.

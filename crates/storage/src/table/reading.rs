@@ -79,6 +79,40 @@ impl Table {
             .then_some(Piece { place, partition: None })
     }
 
+    /// Returns what a scan of about `size` bytes from a row on must read, as far as it can be told.
+    pub(crate) fn missing_pieces(
+        &self,
+        caches: &mut Caches,
+        from: Row<'_>,
+        size: u64,
+    ) -> Vec<Piece> {
+        let (mut missing, mut passed) = (Vec::new(), 0);
+        for number in self.outline.at_or_after(from).. {
+            let is_of_shard = self.outline.first(number).is_some_and(|it| it.shard == from.shard);
+            if !is_of_shard || passed > size {
+                break;
+            }
+            let Some(partition) = self.cached_partition(Some(caches), number) else {
+                let head = self.outline.head(number);
+                missing.extend(head.map(|place| Piece { place, partition: Some(number) }));
+                break;
+            };
+            let blocks =
+                (partition.index.number_of(from)..).map_while(|at| partition.index.get(at));
+            for (place, _) in blocks {
+                if passed > size {
+                    break;
+                }
+                passed += u64::from(place.len);
+                let is_missing = caches.blocks.get((self.info.number, place.offset)).is_none();
+                if is_missing && caches.may_keep_block(place.len as usize) {
+                    missing.push(Piece { place, partition: None });
+                }
+            }
+        }
+        missing
+    }
+
     /// Caches a piece that was read ahead. Damage is left to the read that needs the piece.
     pub(crate) fn keep_piece(&self, caches: &mut Caches, piece: Piece, stored: &[u8]) {
         match piece.partition {

@@ -123,3 +123,41 @@ fn a_compaction_of_dropped_rows_runs_in_slices() {
     let slices = (0..).take_while(|_| store.maintain(32 << 10).unwrap() == storage::Work::More);
     assert!(slices.count() > 10);
 }
+
+#[test]
+fn removing_a_few_large_rows_frees_space_within_half_a_minute() {
+    let disk = SimDisk::new(1);
+    disk.set_capacity(ALL);
+    let mut store = open(&disk);
+    (10..5_000_u32).for_each(|number| store.put(row(&number.to_be_bytes()), b"small").unwrap());
+    (0..7_u32).for_each(|number| store.put(row(&number.to_be_bytes()), &vec![7; 2 << 20]).unwrap());
+    store.checkpoint().unwrap();
+    (0..1_000).for_each(|_| end_turn(&mut store));
+    assert!(store.admit().is_err());
+    (0..7_u32).for_each(|number| store.delete(row(&number.to_be_bytes())).unwrap());
+    for time in (0..30_000).step_by(50) {
+        store.set_time(time);
+        end_turn(&mut store);
+    }
+    assert!(store.admit().is_ok(), "{:?}", store.usage());
+}
+
+#[test]
+fn removals_are_refused_before_the_log_is_stuck() {
+    let disk = SimDisk::new(1);
+    // Too little for the whole reserve.
+    disk.set_capacity(FREE_MIN / 2);
+    let mut store = open(&disk);
+    (0..1_000).for_each(|_| end_turn(&mut store));
+    disk.set_capacity(disk.used());
+    store.put(row(&[0; 4]), b"state").unwrap();
+    store.checkpoint().unwrap();
+    let mut counter = 0;
+    while store.has_room_for_removals() {
+        counter += 1;
+        store.append(1, EntryId { actor: 1, counter }, &[7; 50]).unwrap();
+        end_turn(&mut store);
+        assert!(store.flushed() >= store.flush_ticket(), "turn {counter} waits for space");
+    }
+    assert!(counter > 1_000, "{counter}");
+}
