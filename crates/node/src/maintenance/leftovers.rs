@@ -41,6 +41,10 @@ const KEYS_PER_ROUND: usize = 256;
 /// The most shards scanned per round.
 const SHARDS_PER_ROUND: usize = 16;
 
+/// A shard with more versions than this is read ahead, for so many rounds at most.
+const READ_AHEAD_COUNT_MIN: u64 = 2_048;
+const READ_AHEAD_ROUNDS_MAX: u8 = 3;
+
 /// The most cells emptied per round, and the most scanned per key.
 const EMPTIED_MAX: usize = 256;
 const LOOKED_AT_MAX: usize = 4_096;
@@ -67,6 +71,8 @@ pub(crate) struct Walk {
     due: Instant,
     shard: u16,
     at: Cursor,
+    /// For how many rounds it has waited for the disk.
+    waited_count: u8,
     orphans: BTreeMap<u16, Orphans>,
     dead: BTreeMap<u16, DeadGenerations>,
 }
@@ -126,6 +132,13 @@ impl Orphans {
     }
 }
 
+/// Begins to read the next keys of a large shard from disk; returns whether there are such reads.
+fn read_ahead(cx: &mut Context, shard: u16, at: &Cursor) -> bool {
+    let replica =
+        cx.replicas.get(shard).filter(|it| it.summary().element_count > READ_AHEAD_COUNT_MIN);
+    replica.is_some_and(|replica| replica.read_leftovers_ahead(&mut cx.store, at.key.as_deref()))
+}
+
 impl Walk {
     /// Scans the next few keys, and removes leftovers that are no longer needed.
     pub(crate) fn remove_leftovers(&mut self, cx: &mut Context, snapshot_syncs: &SnapshotSyncs) {
@@ -141,11 +154,17 @@ impl Walk {
                 return;
             };
             let at = if shard == self.shard { at } else { Cursor::default() };
+            if self.waited_count < READ_AHEAD_ROUNDS_MAX && read_ahead(cx, shard, &at) {
+                (self.shard, self.at, self.waited_count) = (shard, at, self.waited_count + 1);
+                return;
+            }
+            self.waited_count = 0;
             let (passed, next) = self.walk_shard(cx, snapshot_syncs, shard, at, left);
             left -= passed.min(left);
             cx.counts.leftovers.passed += passed as u64;
             self.shard = if next.is_some() { shard } else { shard + 1 };
             if let Some(next) = next {
+                read_ahead(cx, shard, &next);
                 self.at = next;
                 return;
             }

@@ -48,6 +48,17 @@ impl TreeResize {
 }
 
 impl Replica {
+    /// Has [`Self::fit_tree`] verify the rows, if there are too many to scrub them at once. Returns
+    /// whether there are.
+    pub fn verify_in_steps(&mut self) -> bool {
+        let is_large = self.state.element_count > self.settings.read_at_open_max;
+        let is_stepwise = is_large && self.check_serving().is_ok();
+        if is_stepwise {
+            (self.resize, self.is_unverified) = (None, true);
+        }
+        is_stepwise
+    }
+
     /// Resizes the tree to the number of elements, scanning at most `cells_max` cells. Returns
     /// whether it is done. The depth grows only when the elements have grown sixteenfold.
     ///

@@ -3,7 +3,7 @@
 
 use causality::Millis;
 use cells::{Family, KeyAddress, Keyspace};
-use storage::{ScanControl, Store};
+use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::layout::{
@@ -15,6 +15,9 @@ use crate::replica::Replica;
 
 /// After this many rows of one key, a scan seeks to the next key.
 const ROWS_MAX: u32 = 16;
+
+/// A search for leftovers stops after this many bytes of a shard that is on disk.
+const STEP_SIZE: usize = 128 << 10;
 
 /// A key with metadata that may need cleanup: an expiry record, marks, floors or accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +50,13 @@ pub struct Leftovers {
 }
 
 impl Replica {
+    /// Begins to read what [`Self::find_leftovers`] would wait for; returns whether there is any.
+    pub fn read_leftovers_ahead(&self, store: &mut dyn Store, from: Option<&[u8]>) -> bool {
+        let first = first_group(Keyspace::OWN, 0);
+        let from = Row { shard: self.rows, group: from.unwrap_or(&first), column: &[] };
+        store.read_scan_ahead(from, STEP_SIZE).is_some()
+    }
+
     /// Scans up to `count_max` keys, of all keyspaces, for leftovers.
     ///
     /// # Errors
@@ -59,12 +69,14 @@ impl Replica {
     ) -> Result<Leftovers, ReplicaError> {
         let first = first_group(Keyspace::OWN, 0);
         let (mut found, mut failed) = (Leftovers::default(), Ok(()));
+        let mut size_left = if store.has_rows_on_disk(self.rows) { STEP_SIZE } else { usize::MAX };
         self.scan_first_rows(store, from.unwrap_or(&first), &mut |row, (key, _), value| {
-            if found.passed == count_max {
+            if found.passed == count_max || size_left == 0 {
                 found.next = Some(row.group.to_vec());
                 return ScanControl::Stop;
             }
             found.passed += 1;
+            size_left = size_left.saturating_sub(row.group.len() + value.len());
             // Only a plain string has no metadata row, and it has no leftovers.
             if row.column == METADATA_COLUMN {
                 match KeyMetadata::decode(value) {

@@ -348,8 +348,20 @@ impl Verification {
 
     /// Scrubs the next shard of a full repair, and queues its comparisons.
     fn read_for_repair(&mut self, cx: &mut Context) {
-        let Some(shard) = self.repairs.next_shard() else { return };
-        self.scrub_shard(cx, shard);
+        let stepwise = self.repairs.stepwise.take();
+        let Some(shard) = stepwise.or_else(|| self.repairs.next_shard()) else { return };
+        let replica = cx.replicas.get_mut(shard);
+        let is_busy = match stepwise {
+            Some(_) => replica.is_some_and(|replica| replica.is_unverified()),
+            None => replica.is_some_and(replica::Replica::verify_in_steps),
+        };
+        if is_busy {
+            self.repairs.stepwise = Some(shard);
+            return;
+        }
+        if stepwise.is_none() || !cx.is_writable(shard) {
+            self.scrub_shard(cx, shard);
+        }
         // An unusable shard is not compared; it was counted as damaged.
         let peers =
             if cx.is_writable(shard) { cx.topology.other_owners(shard) } else { Vec::new() };

@@ -74,6 +74,8 @@ pub(super) struct Repairs {
     begun: u64,
     history: VecDeque<Repair>,
     active: Option<Active>,
+    /// The large shard whose rows are being summed, a few in each turn.
+    pub(super) stepwise: Option<u16>,
 }
 
 /// The repair that is under way.
@@ -128,7 +130,8 @@ impl Repairs {
     pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
         let active = self.active.as_ref()?;
         let tries = active.open.values().flat_map(BTreeMap::values).map(|one| one.due);
-        let reading = (!active.waiting.is_empty() && active.open.len() < AHEAD_MAX).then_some(now);
+        let may_read = !active.waiting.is_empty() && active.open.len() < AHEAD_MAX;
+        let reading = (may_read || self.stepwise.is_some()).then_some(now);
         tries.chain(reading).min()
     }
 
@@ -163,7 +166,7 @@ impl Repairs {
         repair.offered = counts.offered - before.offered;
         repair.unrepaired = counts.unrepaired - before.unrepaired;
         repair.bytes = counts.bytes - before.bytes;
-        if active.waiting.is_empty() && active.open.is_empty() {
+        if active.waiting.is_empty() && active.open.is_empty() && self.stepwise.is_none() {
             repair.ended = Some(now);
             self.active = None;
         }
@@ -201,7 +204,7 @@ impl Verification {
         if let Some(other) = shards.and_then(|some| some.difference(&owned).next()) {
             return Err(RepairError::NotOwned(*other));
         }
-        let Repairs { begun, history, active } = &mut self.repairs;
+        let Repairs { begun, history, active, .. } = &mut self.repairs;
         if active.is_some() {
             return Err(RepairError::UnderWay(*begun));
         }
