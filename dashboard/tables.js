@@ -173,7 +173,7 @@ const TASKS = { fetching: "shards fetched", exchange: "shards that differ from n
   hints: "operations kept for node" };
 
 /// A node's running and recent background tasks, latest first.
-export function tasksTable({ node, tasks }) {
+export function tasksTable({ node, tasks, fetching }) {
   if (tasks.length === 0) {
     const hint = document.createElement("p");
     hint.className = "hint";
@@ -185,11 +185,13 @@ export function tasksTable({ node, tasks }) {
     const state = task.state === "done" ? mark("equal", "done") : mark("behind", "under way");
     const what = task.peer === null ? TASKS[task.kind] : `${TASKS[task.kind]} ${task.peer}`;
     const until = task.ended_ms ?? Date.now();
-    const ends = task.state === "done" ? "-" : task.ends_in_ms === null ? "not known"
+    const ends = task.state === "done" ? "-" : task.kind === "fetching" && fetching ? "see above"
+      : task.ends_in_ms === null ? "not known"
       : `in ${span(task.ends_in_ms)}`;
     return [what, state, new Date(task.began_ms).toLocaleTimeString(),
       span(Math.max(0, until - task.began_ms)), task.done, task.left, ends];
   });
-  return table(`Running and recent tasks of node ${node}`, ["what", "state", "began",
-    "took", "done", "left", "ends"], rows);
+  const caption = fetching ? `Node ${node} has ${fetching}`
+    : `Running and recent tasks of node ${node}`;
+  return table(caption, ["what", "state", "began", "took", "done", "left", "ends"], rows);
 }

@@ -78,6 +78,7 @@ impl Host {
     pub async fn run(&self) -> HostError {
         let (shared, platform) = (Rc::clone(&self.shared), &self.shared.platform);
         platform.spawn(Box::pin(space::watch(Rc::clone(&shared))));
+        platform.spawn(Box::pin(crate::fetching::watch(Rc::clone(&shared))));
         platform.spawn(Box::pin(eviction::run(Rc::clone(&self.clients))));
         platform.spawn(Box::pin(Rc::clone(&shared).gather_while_watched()));
         platform.spawn(Box::pin(async move {

@@ -16,6 +16,7 @@ mod clients;
 mod config;
 mod error;
 mod evictable;
+mod fetching;
 mod host;
 mod http;
 mod metadata;

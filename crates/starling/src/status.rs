@@ -80,6 +80,7 @@ fn warnings_of(node: &Value) -> Vec<String> {
         let hours = lasts / 3_600_000;
         warnings.push(format!("the disk of node {id} will be full in {hours} hours at this rate"));
     }
+    warnings.extend(node["fetching"].as_str().map(|line| format!("node {id} has {line}")));
     let all = coverage["shards"].as_u64().unwrap_or(0);
     let short = coverage["under_replicated"].as_u64().unwrap_or(0);
     match coverage["unavailable"]["local_quorum"].as_u64() {

@@ -113,6 +113,7 @@ impl Shared {
             verification: describe_verification(&status.verification, self.platform.now()),
             clock: describe_clock(node.clock_status()),
             coverage: describe_coverage(&node.coverage()),
+            fetching: self.fetching(),
             disk: json!({
                 "free_bytes": usage.disk_free_bytes,
                 "used_bytes": usage.log_bytes + usage.table_bytes,

@@ -15,7 +15,10 @@ use crate::shared::Shared;
 pub(crate) fn list(shared: &Shared) -> Response {
     let (node, now) = (shared.node.borrow(), shared.platform.now());
     let tasks = node.tasks().map(|task| describe(shared, &task, now)).collect();
-    Response::json(200, &Tasks { node: shared.config.node.me.0, tasks })
+    Response::json(
+        200,
+        &Tasks { node: shared.config.node.me.0, tasks, fetching: shared.fetching() },
+    )
 }
 
 /// Describes the recent conflicts of concurrent writes, latest first.

@@ -38,6 +38,8 @@ pub struct Basics {
     pub clock: Value,
     pub coverage: Value,
     pub disk: Value,
+    /// How far it has got with fetching shards, or what it waits for; null if it has all.
+    pub fetching: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -150,7 +152,7 @@ pub struct TracedVersion {
 pub struct LiveVersion {
     /// Which part of the key.
     pub place: String,
-    /// Its name: NODE.INCARNATION:COUNTER.
+    /// Its name: NODE.INCARNATION.TAG:COUNTER.
     pub dot: String,
     /// Where it was written.
     pub node: u32,

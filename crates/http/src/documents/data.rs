@@ -23,7 +23,7 @@ pub(crate) struct VersionedValue {
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Version {
-    /// Its name: NODE.INCARNATION:COUNTER.
+    /// Its name: NODE.INCARNATION.TAG:COUNTER.
     pub(crate) dot: String,
     pub(crate) time_ms: u64,
     pub(crate) value: Bytes,

@@ -123,6 +123,8 @@ pub struct Tasks {
     /// The node that runs the tasks.
     pub node: u32,
     pub tasks: Vec<Task>,
+    /// How far it has got with fetching shards, or what it waits for; null if it has all.
+    pub fetching: Option<String>,
 }
 
 /// A running or finished background task, sampled every round.
@@ -184,7 +186,7 @@ pub struct Conflict {
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConflictingVersion {
-    /// Its name: NODE.INCARNATION:COUNTER.
+    /// Its name: NODE.INCARNATION.TAG:COUNTER.
     pub dot: String,
     pub time_ms: u64,
 }
