@@ -216,10 +216,12 @@ def bench(server, options):
     return Figures(found["per_second"], at[0.5], at[0.99], found["server_cpu_us"])
 
 
-def latencies(starling, server, options):
+def latencies(starling, server, options, ports=None):
     """The results of `starling bench` for any server, with latency percentiles in ms."""
-    addresses = ",".join(f"127.0.0.1:{port}" for port in server.ports)
-    tool = [starling, "bench", "--servers", addresses, "--connections", str(CONNECTIONS)]
+    addresses = ",".join(f"127.0.0.1:{port}" for port in ports or server.ports)
+    tool = [starling, "bench", "--servers", addresses]
+    if "--connections" not in options:
+        tool += ["--connections", str(CONNECTIONS)]
     done = subprocess.run([*tool, "--json", *options], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)

@@ -13,6 +13,7 @@ mod encryption;
 mod eviction;
 mod growth;
 mod hostile;
+mod large_data;
 mod large_keys;
 mod local_cluster;
 mod members;

@@ -1,0 +1,103 @@
+//! Nodes with more data than memory.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kit::{Client, Cluster, TIMEOUT, until};
+
+use crate::start;
+use crate::web::get;
+
+const KEYS: usize = 20_000;
+const BATCH: usize = 500;
+
+/// All keys are in one shard, of 40 MB.
+fn key(number: usize) -> String {
+    format!("{{one}}{number}")
+}
+
+fn value(number: usize, round: usize) -> String {
+    format!("{number:1000}{round:1000}")
+}
+
+fn write(client: &mut Client, first: usize, round: usize) {
+    let set = |number| vec!["SET".into(), key(number), value(number, round)];
+    let commands: Vec<Vec<String>> = (first..first + BATCH).map(set).collect();
+    let replies = client.pipeline(&commands).unwrap();
+    assert!(replies.iter().all(|reply| reply.as_bytes() == Some(b"OK")), "{:?}", replies[0]);
+}
+
+fn is_whole(cluster: &Cluster, id: usize) -> Option<()> {
+    let status = cluster.status(id)?;
+    (status["fetching"].is_null() && status["elements"].as_u64()? >= KEYS as u64).then_some(())
+}
+
+#[test]
+fn a_shard_that_is_overwritten_all_the_time_is_rebuilt_by_one_sync() {
+    let mut cluster = start::cluster_with("store_memory_max = '16mb'");
+    let mut client = cluster.client(1);
+    (0..KEYS).step_by(BATCH).for_each(|first| write(&mut client, first, 0));
+    let is_follower = |id: &usize| cluster.status(*id).unwrap()["primaries"]["shards"] == 0;
+    let lost = [2, 3].into_iter().find(is_follower).unwrap();
+    // Only what all owners have leaves the log.
+    until("the log is truncated", TIMEOUT, || {
+        (1..=3).all(|id| cluster.status(id).unwrap()["convergence"]["open"] == 0).then_some(())
+    });
+    kit::sleep(std::time::Duration::from_secs(2));
+    cluster.kill(lost);
+    cluster.lose_directory(lost);
+
+    let is_over = AtomicBool::new(false);
+    let last_round = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let mut rounds = (1..).inspect(|round| {
+                (0..KEYS).step_by(BATCH).for_each(|first| write(&mut client, first, *round));
+            });
+            rounds.find(|_| is_over.load(Ordering::Relaxed)).unwrap()
+        });
+        cluster.start_node(lost);
+        let rebuilt = kit::poll(4 * TIMEOUT, || is_whole(&cluster, lost));
+        is_over.store(true, Ordering::Relaxed);
+        assert!(rebuilt.is_some(), "{:?}", cluster.status(lost));
+        writer.join().unwrap()
+    });
+    let syncs = &cluster.status(lost).unwrap()["delivered"]["snapshot_sync"];
+    assert!((1..=3).contains(&syncs.as_u64().unwrap()), "the cluster's own keys too: {syncs}");
+
+    let mut client = cluster.client(lost);
+    client.call(&["STARLING", "ORDER", "near"]).unwrap();
+    for number in (0..KEYS).rev().step_by(10) {
+        let is_last = |found: &String| *found == value(number, last_round);
+        until("it has the last value", TIMEOUT, || client.get(&key(number)).filter(is_last));
+    }
+}
+
+#[test]
+fn calls_that_wait_for_the_disk_keep_their_order() {
+    // The whole pipeline, which writes 12 MB, has one timeout.
+    let mut cluster = start::cluster_with("store_memory_max = '16mb'\nrequest_timeout_ms = '10s'");
+    let mut client = cluster.client(1);
+    // A block of this size is never read on the serving thread, even from the page cache.
+    let (count, large) = (40, "x".repeat(300 << 10));
+    assert!((0..count).all(|number| client.set(&key(number), &large)));
+    cluster.stop_all();
+    cluster.start_all();
+
+    let mut client = cluster.client(2);
+    assert!(client.set("hot", "0"));
+    let of_key = |number| {
+        let words: [&[&str]; 3] =
+            [&["APPEND", &key(number), "y"], &["INCR", "hot"], &["STRLEN", &key(number)]];
+        words.map(|words| words.iter().map(ToString::to_string).collect::<Vec<_>>())
+    };
+    let replies = client.pipeline((0..count).flat_map(of_key)).unwrap();
+    for (number, replies) in replies.chunks(3).enumerate() {
+        let expected = [large.len() + 1, number + 1, large.len() + 1].map(|it| it.to_string());
+        assert_eq!(replies.iter().map(kit::text).collect::<Vec<_>>(), expected);
+    }
+    let waits = |id| {
+        let metrics = get(cluster.http(id), "/metrics").text();
+        let line = metrics.lines().find(|line| line.starts_with("starling_disk_waits")).unwrap();
+        line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+    };
+    assert!((1..=3).map(waits).sum::<u64>() > 0);
+}
