@@ -9,13 +9,14 @@
 //! - Some have not answered in time: it continues with what it holds, which is safe because the
 //!   driver starts each process in a new incarnation.
 //!
-//! Meanwhile calls wait, and peers are answered as if every replica were bootstrapping.
+//! Meanwhile calls and the fetches that peers await are kept for later. Otherwise peers are
+//! answered as if every replica were bootstrapping.
 
 use std::collections::BTreeSet;
 
 use api::{Call, CallError, Outcome};
 use causality::{Actor, Clock, Incarnation, Instant, NodeId};
-use wire::{ControlMessage, MintedIn, ShardId};
+use wire::{ControlMessage, Message, MintedIn, ShardId};
 
 use crate::cluster::incarnations::{begin_incarnation, last_incarnation_in};
 use crate::config::Origin;
@@ -34,7 +35,7 @@ const ASK_EVERY_MS: u64 = 250;
 /// allows 1.5 seconds. It is not a deadline, because a paused process receives no answers.
 const ASKS_COUNT: u8 = 5;
 
-/// The most calls that wait.
+/// The most calls that wait, and the most fetches.
 const CALLS_MAX: usize = 16_384;
 
 /// The state of the startup check.
@@ -49,6 +50,8 @@ pub(crate) struct Startup {
     /// Evidence that the store was rolled back.
     evidence: Option<Notice>,
     calls: Vec<(RequestId, Call)>,
+    /// A primary fetches as soon as a link is up, and its transactions wait for the answers.
+    pub(crate) fetches: Vec<(NodeId, Message)>,
 }
 
 impl Startup {
@@ -60,6 +63,7 @@ impl Startup {
             last_incarnation: Incarnation(0),
             evidence: None,
             calls: Vec::new(),
+            fetches: Vec::new(),
         }
     }
 
@@ -80,6 +84,13 @@ impl Startup {
         } else {
             let outcome = Outcome::Failed(CallError::Busy);
             cx.out.replies.push(Reply { request, outcome, is_sloppy: false });
+        }
+    }
+
+    /// Keeps a peer's fetch until the node serves.
+    pub(crate) fn fetch_later(&mut self, from: NodeId, request: Message) {
+        if self.fetches.len() < CALLS_MAX {
+            self.fetches.push((from, request));
         }
     }
 

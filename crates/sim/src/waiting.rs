@@ -250,6 +250,23 @@ fn moves(seed: u64, mutation: Option<M>) -> Checked {
     load.check_undisturbed(won_count)
 }
 
+/// A follower starts again, and a transaction comes at once: the primary asks the follower first.
+fn restart(seed: u64, mutation: Option<M>) -> Checked {
+    let setup = few_shards(3, mutation);
+    let mut load = Load::start(seed, &setup);
+    load.crash(&[2], Crash::Process, 1_000_000);
+    load.run_for(1_000)?;
+    load.world.end_faults();
+    load.wait_ms_max = 100;
+    let mut client = load.connect(0);
+    load.ask(&mut client, "MSET m1 1 m2 2 m3 3");
+    while client.asked.is_some() {
+        load.run_for(20)?;
+        load.poll(&mut client)?;
+    }
+    Ok(())
+}
+
 /// A write is stuck on its way to the primary until long after its client has given it up, and has
 /// written the key again at another node.
 fn stuck_write(seed: u64, mutation: Option<M>) -> Checked {
@@ -333,6 +350,11 @@ fn a_node_that_catches_up_slowly_delays_no_election() {
 #[test]
 fn an_operator_moves_the_primary_and_no_command_fails() {
     check(moves, 2, &[]);
+}
+
+#[test]
+fn a_follower_that_starts_does_not_hold_up_transactions() {
+    check(restart, 4, &[]);
 }
 
 #[test]

@@ -82,6 +82,9 @@ impl Node<dyn Store> {
                 primaries.receive(cx, from, &bytes);
             }
             Message::Busy => primaries.on_busy(cx, from),
+            Message::OpsRequest { request, .. } if request != UNAWAITED && cx.is_starting() => {
+                self.startup.fetch_later(from, message);
+            }
             other => anti_entropy.receive(cx, from, other),
         }
         self.run_effects();
@@ -259,6 +262,7 @@ impl Node<dyn Store> {
     pub(super) fn link_down(&mut self, peer: NodeId) {
         let Self { coordinator, replication, anti_entropy, deferred, cx, .. } = self;
         deferred.forget(peer);
+        self.startup.fetches.retain(|(from, _)| *from != peer);
         replication.pieces.forget(peer);
         if let Some(link) = cx.peers.get_mut(&peer) {
             link.is_linked = false;

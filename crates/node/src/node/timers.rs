@@ -140,6 +140,10 @@ impl Node<dyn Store> {
             self.coordinator.on_call(&mut self.cx, request, call);
             self.run_effects();
         }
+        if !self.startup.fetches.is_empty() && !self.cx.is_starting() {
+            let fetches = std::mem::take(&mut self.startup.fetches);
+            fetches.into_iter().for_each(|(from, request)| self.receive(from, request));
+        }
     }
 
     fn update_task_progress(&mut self) {
