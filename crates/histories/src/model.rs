@@ -177,7 +177,10 @@ impl<'a> Key<'a> {
     }
 
     fn pop(&mut self, element: &str) -> bool {
-        if self.elements.first().is_some_and(|head| [element, ANY].contains(head)) {
+        // An unknown head is not this element if that has come late: it is needed for another.
+        let is_it =
+            |head: &&str| *head == element || *head == ANY && !self.strays.contains(&element);
+        if self.elements.first().is_some_and(is_it) {
             self.elements.remove(0);
             return true;
         }
@@ -210,5 +213,17 @@ impl fmt::Display for Key<'_> {
             None if self.sum != 0 => write!(f, "{}", self.sum),
             None => f.write_str("nothing"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_element_is_not_taken_for_one_that_came_late() {
+        let mut key = Key { elements: vec![ANY], strays: vec!["30"], ..Key::default() };
+        assert!(key.run(&Step::Holds(vec!["30", "34"]), Duration::ZERO));
+        assert!(!key.run(&Step::Holds(vec!["31", "34"]), Duration::ZERO));
     }
 }
