@@ -28,6 +28,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::by_shard::ByShard;
 use crate::store::{FirstRows, Prefetched, Row};
+use drop::Dropped;
 use evict::Eviction;
 use freeze::Freeze;
 use group::{Body, Columns, Epoch, Group, LOADED};
@@ -108,8 +109,7 @@ pub(crate) struct Memtable {
     changed_bytes: usize,
     changed_count: usize,
     eviction: Eviction,
-    /// The rows of dropped shards, which are freed in slices and count until then.
-    dropped: Vec<ShardRows>,
+    dropped: Vec<Dropped>,
 }
 
 impl Memtable {
@@ -384,9 +384,10 @@ impl Memtable {
 
     fn remove_group(&mut self, shard: u16, hash: u64, slot: u32) {
         let rows = self.shards.shard_mut(shard);
-        let before = rows.overhead_bytes() + rows.group(slot).bytes();
-        rows.remove(hash, slot);
+        let before = rows.overhead_bytes();
+        let group = rows.remove(hash, slot);
         self.bytes = self.bytes + rows.overhead_bytes() - before;
+        self.discard(group);
     }
 }
 

@@ -273,8 +273,9 @@ pub trait Store: fmt::Debug {
     /// Returns the state blob of a shard.
     fn state(&mut self, shard: u16) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Removes the groups in `from..to`, at a cost proportional to their rows in memory. To drop
-    /// one group, pass it with a zero byte appended as `to`.
+    /// Removes the groups in `from..to`, at a cost proportional to the groups in memory. Two cases
+    /// cost next to nothing: one group, with a zero byte appended as `to`; and an empty `from`, if
+    /// `to` is above all groups in its first four bytes.
     fn drop_groups(&mut self, shard: u16, from: &[u8], to: &[u8]) -> Result<(), StoreError>;
 
     /// Drops every row, entry and the state of a shard.

@@ -128,7 +128,8 @@ impl DurableStore {
         if self.is_write_stalled() || self.is_disk_low() || self.pins.is_any_pending() {
             return late.max(URGENT_BYTES);
         }
-        if late < SLICE_BYTES { 0 } else { late }
+        // What was dropped is freed a little in every turn.
+        if late < SLICE_BYTES { usize::from(self.memtable.has_dropped()) } else { late }
     }
 
     /// The dirty bytes that trigger a checkpoint.
@@ -142,6 +143,9 @@ impl DurableStore {
     /// # Errors
     /// `Full`, `Disk` or `Damaged`: the checkpoint or compaction is aborted, nothing is lost.
     pub fn maintain(&mut self, bytes: usize) -> Result<Work, StoreError> {
+        if self.memtable.free_dropped() && self.due_work() < SLICE_BYTES {
+            return Ok(Work::More);
+        }
         self.worked_bytes = self.worked_bytes.saturating_add(bytes);
         let done = self.work(bytes)?;
         if done == Work::Done {
@@ -159,7 +163,7 @@ impl DurableStore {
             outcome?;
             return Ok(Work::More);
         }
-        if self.memtable.free_dropped() || self.compaction_slice(bytes)? == Work::More {
+        if self.compaction_slice(bytes)? == Work::More || self.memtable.has_dropped() {
             return Ok(Work::More);
         }
         Ok(if self.memtable.sort_ahead(bytes) { Work::More } else { Work::Done })

@@ -1,10 +1,13 @@
 //! Flushing the memtable: writes out the rows as they were when a checkpoint began.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::drop::Dropped;
 use super::group::{Column, Epoch, Group};
 use super::pre_images::PreImages;
+use super::shard::ShardRows;
 use super::{HashSeed, Memtable, row_bytes};
 use crate::by_shard::ByShard;
 use crate::store::Row;
@@ -25,6 +28,9 @@ pub(crate) struct Freeze {
     pre_images: ByShard<PreImages>,
     /// Memory of the pre-images.
     pub(super) pre_images_bytes: usize,
+    /// The groups, by shard and slot, and the shards that were dropped before they were written.
+    dropped_groups: BTreeMap<(u16, u32), Group>,
+    dropped_shards: BTreeMap<u16, Box<ShardRows>>,
     /// The bytes and the count of the frozen rows.
     changed: (usize, usize),
 }
@@ -69,11 +75,21 @@ impl Freeze {
         }
     }
 
-    /// Frees a shard's pre-images.
-    pub(super) fn drop_shard(&mut self, shard: u16) {
-        self.pre_images_bytes -=
-            self.pre_images.remove(shard).map_or(0, |pre_images| pre_images.bytes());
-        self.within.take_if(|_| self.shard == u32::from(shard));
+    /// Whether the groups that are now in a shard may have rows that are yet to be written.
+    pub(super) fn awaits(&self, shard: u16) -> bool {
+        u32::from(shard) >= self.shard && !self.dropped_shards.contains_key(&shard)
+    }
+
+    pub(super) fn keep_shard(&mut self, shard: u16, rows: Box<ShardRows>) {
+        self.dropped_shards.insert(shard, rows);
+    }
+
+    /// Keeps a dropped group. Returns it if it is not the first in its slot, and so is not frozen.
+    pub(super) fn keep_group(&mut self, at: (u16, u32), group: Group) -> Option<Group> {
+        if self.dropped_groups.contains_key(&at) {
+            return Some(group);
+        }
+        self.dropped_groups.insert(at, group)
     }
 
     /// Returns a row's value when the checkpoint began; `None` if it is not part of the checkpoint.
@@ -101,6 +117,8 @@ impl Memtable {
             within: None,
             pre_images: ByShard::default(),
             pre_images_bytes: 0,
+            dropped_groups: BTreeMap::new(),
+            dropped_shards: BTreeMap::new(),
             changed: (self.changed_bytes, self.changed_count),
         });
         self.shards.rows.iter_mut().for_each(|(_, rows)| rows.freeze());
@@ -119,7 +137,10 @@ impl Memtable {
 
     /// Counts the frozen rows as changed again, after a failed checkpoint.
     pub(crate) fn freeze_failed(&mut self) {
-        if let Some(freeze) = self.freeze.take() {
+        if let Some(mut freeze) = self.freeze.take() {
+            for shard in self.shards.rows.shards().collect::<Vec<_>>() {
+                self.release_frozen(&mut freeze, shard);
+            }
             for (_, rows) in self.shards.rows.iter_mut() {
                 let frozen = rows.thaw();
                 rows.changed.extend(frozen);
@@ -127,6 +148,15 @@ impl Memtable {
             self.changed_bytes += freeze.changed.0;
             self.changed_count += freeze.changed.1;
         }
+    }
+
+    /// Frees what a checkpoint has kept of a shard.
+    pub(super) fn release_frozen(&mut self, freeze: &mut Freeze, shard: u16) {
+        freeze.pre_images_bytes -= freeze.pre_images.remove(shard).map_or(0, |it| it.bytes());
+        freeze.within.take_if(|_| freeze.shard == u32::from(shard));
+        let groups = freeze.dropped_groups.extract_if((shard, 0)..=(shard, u32::MAX), |_, _| true);
+        groups.for_each(|(_, group)| self.discard(group));
+        self.dropped.extend(freeze.dropped_shards.remove(&shard).map(Dropped::Shard));
     }
 
     /// Emits the next frozen rows in order, about `bytes_max` of them.
@@ -142,10 +172,14 @@ impl Memtable {
             let Some(shard) = from.and_then(|from| self.shards.rows.first_from(from)) else {
                 break Ok(Slice::Last);
             };
-            match self.frozen_shard(shard, &mut freeze, &mut left, &mut emit) {
+            let mut dropped = freeze.dropped_shards.remove(&shard);
+            let rows = (shard, dropped.as_deref_mut());
+            let slice = self.frozen_shard(rows, &mut freeze, &mut left, &mut emit);
+            freeze.dropped_shards.extend(dropped.map(|rows| (shard, rows)));
+            match slice {
                 Ok(Slice::Last) => {
                     (freeze.shard, freeze.within) = (u32::from(shard) + 1, None);
-                    freeze.drop_shard(shard);
+                    self.release_frozen(&mut freeze, shard);
                 }
                 other => break other,
             }
@@ -156,7 +190,7 @@ impl Memtable {
 
     fn frozen_shard<E>(
         &mut self,
-        shard: u16,
+        (shard, dropped): (u16, Option<&mut ShardRows>),
         freeze: &mut Freeze,
         left: &mut usize,
         emit: &mut impl FnMut(Row<'_>, Option<&[u8]>) -> Result<(), E>,
@@ -164,7 +198,7 @@ impl Memtable {
         if u32::from(shard) != freeze.shard {
             (freeze.shard, freeze.within) = (u32::from(shard), None);
         }
-        let rows = self.shards.rows.get_mut(shard).expect("the shard was found just now");
+        let rows = dropped.or(self.shards.rows.get_mut(shard)).expect("it was found just now");
         if !rows.sort_frozen(self.flushed, left) {
             return Ok(Slice::More);
         }
@@ -180,6 +214,7 @@ impl Memtable {
                 self.bytes = self.bytes + group.bytes() - before;
             }
             group.is_memory_only = false;
+            let group = freeze.dropped_groups.get(&(shard, slot)).unwrap_or(group);
             let stopped =
                 frozen_group((slot, group), shard, behind.as_deref(), freeze, left, emit)?;
             if let Some(column) = stopped {

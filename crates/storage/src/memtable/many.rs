@@ -136,6 +136,16 @@ impl Many {
         Some(std::mem::replace(&mut stored.epoch, epoch))
     }
 
+    /// Frees about `count` rows of a group that is no longer used. Returns whether any are left.
+    pub(super) fn free_some(&mut self, count: usize) -> bool {
+        let kept = self.leaves.len().saturating_sub(count / SIZE_MAX);
+        for leaf in self.leaves.drain(kept..) {
+            self.bytes -= leaf.rows().iter().map(LeafRow::bytes).sum::<usize>();
+            self.order.pop_last();
+        }
+        kept > 0
+    }
+
     pub(super) fn remove(&mut self, column: &[u8]) {
         if let Some((leaf, at)) = self.find(self.hash(column), column) {
             self.take(leaf, at);

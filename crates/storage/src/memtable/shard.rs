@@ -32,6 +32,8 @@ pub(crate) struct ShardRows {
     /// hold another group by now.
     pub(super) changed: Vec<u32>,
     frozen: Frozen,
+    /// The highest first bytes of any key that was ever here.
+    prefix_max: u32,
 }
 
 /// The slots that the running checkpoint writes. No changed group is removed while it runs.
@@ -81,6 +83,7 @@ impl ShardRows {
 
     /// Adds a group that is not there yet.
     pub(crate) fn insert(&mut self, hash: u64, group: Group) -> u32 {
+        self.prefix_max = self.prefix_max.max(prefix(group.key()));
         let slot = match self.free.pop() {
             Some(slot) => {
                 self.slots[slot as usize] = group;
@@ -101,15 +104,21 @@ impl ShardRows {
         slot
     }
 
-    pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
+    pub(crate) fn remove(&mut self, hash: u64, slot: u32) -> Group {
         let group = &mut self.slots[slot as usize];
-        let key = Box::from(group.key());
-        group.body = Body::Gone(key);
+        let body = Body::Gone(Box::from(group.key()));
+        let group = std::mem::replace(group, Group { body, ..*group });
         self.lookup.remove(hash, slot);
         self.gone_count += 1;
         if self.gone_count > 1024 + self.slots.len() / GONE_PART_MAX {
             self.sweep();
         }
+        group
+    }
+
+    /// Whether every group is certain, without a look at any, to come before a key.
+    pub(super) fn is_all_before(&self, key: &[u8]) -> bool {
+        self.prefix_max < prefix(key)
     }
 
     /// Returns the memory of slots, order and hash table, used or not.
@@ -200,9 +209,9 @@ impl ShardRows {
         self.touched_at(&self.frozen.slots, place)
     }
 
-    /// Frees the last slot, in a shard that is no longer used. Returns the memory of its group.
-    pub(super) fn pop(&mut self) -> Option<usize> {
-        self.slots.pop().map(|group| if group.is_gone() { 0 } else { group.bytes() })
+    /// Takes the last slot away, in a shard that is no longer used.
+    pub(super) fn pop(&mut self) -> Option<Group> {
+        self.slots.pop()
     }
 
     /// Returns the index in `sorted` of the first group at or after a key.
@@ -247,4 +256,9 @@ impl ShardRows {
             }
         }
     }
+}
+
+/// The first bytes of a key as a number: of two keys, that with the lower one comes first.
+fn prefix(key: &[u8]) -> u32 {
+    u32::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
 }

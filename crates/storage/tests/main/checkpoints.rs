@@ -20,6 +20,7 @@ fn change(store: &mut DurableStore, rows: &mut Memtable, rng: &mut fastrand::Rng
     let row = Row { shard: SHARD, group: &group, column: &column };
     if rng.u8(..10) == 0 {
         let to = if rng.bool() { vec![group[0], 0] } else { vec![b'a' + rng.u8(..7)] };
+        let group = if rng.u8(..3) == 0 { Vec::new() } else { group };
         store.drop_groups(SHARD, &group, &to).unwrap();
         rows.retain(|(held, _), _| *held < group || *held >= to);
     } else if rng.u8(..4) == 0 {
@@ -79,5 +80,22 @@ fn a_checkpoint_excludes_concurrent_changes() {
             assert_eq!(store.state(SHARD).unwrap().unwrap(), b"at the moment");
             rows = snapshot;
         }
+    }
+}
+
+#[test]
+fn the_memory_of_what_is_dropped_comes_back_in_slices() {
+    for (from, is_checkpointing) in [(&b"a"[..], false), (b"a", true), (b"", false), (b"", true)] {
+        let mut store = open(&SimDisk::new(1));
+        for column in (0..50_000_u32).map(u32::to_be_bytes) {
+            store.put(Row { shard: SHARD, group: b"a", column: &column }, b"value").unwrap();
+        }
+        is_checkpointing.then(|| store.begin_checkpoint());
+        let full = store.usage().rows_bytes;
+        store.drop_groups(SHARD, from, if from.is_empty() { b"b" } else { b"a\0" }).unwrap();
+        assert!(store.usage().rows_bytes >= full, "nothing is freed at once");
+        assert_eq!(content(&mut store), Memtable::new());
+        while store.maintain(1 << 18).unwrap() == Work::More {}
+        assert!(store.usage().rows_bytes < full / 10, "{} of {full}", store.usage().rows_bytes);
     }
 }
