@@ -40,7 +40,8 @@ pub(crate) struct Maintenance {
 impl Maintenance {
     pub(crate) fn next_deadline(&self) -> Instant {
         let next = self.expiry.next_deadline().min(self.trees.next_deadline());
-        self.trimmed.next_deadline().map_or(next, |due| due.min(next))
+        let others = self.trimmed.next_deadline().into_iter().chain(self.sealing.next_deadline());
+        others.fold(next, Instant::min)
     }
 
     /// Runs the tasks that are due once per exchange round.

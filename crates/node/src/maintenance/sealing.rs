@@ -1,14 +1,15 @@
 //! Retiring an actor of a shard: the rounds by which its owners agree what it minted.
 //!
 //! The replica implements the steps; this file sends them. A replica's promise leaves this node
-//! only after a checkpoint holds it. A stalled round is restarted under a higher ballot by its
-//! leader, or by an owner that has promised and gets no further step: the last step may be lost and
-//! the leader may be gone.
+//! only after a checkpoint holds it, which is written in the background. A stalled round is
+//! restarted under a higher ballot by its leader, or by an owner that has promised and gets no
+//! further step: the last step may be lost and the leader may be gone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use causality::{Actor, Instant, NodeId};
 use replica::{Ballot, SealingRound};
+use storage::{Pin, Pinned};
 use wire::shard::Sealing;
 use wire::{Message, ShardId};
 
@@ -27,12 +28,26 @@ const COMPARISONS: u64 = 3;
 /// one for each owner with a lower id, so that leaders do not compete.
 const OWNER_TIMEOUT_ROUNDS: u64 = 3;
 
+/// How often a promise looks whether its checkpoint is written.
+const POLL_MS: u64 = 10;
+
 /// The rounds that this node leads, or takes part in.
 #[derive(Debug, Default)]
 pub(crate) struct SealingRounds {
     open: BTreeMap<(u16, Actor), Round>,
     /// When each frozen actor was first seen waiting for its round to end.
     frozen: BTreeMap<(u16, Actor), Instant>,
+    /// The answers that wait for a checkpoint, oldest first.
+    promises: VecDeque<Promise>,
+    next_poll: Instant,
+}
+
+#[derive(Debug)]
+struct Promise {
+    checkpoint: Pin,
+    shard: u16,
+    leader: NodeId,
+    answer: Sealing,
 }
 
 #[derive(Debug)]
@@ -72,9 +87,10 @@ impl SealingRounds {
                 let Some(replica) = cx.replicas.get_mut(shard) else { return };
                 // A replica that cannot take the step now is asked again, or learns it by exchange.
                 let answer = replica.handle_sealing(&mut cx.store, step).ok().flatten();
-                cx.out.is_checkpoint_due = true;
-                if let Some(answer) = answer {
-                    self.send_step(cx, shard, from, answer);
+                cx.store.ask_for_checkpoint();
+                if let Some(answer) = answer.filter(|_| replica.save_state(&mut cx.store).is_ok()) {
+                    let checkpoint = cx.store.pin();
+                    self.promises.push_back(Promise { checkpoint, shard, leader: from, answer });
                 }
             }
             Sealing::Frozen { actor, .. } | Sealing::Complete { actor, .. } => {
@@ -86,12 +102,33 @@ impl SealingRounds {
                     return;
                 }
                 if let Some(next) = held.round.answered(from, step) {
+                    held.deadline = cx.now.plus(round_ms(cx));
                     self.send_step_to_owners(cx, shard, &next);
                     if matches!(next, Sealing::Seal { .. }) {
                         self.open.remove(&(shard, *actor));
                         cx.fallbacks.sealed(shard, *actor);
                     }
                 }
+            }
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.promises.front().map(|_| self.next_poll)
+    }
+
+    /// Sends the promises that have become durable.
+    pub(crate) fn send_promises(&mut self, cx: &mut Context) {
+        self.next_poll = cx.now.plus(POLL_MS);
+        while let Some(first) = self.promises.front() {
+            let pinned = cx.store.pinned(first.checkpoint, first.shard);
+            let Some(promise) = self.promises.pop_front_if(|_| !matches!(pinned, Pinned::Pending))
+            else {
+                return;
+            };
+            cx.store.unpin(promise.checkpoint);
+            if matches!(pinned, Pinned::State(_)) {
+                self.send_step(cx, promise.shard, promise.leader, promise.answer);
             }
         }
     }
@@ -154,7 +191,7 @@ fn stable_owners(cx: &Context, shard: u16) -> Option<BTreeSet<NodeId>> {
     (cx.topology.everyone(shard).len() == owners.len()).then_some(owners)
 }
 
-/// How long a round may take.
+/// How long each step of a round may take.
 fn round_ms(cx: &Context) -> u64 {
     TIMEOUT_MS.max(COMPARISONS * cx.config.exchange_interval_ms)
 }

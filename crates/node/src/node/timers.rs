@@ -45,6 +45,7 @@ const BY_DEADLINE: &[Task] = &[
         maintenance.trimmed.reclaim_trimmed(cx, &coordinator.primaries);
     },
     |Node { maintenance, cx, .. }| maintenance.trees.resize_trees(cx),
+    |Node { maintenance, cx, .. }| maintenance.sealing.send_promises(cx),
     |Node { anti_entropy, cx, .. }| anti_entropy.snapshot_syncs.advance(cx),
     Node::finish_startup,
     |Node { coordinator, cx, .. }| gossiping::gossip(cx, coordinator.calls.len()),
