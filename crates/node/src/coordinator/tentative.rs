@@ -35,6 +35,10 @@ const SIZE_MAX: usize = 64 << 20;
 /// lease: then the owners have confirmed claims since, and are refusing the write.
 const AGE_MS_MAX: u64 = 2_000;
 
+/// How many operations of a write a tick looks at. All of a large one would take longer than the
+/// time between ticks.
+const TICK_COUNT_MAX: usize = 64;
+
 /// The tentative writes, and what waits for them.
 #[derive(Debug, Default)]
 pub(crate) struct Tentative {
@@ -173,15 +177,16 @@ impl Coordinator {
     }
 
     /// Settles the writes that cannot be undone, or that an owner has reported in its clock: it may
-    /// have pruned them from its log, on this node's word.
-    pub(super) fn settle_irrevocable(&mut self, cx: &mut Context) {
+    /// have pruned them from its log, on this node's word. It looks at the first `count_max`
+    /// operations of each.
+    pub(super) fn settle_irrevocable(&mut self, cx: &mut Context, count_max: usize) {
         self.settle_where(cx, |cx, Part { batch, ops, .. }| {
             let Some(replica) = cx.replicas.get(batch.shard.0) else { return true };
             let owners = cx.topology.all_owners(batch.shard.0);
             let is_reported = |op: &OwnedOp| {
                 owners.iter().any(|one| one.is_local && replica.is_reported(one.node, op.dot))
             };
-            ops.iter().any(|op| !replica.is_tentative(op.dot) || is_reported(op))
+            ops.iter().take(count_max).any(|op| !replica.is_tentative(op.dot) || is_reported(op))
         });
     }
 
@@ -190,7 +195,7 @@ impl Coordinator {
         if self.tentative.size == 0 {
             return;
         }
-        self.settle_irrevocable(cx);
+        self.settle_irrevocable(cx, TICK_COUNT_MAX);
         let is_full = self.tentative.size > SIZE_MAX;
         if self.tentative.deposed.is_empty() {
             // A busy primary stays in office for a while, also when it is cut off.

@@ -37,7 +37,7 @@ impl Coordinator {
         if cx.is_mutated(Mutation::NothingWithdrawn) {
             self.settle_all(cx);
         }
-        self.settle_irrevocable(cx);
+        self.settle_irrevocable(cx, usize::MAX);
         if self.tentative.shards().any(|shard| deposed.contains(shard)) {
             self.withdraw_all(cx);
         }
