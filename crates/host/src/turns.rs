@@ -285,7 +285,8 @@ impl<'a> Turns<'a> {
 
     /// Wakes the node at its deadline.
     fn run_timers(&mut self, node: &mut Node<DurableStore>, now: Instant, out: &mut Outbox) {
-        node.set_wall_clock(now, self.shared.platform.wall());
+        // Not `now`: after a long event, the wall clock would seem to be ahead.
+        node.set_wall_clock(self.shared.platform.now(), self.shared.platform.wall());
         self.handle_event(node, now, Event::Woken, out);
         self.is_view_stale |=
             view::has_stale_liveness(&self.clients.view(), |id| node.liveness(id));
