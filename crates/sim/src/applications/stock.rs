@@ -46,6 +46,8 @@ struct Books {
     offered: i64,
     added: i64,
     taken: i64,
+    /// The part of `taken` that was drained at the end. Another datacenter may still show it.
+    drained: i64,
     /// Asked for by takes that have no definite answer.
     in_doubt: i64,
     may_be_deleted: bool,
@@ -129,15 +131,19 @@ impl Stock {
         books.taken += demand * number;
         match job {
             StockJob::Add(_, count) => books.added += count,
+            StockJob::Count(_) if books.drained > 0 => {}
             StockJob::Count(_) => books.left = Some(number),
             // Two attempts may overlap, and another datacenter still shows what one has just taken.
-            StockJob::Drain(..) if number == 1 || books.left == Some(0) => books.left = Some(0),
+            StockJob::Drain(..) if number == 1 || books.left == Some(0) => {
+                books.drained += demand * number;
+                books.left = Some(0);
+            }
             // An earlier attempt with an unknown end may have taken them.
             StockJob::Drain(..) => books.left = None,
             StockJob::Overdraw(_) => books.is_closed = true,
             _ => {}
         }
-        let Books { offered, added, taken, in_doubt, .. } = *books;
+        let Books { offered, added, taken, drained, in_doubt, .. } = *books;
         let is_counted = matches!(job, StockJob::Count(_));
         let wrong = if number < 0 {
             "is below zero"
@@ -145,7 +151,7 @@ impl Stock {
             "is oversold"
         } else if number > 0 && books.is_closed {
             "had more than it showed"
-        } else if is_counted && taken + number > offered {
+        } else if is_counted && taken - drained + number > offered {
             "has gained units"
         } else if is_counted && taken + in_doubt + number < added && !books.may_be_deleted {
             "has lost units"

@@ -33,12 +33,17 @@ pub(super) fn check(world: &World<'_>, at: usize) -> Result<(), String> {
 
 /// A node reads its users and settings every few seconds, so it gets time to have no call at all.
 pub(super) fn check_none_pending(world: &mut World<'_>, at: usize) -> Result<(), String> {
-    let end = world.now.plus(PENDING_TIMEOUTS * world.setup.request_timeout_ms);
+    let stall_ms = world.setup.near.most_ms.max(world.setup.far.most_ms);
+    let end = world.now.plus(stall_ms + PENDING_TIMEOUTS * world.setup.request_timeout_ms);
     loop {
         match world.machines[at].node().map_or(0, |node| node.status().waiting_count) {
             0 => return Ok(()),
             count if world.now > end => return Err(format!("n{} still waits: {count}", at + 1)),
-            _ => world.run_for(10),
+            _ => {
+                // Behind a link that stalls again and again, those reads overlap.
+                world.network.end_stalls();
+                world.run_for(10);
+            }
         }
     }
 }
