@@ -187,13 +187,21 @@ impl Admitted {
     }
 
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
-        let message = self.written_size / MESSAGE_SIZE_MAX;
-        self.written_size += ops.iter().map(OwnedOp::size).sum::<usize>();
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
         }
-        let kept = self.written.entry((message, shard)).or_default();
-        if kept.is_empty() { *kept = ops } else { kept.extend(ops) }
+        let size: usize = ops.iter().map(OwnedOp::size).sum();
+        if size <= MESSAGE_SIZE_MAX {
+            let kept =
+                self.written.entry((self.written_size / MESSAGE_SIZE_MAX, shard)).or_default();
+            self.written_size += size;
+            return if kept.is_empty() { *kept = ops } else { kept.extend(ops) };
+        }
+        for op in ops {
+            let message = self.written_size / MESSAGE_SIZE_MAX;
+            self.written_size += op.size();
+            self.written.entry((message, shard)).or_default().push(op);
+        }
     }
 }
 

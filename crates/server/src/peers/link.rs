@@ -60,6 +60,8 @@ struct Connection {
     socket: Rc<Socket>,
     encoder: Encoder,
     send_queue: SendQueue,
+    /// The transaction of the last piece that was queued.
+    in_pieces: Option<RequestId>,
 }
 
 /// Why a connection ended.
@@ -101,7 +103,8 @@ impl Link {
         let Framed { socket, encoder, decoder, input, .. } = framed;
         let socket = Rc::new(socket);
         let send_queue = SendQueue::new(self.delay, self.queue_size_max);
-        let connection = Connection { socket: Rc::clone(&socket), encoder, send_queue };
+        let connection =
+            Connection { socket: Rc::clone(&socket), encoder, send_queue, in_pieces: None };
         if self.connection.borrow_mut().replace(connection).is_some() {
             inbox.push(Event::LinkDown(self.peer));
             self.changed.notify_waiters();
@@ -168,10 +171,18 @@ impl Link {
     /// Queues a message, or drops it when there is no connection or no room.
     pub(super) fn send(&self, message: &Message, now: Instant) -> Result<(), wire::TooLong> {
         let mut connection = self.connection.borrow_mut();
-        let Some(Connection { encoder, send_queue, .. }) = &mut *connection else { return Ok(()) };
-        let may_queue = send_queue.has_room_for(bulk_size(message));
-        let append = || send_queue.append(now, |out| encoder.message(message, out));
-        let queued = may_queue.then(append).flatten();
+        let Some(Connection { encoder, send_queue, in_pieces, .. }) = &mut *connection else {
+            return Ok(());
+        };
+        let piece_of = match message {
+            Message::Piece { transaction, .. } => Some(*transaction),
+            _ => None,
+        };
+        // The pieces of a transaction count as one message: some of them are of no use.
+        let may_queue = piece_of.is_some() && piece_of == *in_pieces
+            || send_queue.has_room_for(bulk_size(message));
+        *in_pieces = piece_of.filter(|_| may_queue).or(*in_pieces);
+        let queued = may_queue.then(|| send_queue.append(now, |out| encoder.message(message, out)));
         if !matches!(queued, Some(Ok(()))) {
             self.dropped_count.update(|count| count + 1);
         }

@@ -41,15 +41,8 @@ impl SendQueue {
         Self { delay, size_max, chunks: VecDeque::new(), size: 0, sent: 0, spare: Vec::new() }
     }
 
-    /// Lets `write` append bytes queued at `now`. Returns `None` if the queue is full.
-    pub(super) fn append<T>(
-        &mut self,
-        now: Instant,
-        write: impl FnOnce(&mut Vec<u8>) -> T,
-    ) -> Option<T> {
-        if self.size >= self.size_max {
-            return None;
-        }
+    /// Lets `write` append bytes queued at `now`. The caller has asked for room.
+    pub(super) fn append<T>(&mut self, now: Instant, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let due = now + self.delay;
         let is_joined = |chunk: &mut Chunk| self.delay.is_zero() || chunk.due == due;
         // A chunk is freed when all of it is sent, so one that grew for ever would never be.
@@ -61,18 +54,18 @@ impl SendQueue {
         let before = bytes.len();
         let written = write(bytes);
         self.size += bytes.len() - before;
-        Some(written)
+        written
     }
 
     /// Whether a client's bytes may be queued. The longer they are, the earlier they are refused,
     /// so that they crowd out neither heartbeats and writes nor other clients' shorter answers.
     pub(super) const fn has_room_for(&self, size: usize) -> bool {
-        let quarters = match size {
-            0..=1_024 => 4,
-            1_025..=65_536 => 3,
+        let kept_quarters = match size {
+            0..=1_024 => 0,
+            1_025..=65_536 => 1,
             _ => 2,
         };
-        self.size < self.size_max / 4 * quarters
+        self.size < self.size_max - self.size_max / 4 * kept_quarters
     }
 
     /// When the next bytes may be sent; `None` if the queue is empty.
@@ -118,7 +111,8 @@ mod tests {
     const MOMENT: Duration = Duration::from_millis(10);
 
     fn put(queue: &mut SendQueue, now: Instant, text: &str) -> bool {
-        queue.append(now, |out| out.extend_from_slice(text.as_bytes())).is_some()
+        let has_room = queue.has_room_for(0);
+        has_room.then(|| queue.append(now, |out| out.extend_from_slice(text.as_bytes()))).is_some()
     }
 
     #[expect(clippy::disallowed_methods, reason = "any moment will do")]
