@@ -170,6 +170,8 @@ fn of_string(operation: &StringOperation) -> Class {
         O::BitFields { steps } if steps.iter().all(|step| matches!(step, FieldStep::Get(_))) => {
             (Read, Content)
         }
+        O::Length | O::IsBitmap => (Read, Metadata),
+        O::SetBitmap { value } if value.is_empty() => (Removal, Metadata),
         O::Take | O::IfEqual { then: None, .. } => (Removal, Content),
         O::Resolve { value: None, .. } => (Removal, Metadata),
         O::Exchange { .. }
@@ -178,7 +180,9 @@ fn of_string(operation: &StringOperation) -> Class {
         | O::IncrementDecimal { .. }
         | O::SetBit { .. }
         | O::BitFields { .. } => (Write, Content),
-        O::Resolve { .. } | O::Append { .. } | O::Overwrite { .. } => (Write, Metadata),
+        O::Resolve { .. } | O::Append { .. } | O::Overwrite { .. } | O::SetBitmap { .. } => {
+            (Write, Metadata)
+        }
     }
 }
 

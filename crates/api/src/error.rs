@@ -114,15 +114,9 @@ pub enum CallError {
     /// A long-running script blocks the key. Nothing was written.
     #[error("Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")]
     HeldUp,
-    /// The call would read more elements than the node allows. Nothing was written.
-    #[error("the command reads more elements than command_reads_max allows; read in parts")]
-    TooManyReads,
-    /// The call would write or remove more elements than the node allows. Nothing was written.
-    #[error(
-        "the command changes more elements than command_writes_max allows; work in parts, or let \
-         the key expire"
-    )]
-    TooManyWrites,
+    /// The call would read or write more elements than the node allows. Nothing was written.
+    #[error("the command takes more elements than command_elements_max allows; work in parts")]
+    TooManyElements,
     /// A size is over its limit. Nothing was written.
     #[error("{what} exceeds the maximum allowed size")]
     TooLarge {
@@ -196,8 +190,7 @@ coded_enum!(CallError {
     39 => EmptyKey,
     40 => TooLarge { what },
     41 => Storage(text),
-    42 => TooManyReads,
-    43 => TooManyWrites,
+    42 => TooManyElements,
     44 => TooManyReceipts,
     45 => NoRights,
     46 => BoundedUnordered,

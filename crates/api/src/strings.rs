@@ -98,6 +98,15 @@ pub enum StringOperation {
         /// The subcommands, in order.
         steps: Vec<FieldStep>,
     },
+    /// Returns the length in bytes as `Integer`.
+    Length,
+    /// Returns `Integer` 1 if the string is a bitmap, which merges bit by bit; else 0.
+    IsBitmap,
+    /// Replaces the key, of any type, with a bitmap that has no expiry. Returns `Done`.
+    SetBitmap {
+        /// The bytes; none delete the key.
+        value: Vec<u8>,
+    },
 }
 coded_enum!(StringOperation {
     0 => Exchange { value, lifetime, condition },
@@ -114,6 +123,9 @@ coded_enum!(StringOperation {
     11 => BitFields { steps },
     12 => Resolve { value, lifetime, context },
     13 => IfEqual { expected, then },
+    14 => Length,
+    15 => IsBitmap,
+    16 => SetBitmap { value },
 });
 
 /// A bit.

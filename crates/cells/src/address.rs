@@ -63,6 +63,8 @@ pub enum Family {
     Account = 20,
     /// The characters of a text by position.
     Text = 21,
+    /// The chunks of a bitmap by number.
+    Chunk = 22,
 }
 
 /// A key in its keyspace.
@@ -108,6 +110,7 @@ impl Family {
             19 => Self::Generation,
             20 => Self::Account,
             21 => Self::Text,
+            22 => Self::Chunk,
             _ => return None,
         })
     }
@@ -186,7 +189,7 @@ mod tests {
     #[test]
     fn families_keep_their_numbers() {
         for number in 0..=u8::MAX {
-            let is_used = (1..=21).contains(&number) && number != 14;
+            let is_used = (1..=22).contains(&number) && number != 14;
             let read = Family::from_byte(number).map(|family| family as u8);
             assert_eq!(read, is_used.then_some(number));
         }

@@ -66,6 +66,12 @@ pub trait ReadCells {
     /// Counts the cells of one family that have live versions, without visiting them.
     fn count(&mut self, family: Family) -> Result<u64, TypeError>;
 
+    /// The column of a list's element with an index, if there is a way to it besides a scan.
+    fn list_column(&mut self, index: u64) -> Result<Option<Vec<u8>>, TypeError> {
+        let _ = index;
+        Ok(None)
+    }
+
     /// The number of fields of a hash or members of a sorted set, if it is known without a scan.
     fn cardinality(&mut self, part: Part) -> Result<Option<u64>, TypeError>;
 

@@ -15,6 +15,7 @@ mod key_expiry;
 mod number;
 mod position;
 
+pub mod bitmap;
 pub mod bounded;
 pub mod counter;
 pub mod float;

@@ -268,8 +268,7 @@ impl From<CallError> for Problem {
             | CallError::TooManyReceipts
             | CallError::Elsewhere(_) => Self::busy(&detail),
             CallError::TooLarge { .. }
-            | CallError::TooManyReads
-            | CallError::TooManyWrites
+            | CallError::TooManyElements
             | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
             CallError::NoOwner | CallError::NoPrimary => {

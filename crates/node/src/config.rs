@@ -77,10 +77,10 @@ pub struct CoordinationConfig {
     pub calls_max: usize,
     /// How many bytes the waiting calls may occupy.
     pub call_bytes_max: usize,
-    /// How many elements of a key one operation may scan.
-    pub command_reads_max: usize,
-    /// How many elements one operation may write or remove individually.
-    pub command_writes_max: usize,
+    /// How many elements of a key one operation may scan, or write.
+    pub command_elements_max: usize,
+    /// From this many elements on, a key is deleted without visiting them.
+    pub bulk_clear_min: u64,
     /// The bytes of one user's receipts at this node at which new idempotency keys are refused.
     pub receipt_bytes_max: u64,
     /// What owners do when a read finds them stale.
@@ -102,8 +102,8 @@ impl Default for CoordinationConfig {
             page_size: 256 << 10,
             calls_max: 65_536,
             call_bytes_max: 256 << 20,
-            command_reads_max: 2_000_000,
-            command_writes_max: 100_000,
+            command_elements_max: 2_000_000,
+            bulk_clear_min: replica::Settings::default().bulk_clear_min,
             receipt_bytes_max: 256 << 20,
             read_repair: ReadRepair::Blocking,
             read_repair_per_mille: 10,

@@ -3,6 +3,7 @@
 mod batches;
 mod bits;
 mod bounded;
+mod bytes;
 mod contexts;
 mod fields;
 mod keys;
@@ -25,7 +26,7 @@ use api::streams::StreamOperation;
 use api::{Call, CallError, ChangeKind, Operation, Outcome, StringOperation};
 use cells::types::stream::leaves_trimmed;
 use cells::types::{Draft, key};
-use cells::{KeyAddress, OwnedOp};
+use cells::{Change, Family, KeyAddress, OwnedOp};
 use replica::Reader;
 
 use crate::context::Context;
@@ -41,6 +42,14 @@ use receipts::execute_once;
 use said::{Before, ChangeKinds, is_visible, say};
 use shards::execute_on_shard;
 use streams::{StreamReplication, stream_replication};
+
+/// A clear in bulk cannot be withdrawn, so removals become one only when there are this many times
+/// more than a deletion needs for that.
+const GATHERED_FACTOR: u64 = 8;
+
+/// Resetting a counter takes as long as writing so many elements. Peers excuse a long turn only for
+/// so long, and then elect another primary.
+const RESET_COST: usize = 8;
 
 /// Runs a call here. Either all of its operations are minted or none.
 pub(crate) fn execute(
@@ -131,13 +140,14 @@ fn execute_on_key(
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
     let mut draft = Draft::new(replica.next_dot()).with_history(cx.topology.history());
-    let limits = &cx.config.coordination;
-    if stored_count(&call.operation) > limits.command_writes_max {
-        return Err(CallError::TooManyWrites);
+    let elements_max = cx.config.coordination.command_elements_max;
+    let gathered_min = cx.config.coordination.bulk_clear_min.saturating_mul(GATHERED_FACTOR);
+    if stored_count(&call.operation) > elements_max {
+        return Err(CallError::TooManyElements);
     }
     let group = replica.lend_group();
     let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
-    reader.set_budget(limits.command_reads_max as u64);
+    reader.set_budget(elements_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
     let outcome = match inputs {
@@ -152,17 +162,13 @@ fn execute_on_key(
         }
     };
     let written = draft.changes().len();
-    let begun = key::begin(&mut reader, &mut draft);
+    let begun = key::begin(&mut reader, &mut draft)
+        .and_then(|()| draft.gather_removals(&mut reader, gathered_min));
     let read = budget - reader.budget_left().unwrap_or(0);
     cx.counts.elements += read + written as u64;
     cx.counts.written += written as u64;
-    if reader.budget_left().is_none() {
-        // A deletion reads only the counters that it has to reset.
-        let is_deletion = call.operation == Operation::Delete;
-        return Err(if is_deletion { CallError::TooManyWrites } else { CallError::TooManyReads });
-    }
-    if written > limits.command_writes_max {
-        return Err(CallError::TooManyWrites);
+    if reader.budget_left().is_none() || cost_of(draft.changes()) > elements_max {
+        return Err(CallError::TooManyElements);
     }
     let outcome = outcome?;
     begun?;
@@ -181,6 +187,13 @@ fn execute_on_key(
     let ops = commit(cx, primaries, (shard, kind), key, draft, said)?;
     let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
     Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
+}
+
+/// What changes count towards `command_elements_max`.
+fn cost_of(changes: &[Change]) -> usize {
+    let is_reset =
+        |change: &Change| Family::of_column(&change.column).is_some_and(Family::is_floor);
+    changes.iter().map(|change| if is_reset(change) { RESET_COST } else { 1 }).sum()
 }
 
 /// Mints a draft, and says what that has changed. What a fallback replica changes is said by the

@@ -24,7 +24,7 @@ pub struct ClusterView {
     /// Whether there is no other datacenter.
     pub has_one_datacenter: bool,
     /// How many elements the inputs of a union, intersection or difference may have together.
-    pub command_reads_max: usize,
+    pub command_elements_max: usize,
 }
 
 /// One member.

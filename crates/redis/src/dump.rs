@@ -40,7 +40,7 @@ pub(crate) enum DumpError {
 pub(crate) fn encode(content: &WholeValue) -> Vec<u8> {
     let mut out = Vec::new();
     match content {
-        WholeValue::String(value) => {
+        WholeValue::String(value) | WholeValue::Bitmap(value) => {
             out.push(STRING);
             put_bytes(&mut out, value);
         }
@@ -127,7 +127,10 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<WholeValue, DumpError> {
         WholeValue::Map(pairs, _) => pairs.is_empty(),
         WholeValue::Zset(scored) => scored.is_empty(),
         WholeValue::Text(text) => text.is_empty(),
-        WholeValue::String(_) | WholeValue::Sketch(_) | WholeValue::Stream(_) => false,
+        WholeValue::String(_)
+        | WholeValue::Bitmap(_)
+        | WholeValue::Sketch(_)
+        | WholeValue::Stream(_) => false,
     };
     if is_empty || !reader.is_empty() { Err(DumpError::Body) } else { Ok(content) }
 }

@@ -91,8 +91,7 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         CallError::Storage(_) | CallError::Elsewhere(_) => {
             writer.error_fmt(format_args!("IOERR {error}"));
         }
-        CallError::TooManyReads
-        | CallError::TooManyWrites
+        CallError::TooManyElements
         | CallError::TooLarge { .. }
         | CallError::TooManySiblings { .. }
         | CallError::PositionTooLong

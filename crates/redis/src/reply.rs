@@ -30,8 +30,6 @@ pub(crate) enum ReplyShape {
     FieldValue,
     /// The length of a hash field's value; 0 if the field is missing.
     FieldSize,
-    /// The length of the value; 0 if the key is missing.
-    Size,
     /// An array with each call's value; null for a missing key or a key of another type.
     EachValue,
     /// The key's type, as a simple string.
@@ -137,9 +135,8 @@ impl ReplyShape {
             (Self::OkOrNull | Self::Value | Self::First, Outcome::Nothing) => writer.null(),
             (Self::ListOrNull, Outcome::Nothing) => writer.null_array(),
             (Self::DoneOrNot, Outcome::Done) => writer.integer(1),
-            (Self::DoneOrNot | Self::Size, Outcome::Nothing) => writer.integer(0),
+            (Self::DoneOrNot, Outcome::Nothing) => writer.integer(0),
             (Self::Value | Self::FieldValue, Outcome::Value(value)) => writer.bulk(value),
-            (Self::Size, Outcome::Value(value)) => writer.count(value.len()),
             (Self::Word, Outcome::Type(kind)) => writer.simple(kind.name()),
             (Self::Integer | Self::FieldInteger, Outcome::Integer(value)) => {
                 writer.integer(*value);

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use api::streams::{StreamCopy, StreamOperation, StreamOutcome};
 use api::{
     Batch, CallError, ChangeKind, Check, Comparison, FieldAction, KeyType, Lifetime, ListOperation,
-    Operation, Outcome, Part, Presence, Score, SetCondition, TextOperation, ZsetOperation,
+    Operation, Outcome, Part, Presence, Score, SetCondition, StringOperation, TextOperation,
+    ZsetOperation,
 };
 use causality::Millis;
 use cells::Keyspace;
@@ -22,6 +23,7 @@ use crate::request::Request;
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WholeValue {
     String(Vec<u8>),
+    Bitmap(Vec<u8>),
     List(Vec<Vec<u8>>),
     Set(Vec<Vec<u8>>),
     /// Fields and values, and the expiries of the fields that have one.
@@ -98,6 +100,7 @@ impl KeyRef {
             StreamOperation::Copy.into(),
             FieldAction::AllExpiries.on(Vec::new()),
             Operation::Text(TextOperation::Get),
+            Operation::String(StringOperation::IsBitmap),
         ])
     }
 
@@ -108,6 +111,9 @@ impl KeyRef {
             WholeValue::String(value) => {
                 let condition = SetCondition::Always;
                 return vec![self.part(Operation::Set { value, lifetime, condition })];
+            }
+            WholeValue::Bitmap(value) => {
+                vec![Operation::String(StringOperation::SetBitmap { value })]
             }
             WholeValue::List(values) => vec![Operation::List(ListOperation::Replace { values })],
             WholeValue::Set(members) => vec![Operation::SetReplace { members }],
@@ -158,10 +164,14 @@ impl StoredValue {
             return Err(CallError::NotForBounded { what }.into());
         }
         let Outcome::Expiry(expiry) = expiry else { return Err(incomplete()) };
-        let [string, sketch, list, set, map, zset, stream, expiries, text] = contents else {
+        let [string, sketch, list, set, map, zset, stream, expiries, text, is_bitmap] = contents
+        else {
             return Err(incomplete());
         };
         let content = match (*kind, string, sketch, list, set, map, zset) {
+            (KeyType::String, Outcome::Value(value), ..) if *is_bitmap == Outcome::Integer(1) => {
+                WholeValue::Bitmap(value.clone())
+            }
             (KeyType::String, Outcome::Value(value), ..) => WholeValue::String(value.clone()),
             (KeyType::String, _, Outcome::Value(registers), ..) => {
                 WholeValue::Sketch(registers.clone())

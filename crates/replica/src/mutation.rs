@@ -71,12 +71,14 @@ pub enum Mutation {
     KeysEqualUnseen,
     /// The reply for a key omits the clears that cover it.
     KeysWithoutClears,
+    /// The clear of a large key also drops the elements that its minter had not seen.
+    BulkClearDropsUnseen,
 }
 
 #[cfg(feature = "mutation")]
 impl Mutation {
     /// Every wrong rule.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::ContextCountsAsApplied,
         Self::GoneForgotten,
         Self::DeadNeedsNoEvidence,
@@ -104,6 +106,7 @@ impl Mutation {
         Self::CutByArrival,
         Self::KeysEqualUnseen,
         Self::KeysWithoutClears,
+        Self::BulkClearDropsUnseen,
     ];
 }
 

@@ -59,7 +59,7 @@ pub struct Settings {
     pub sync_step_count: u64,
     /// A shard with more versions than this is not read when it is opened, but little by little.
     pub read_at_open_max: u64,
-    /// From this many cells on, a key is cleared with a range tombstone.
+    /// From this many elements on, a key has their sums and is cleared with a range tombstone.
     pub bulk_clear_min: u64,
     /// A request for specific keys reads up to this many missing operations from the log one by
     /// one; above that, the log is indexed by key.
@@ -106,7 +106,7 @@ pub struct Replica {
     pub(crate) by_key: LogKeyIndex,
     /// How many keys and bytes there are.
     pub(crate) totals: Totals,
-    /// Cached ranks in large sorted sets.
+    /// Cached ranks in large sorted sets and lists.
     pub(crate) ranks: Ranks,
     pub(crate) reused_keys: ReusedKeys,
     pub(crate) cached_hash: Option<CachedHash>,
@@ -143,7 +143,7 @@ impl Default for Settings {
             spare_shard: None,
             sync_step_count: 128,
             read_at_open_max: 2_048,
-            bulk_clear_min: 8_192,
+            bulk_clear_min: 1_024,
             unlisted_max: 256,
             expected_count_max: 8 << 20,
         }

@@ -422,6 +422,7 @@ impl Machine {
             },
             coordination: node::CoordinationConfig {
                 page_size: self.scaled(setup.coordination.page_size, 96),
+                bulk_clear_min: self.scaled(setup.coordination.bulk_clear_min, 5),
                 ..setup.coordination
             },
             verification: node::VerificationConfig {

@@ -15,7 +15,7 @@ use crate::actions::Mix;
 use crate::faults::DEFAULT_FAULTS;
 use crate::setup::{Delay, Noise, Setup};
 use applications::{
-    applications, connections, editors, failover, ordeal, sellout, sessions, stock,
+    applications, connections, editors, failover, large, ordeal, sellout, sessions, stock,
 };
 
 /// A generator of setups.
@@ -28,7 +28,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -49,6 +49,7 @@ impl Profile {
         Self { name: "stock", draw: stock },
         Self { name: "sellout", draw: sellout },
         Self { name: "editors", draw: editors },
+        Self { name: "large", draw: large },
         Self { name: "truncated", draw: truncated },
     ];
 

@@ -128,6 +128,8 @@ pub enum Workload {
     Stock,
     /// Editors of one text.
     Editors,
+    /// A bitmap and large collections, in several datacenters.
+    Large,
 }
 
 /// A guarantee that is not given yet. Runs that demand one are expected to fail.

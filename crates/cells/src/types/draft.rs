@@ -8,6 +8,9 @@ use causality::{Actor, Clock, Dot, Dots, Millis};
 
 use crate::{Change, Family, ReadCells, TypeError};
 
+/// A clear reads all of its key, so it takes the place of no fewer removals than this part of it.
+const GATHERED_PART_MIN: u64 = 16;
+
 /// Changes of one key that are minted together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
@@ -106,6 +109,46 @@ impl Draft {
         assert_eq!(first.len(), last.len(), "the column of the clear is split in the middle");
         let column = Family::Clear.column(&[first, last].concat());
         self.clear(Scope::Range(Box::new(RangeClear { column, covered })));
+    }
+
+    /// Makes one clear of a finished draft's removals, if there are `count_min` of them from a
+    /// list, a set or a sorted set. The clear names the same versions, and is one operation.
+    ///
+    /// # Errors
+    /// Reading failed.
+    pub fn gather_removals(
+        &mut self,
+        cells: &mut impl ReadCells,
+        count_min: u64,
+    ) -> Result<(), TypeError> {
+        if (self.changes.len() as u64) < count_min || self.scope != Scope::Cells {
+            return Ok(());
+        }
+        let family = |change: &Change| Family::of_column(&change.column);
+        let is_removal = |change: &Change| {
+            let is_plain = matches!(
+                family(change),
+                Some(Family::ListItem | Family::SetMember | Family::ZsetMember)
+            );
+            is_plain && change.insert.is_none()
+        };
+        // The other changes get other dots, so they must not contain their own.
+        let is_floor = |change: &Change| family(change).is_some_and(Family::is_floor);
+        let removals = || self.changes.iter().filter(|change| is_removal(change));
+        let Some(removed_from) = removals().find_map(family) else { return Ok(()) };
+        let count = removals().count() as u64;
+        if count < count_min
+            || !self.changes.iter().all(|change| is_removal(change) || is_floor(change))
+            || cells.count(removed_from)? / GATHERED_PART_MIN > count
+        {
+            return Ok(());
+        }
+        let mut dots: Vec<Dot> = removals().flat_map(|one| one.removed.iter().copied()).collect();
+        dots.sort_unstable();
+        let (column, covered) = (Family::Clear.column(&[]), dots.into_iter().collect());
+        self.scope = Scope::Range(Box::new(RangeClear { column, covered }));
+        self.changes.retain(|change| !is_removal(change));
+        Ok(())
     }
 
     fn clear(&mut self, scope: Scope) {

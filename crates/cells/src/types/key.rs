@@ -41,6 +41,8 @@ pub enum Kind {
     Bounded,
     /// A text.
     Text,
+    /// A string in chunks.
+    Bitmap,
 }
 
 /// A key's visible type, and other types written concurrently.
@@ -54,7 +56,7 @@ pub struct Kinds {
 
 impl Kind {
     /// Every type, in the order of their families.
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::String,
         Self::Set,
         Self::Map,
@@ -64,6 +66,7 @@ impl Kind {
         Self::Stream,
         Self::Bounded,
         Self::Text,
+        Self::Bitmap,
     ];
 
     /// Returns the type that a family belongs to, if any.
@@ -80,6 +83,7 @@ impl Kind {
             Family::ListItem => Some(Self::List),
             Family::Sketch => Some(Self::Sketch),
             Family::Text => Some(Self::Text),
+            Family::Chunk => Some(Self::Bitmap),
         }
     }
 
@@ -94,6 +98,7 @@ impl Kind {
             Self::Sketch => Family::Sketch,
             Self::Stream => Family::StreamEntry,
             Self::Text => Family::Text,
+            Self::Bitmap => Family::Chunk,
             Self::Bounded => Family::Generation,
         }
     }
@@ -104,9 +109,13 @@ impl Kind {
             Self::String => Some(Part::String),
             Self::Map => Some(Part::Map),
             Self::Zset => Some(Part::Zset),
-            Self::Set | Self::List | Self::Sketch | Self::Stream | Self::Bounded | Self::Text => {
-                None
-            }
+            Self::Set
+            | Self::List
+            | Self::Sketch
+            | Self::Stream
+            | Self::Bounded
+            | Self::Text
+            | Self::Bitmap => None,
         }
     }
 }

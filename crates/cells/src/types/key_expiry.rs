@@ -254,6 +254,7 @@ pub(crate) const fn expires_with_key(family: Family) -> bool {
         | Family::ZsetCount
         | Family::ListItem
         | Family::Text
+        | Family::Chunk
         | Family::Sketch
         | Family::StreamEntry
         | Family::StreamState

@@ -8,6 +8,9 @@ use causality::Dots;
 use super::{Draft, TypeError, between};
 use crate::{Cell, Family, ReadCells, ReadControl};
 
+/// An element this close to an end is found by a scan from there.
+const NEAR: u64 = 256;
+
 /// An end of the list; also the end at which a scan starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
@@ -36,8 +39,7 @@ struct Item {
 
 impl Item {
     fn of(position: &[u8], cell: &Cell<'_>) -> Self {
-        let value = cell.winner().map(|version| version.payload.to_vec()).unwrap_or_default();
-        Self { position: position.to_vec(), value, dots: cell.dots() }
+        Self { position: position.to_vec(), value: value_of(cell), dots: cell.dots() }
     }
 
     fn column(&self) -> Vec<u8> {
@@ -156,11 +158,10 @@ pub fn trim(
     let total = count(cells)?;
     let kept = indices(total, start, stop);
     let (front, back) = if kept.is_empty() { (total, 0) } else { (kept.start, total - kept.end) };
-    for (end, dropped) in [(End::Front, front), (End::Back, back)] {
-        let dropped = usize::try_from(dropped).unwrap_or(usize::MAX);
-        for item in first_items(cells, end, dropped)? {
-            draft.remove(item.column(), item.dots);
-        }
+    for dropped in [0..front, total - back..total] {
+        visit_indices(cells, total, dropped, |position, cell| {
+            draft.remove(Family::ListItem.column(position), cell.dots());
+        })?;
     }
     Ok(())
 }
@@ -187,24 +188,9 @@ pub fn get(cells: &mut impl ReadCells, index: i64) -> Result<Option<Vec<u8>>, Ty
 /// Reading failed.
 pub fn range(cells: &mut impl ReadCells, start: i64, stop: i64) -> Result<Vec<Vec<u8>>, TypeError> {
     let total = count(cells)?;
-    let wanted = indices(total, start, stop);
-    let (mut values, mut index) = (Vec::new(), 0);
-    // Scan from the nearer end.
-    let (end, skipped) = if wanted.start <= total.saturating_sub(wanted.end) {
-        (End::Front, wanted.start)
-    } else {
-        (End::Back, total - wanted.end)
-    };
-    let last = skipped + wanted.end.saturating_sub(wanted.start);
-    visit(cells, end, |position, cell| {
-        if index >= last {
-            return Ok(ReadControl::Stop);
-        }
-        if index >= skipped {
-            values.push(Item::of(position, cell).value);
-        }
-        index += 1;
-        Ok(ReadControl::Continue)
+    let mut values = Vec::new();
+    let end = visit_indices(cells, total, indices(total, start, stop), |_, cell| {
+        values.push(value_of(cell));
     })?;
     if end == End::Back {
         values.reverse();
@@ -265,22 +251,51 @@ pub fn indices(count: u64, start: i64, stop: i64) -> std::ops::Range<u64> {
 }
 
 fn item_at(cells: &mut impl ReadCells, index: i64) -> Result<Option<Item>, TypeError> {
-    // Negative indices count from the back, starting at -1.
-    let (end, skipped) = if index < 0 {
-        (End::Back, index.unsigned_abs() - 1)
-    } else {
-        (End::Front, index.unsigned_abs())
-    };
-    let (mut at, mut found) = (0, None);
-    visit(cells, end, |position, cell| {
-        if at == skipped {
-            found = Some(Item::of(position, cell));
-            return Ok(ReadControl::Stop);
-        }
-        at += 1;
-        Ok(ReadControl::Continue)
+    // The ends are found without the count, which takes a scan while some elements have expired.
+    if let 0 | -1 = index {
+        return Ok(first_items(cells, if index == 0 { End::Front } else { End::Back }, 1)?.pop());
+    }
+    let (total, mut found) = (count(cells)?, None);
+    visit_indices(cells, total, indices(total, index, index), |position, cell| {
+        found = Some(Item::of(position, cell));
     })?;
     Ok(found)
+}
+
+/// Visits the elements with some indices; returns the end of the range at which it has begun.
+fn visit_indices(
+    cells: &mut impl ReadCells,
+    total: u64,
+    wanted: std::ops::Range<u64>,
+    mut see: impl FnMut(&[u8], &Cell<'_>),
+) -> Result<End, TypeError> {
+    if wanted.is_empty() {
+        return Ok(End::Front);
+    }
+    let (before, behind) = (wanted.start, total - wanted.end);
+    let first = if before.min(behind) > NEAR { cells.list_column(before)? } else { None };
+    let (end, skipped) = match &first {
+        Some(_) => (End::Front, 0),
+        None if before <= behind => (End::Front, before),
+        None => (End::Back, behind),
+    };
+    let (mut at, last) = (0, skipped + wanted.end - wanted.start);
+    let step = |position: &[u8], cell: &Cell<'_>| {
+        if at >= skipped {
+            see(position, cell);
+        }
+        at += 1;
+        Ok(if at == last { ReadControl::Stop } else { ReadControl::Continue })
+    };
+    match first {
+        Some(first) => cells.scan(&[Family::ListItem as u8], &first, step)?,
+        None => visit(cells, end, step)?,
+    }
+    Ok(end)
+}
+
+fn value_of(cell: &Cell<'_>) -> Vec<u8> {
+    cell.winner().map(|version| version.payload.to_vec()).unwrap_or_default()
 }
 
 fn first_items(cells: &mut impl ReadCells, end: End, limit: usize) -> Result<Vec<Item>, TypeError> {

@@ -163,6 +163,11 @@ impl ValueAddress<'_> {
 }
 
 impl Number {
+    /// A value that is in no cell.
+    pub(crate) fn of(value: Vec<u8>) -> Self {
+        Self { dots: Dots::new(), written: Some(value), expiry: None, tally: Tally::default() }
+    }
+
     /// Returns the value as an integer: 0 if it is absent, `None` if it is not an integer.
     fn to_integer(&self) -> Option<i64> {
         if self.written.is_none() {

@@ -1,6 +1,6 @@
 //! The string: a register, and counters that add to it.
 //!
-//! Byte-level changes (APPEND, SETRANGE, bits) write the register and reset the observed
+//! Byte-level changes (APPEND, SETRANGE) write the register and reset the observed
 //! increments. The expiry is stored in the register's version. Increments expire through the key's
 //! expiry record, so they expire even if their replica did not know of the expiry.
 
@@ -46,6 +46,44 @@ pub struct OwnedSibling {
 /// Reading failed, or `Malformed` cells.
 pub fn get(cells: &mut impl ReadCells) -> Result<Option<Vec<u8>>, TypeError> {
     ADDRESS.show(cells)
+}
+
+/// Hands the value to `see`, without a copy unless it has increments.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn with_value<T>(
+    cells: &mut impl ReadCells,
+    see: impl FnOnce(Option<&[u8]>) -> T,
+) -> Result<T, TypeError> {
+    if cells.families().may_have(Family::RegisterCount) {
+        return Ok(see(get(cells)?.as_deref()));
+    }
+    cells.read(&ADDRESS.column(), |cell| Ok(see(register::winner(cell)?.map(|one| one.value))))?
+}
+
+/// Removes the value and resets its increments.
+pub(crate) fn remove(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<(), TypeError> {
+    match [Family::Register, Family::RegisterCount].map(|one| cells.families().may_have(one)) {
+        [false, false] => Ok(()),
+        _ => ADDRESS.remove(cells, draft).map(drop),
+    }
+}
+
+/// Returns what [`increment`] would make of a value.
+///
+/// # Errors
+/// `NotAnInteger`, `Overflow`.
+pub fn integer_sum(value: Vec<u8>, by: i64, draft: &Draft) -> Result<i64, TypeError> {
+    ADDRESS.add_integer(&Number::of(value), by, &mut Draft::new(draft.next_dot()))
+}
+
+/// Returns what [`increment_decimal`] would make of a value.
+///
+/// # Errors
+/// `NotANumber`, `NotFinite`.
+pub fn decimal_sum(value: Vec<u8>, by: &[u8], draft: &Draft) -> Result<Vec<u8>, TypeError> {
+    ADDRESS.add_decimal(&Number::of(value), by, &mut Draft::new(draft.next_dot()))
 }
 
 /// Returns the value with its expiry.
@@ -157,10 +195,7 @@ pub fn remove_observed(
 }
 
 /// Applies `change` to the value and writes it, keeping the expiry. Returns the new length.
-///
-/// # Errors
-/// As `change`; `TooLong`; reading failed, or `Malformed` cells.
-pub fn edit(
+fn edit(
     cells: &mut impl ReadCells,
     change: impl FnOnce(&mut Vec<u8>) -> Result<(), TypeError>,
     draft: &mut Draft,
@@ -177,7 +212,7 @@ pub fn edit(
 /// Appends bytes; returns the new length.
 ///
 /// # Errors
-/// As [`edit`].
+/// `TooLong`; reading failed, or `Malformed` cells.
 pub fn append(
     cells: &mut impl ReadCells,
     bytes: &[u8],
@@ -194,7 +229,7 @@ pub fn append(
 /// Overwrites bytes from `offset` on, with zeros in any gap; returns the new length.
 ///
 /// # Errors
-/// As [`edit`].
+/// `TooLong`; reading failed, or `Malformed` cells.
 pub fn set_range(
     cells: &mut impl ReadCells,
     offset: usize,

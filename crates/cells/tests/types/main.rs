@@ -10,6 +10,7 @@
     reason = "tests fail by panicking, count small things, and report what they measure"
 )]
 
+mod bitmaps;
 mod bounded;
 mod cluster;
 mod commands;

@@ -142,6 +142,7 @@ pub(crate) fn place(column: &[u8]) -> String {
         Some(Family::ListItem) => "item",
         Some(Family::Text) => "character",
         Some(Family::Sketch) => "sketch",
+        Some(Family::Chunk) => "chunk",
         Some(Family::StreamEntry | Family::StreamState | Family::StreamMark) => {
             return cells::types::stream::name_cell(column)
                 .unwrap_or_else(|| hexadecimal::encode(column));

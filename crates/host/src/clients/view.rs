@@ -35,7 +35,7 @@ fn of_members(
         ranges: ranges(config, owners),
         has_one_primary: false,
         has_one_datacenter: present().all(|member| member.datacenter == config.own().datacenter),
-        command_reads_max: config.node.coordination.command_reads_max,
+        command_elements_max: config.node.coordination.command_elements_max,
     }
 }
 

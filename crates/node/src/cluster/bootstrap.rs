@@ -40,7 +40,9 @@ pub(crate) fn open_replica(
     // The store's shards are the replicas, the fallback replicas, the roster, and the spares.
     let spare_shard = Some(2 * config.shard_count + 1 + shard);
     let read_at_open_max = config.verification.read_at_start_max;
-    let settings = Settings { spare_shard, read_at_open_max, ..Settings::default() };
+    let bulk_clear_min = config.coordination.bulk_clear_min;
+    let settings =
+        Settings { spare_shard, read_at_open_max, bulk_clear_min, ..Settings::default() };
     let opened = Replica::open(shard, config.actor(), settings, store);
     opened.map_err(|source| OpenError::Shard { shard, source })
 }

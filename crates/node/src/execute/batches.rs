@@ -39,9 +39,7 @@ pub(super) fn execute_batch(
     }
     let (mut outcomes, mut ops) = (Vec::with_capacity(batch.parts.len()), Vec::new());
     let (mut size, mut written) = (0, 0);
-    let limits = cx.config.coordination;
-    let writes_max = limits.command_writes_max.saturating_mul(LIMITS_FACTOR);
-    let reads_max = limits.command_reads_max.saturating_mul(LIMITS_FACTOR) as u64;
+    let elements_max = cx.config.coordination.command_elements_max.saturating_mul(LIMITS_FACTOR);
     let elements_before = cx.counts.elements;
     let said_before = cx.changes.said_count();
     let mut failure = check_writes(cx, batch).err();
@@ -57,9 +55,8 @@ pub(super) fn execute_batch(
             operation if let Some(error) = failure.as_ref().filter(|_| operation.is_write()) => {
                 Err(error.clone())
             }
-            _ if cx.counts.elements - elements_before > reads_max => Err(CallError::TooManyReads),
-            operation if ops.len() > writes_max && operation.is_write() => {
-                Err(CallError::TooManyWrites)
+            _ if cx.counts.elements - elements_before > elements_max as u64 => {
+                Err(CallError::TooManyElements)
             }
             // Each change of a string holds its full value, and all travel in one message.
             operation if written > WRITTEN_SIZE_MAX && operation.needs_room() => {
@@ -122,8 +119,7 @@ const fn is_refusal(error: &CallError) -> bool {
     matches!(
         error,
         CallError::TooLarge { .. }
-            | CallError::TooManyReads
-            | CallError::TooManyWrites
+            | CallError::TooManyElements
             | CallError::TooManySiblings { .. }
             | CallError::PositionTooLong
             | CallError::Text(
@@ -137,11 +133,11 @@ const fn is_refusal(error: &CallError) -> bool {
     )
 }
 
-/// Checks the write limit up front, so that a batch that is known to exceed it writes nothing.
+/// Checks the limit up front, so that a batch that is known to exceed it writes nothing.
 fn check_writes(cx: &Context, batch: &Batch) -> Result<(), CallError> {
     let counts = batch.parts.iter().map(|part| stored_count(&part.operation));
-    let fits = counts.max().unwrap_or(0) <= cx.config.coordination.command_writes_max;
-    if fits { Ok(()) } else { Err(CallError::TooManyWrites) }
+    let fits = counts.max().unwrap_or(0) <= cx.config.coordination.command_elements_max;
+    if fits { Ok(()) } else { Err(CallError::TooManyElements) }
 }
 
 /// Returns a number that changes whenever the key does: 0 when there is no such key.

@@ -83,7 +83,7 @@ pub(super) fn persist(
 
 pub(super) const fn type_of(kind: Kind) -> KeyType {
     match kind {
-        Kind::String | Kind::Sketch => KeyType::String,
+        Kind::String | Kind::Bitmap | Kind::Sketch => KeyType::String,
         Kind::Set => KeyType::Set,
         Kind::Map => KeyType::Hash,
         Kind::Zset => KeyType::Zset,

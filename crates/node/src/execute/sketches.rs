@@ -18,7 +18,7 @@ pub(super) fn run(
 ) -> Evaluated {
     match key::kinds(cells)?.map(|kinds| kinds.shown) {
         None | Some(Kind::Sketch) => {}
-        Some(Kind::String) => return Err(CallError::NotASketch),
+        Some(Kind::String | Kind::Bitmap) => return Err(CallError::NotASketch),
         Some(_) => return Err(CallError::WrongType),
     }
     match operation {

@@ -7,12 +7,13 @@ use api::{
 use causality::Millis;
 use cells::types::counter::Observed;
 use cells::types::key::Kind;
-use cells::types::{Draft, key, string};
+use cells::types::{Draft, bitmap, key, string};
 use cells::{Family, OwnedBody, OwnedOp, ReadCells};
 use replica::Reader;
 
+use super::bytes::{expect_string, get, with_bytes};
 use super::contexts::Contexts;
-use super::outcomes::{Evaluated, count, expect_kind};
+use super::outcomes::{Evaluated, count, integer};
 use super::said::ChangeKinds;
 use super::{bits, keys};
 
@@ -25,21 +26,45 @@ pub(super) fn run(
     if let Operation::Set { value, lifetime, condition } = operation {
         return write(cells, value, *lifetime, *condition, draft, said);
     }
-    expect_kind(cells, Kind::String)?;
+    let kind = expect_string(cells)?;
     match operation {
+        Operation::Increment { by } if kind == Kind::Bitmap => {
+            let sum = string::integer_sum(digits_of_bitmap(cells)?, *by, draft)?;
+            replace_bitmap(cells, sum.to_string().as_bytes(), draft)?;
+            said.push(ChangeKind::Increment);
+            Ok(Outcome::Integer(sum))
+        }
         Operation::Increment { by } => {
             said.push(ChangeKind::Increment);
             Ok(Outcome::Integer(string::increment(cells, *by, draft)?))
         }
-        _ => Ok(string::get(cells)?.map_or(Outcome::Nothing, Outcome::Value)),
+        _ => Ok(get(cells, kind)?.map_or(Outcome::Nothing, Outcome::Value)),
     }
+}
+
+/// Reads a bitmap that is to be incremented. One that is too long for a number reads as none.
+fn digits_of_bitmap(cells: &mut Reader<'_>) -> Result<Vec<u8>, CallError> {
+    const NUMBER_SIZE_MAX: usize = 5 << 10;
+    let is_short = bitmap::size(cells)? <= NUMBER_SIZE_MAX;
+    Ok(if is_short { get(cells, Kind::Bitmap)?.unwrap_or_default() } else { vec![0] })
+}
+
+/// Makes a bitmap one value again, and keeps its expiry.
+fn replace_bitmap(
+    cells: &mut Reader<'_>,
+    value: &[u8],
+    draft: &mut Draft,
+) -> Result<(), CallError> {
+    let (lifetime, said) = (Lifetime::Keep, &mut ChangeKinds::new());
+    write(cells, value, lifetime, SetCondition::Always, draft, said).map(drop)
 }
 
 /// The string with every live version, and the context that names them.
 pub(super) fn siblings(cells: &mut Reader<'_>, contexts: Contexts<'_>) -> Evaluated {
-    expect_kind(cells, Kind::String)?;
-    let shown = string::shown(cells)?;
-    let (value, expiry) = shown.map_or((None, None), |shown| (Some(shown.value), shown.expiry));
+    let (value, expiry) = match expect_string(cells)? {
+        Kind::Bitmap => (get(cells, Kind::Bitmap)?, key::expiry(cells)?),
+        _ => string::shown(cells)?.map_or((None, None), |it| (Some(it.value), it.expiry)),
+    };
     let versions = string::siblings(cells)?;
     let context = contexts.seal(versions.iter().map(|version| version.dot), &string::added(cells)?);
     let own =
@@ -57,8 +82,11 @@ pub(super) fn resolve(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
-    expect_kind(cells, Kind::String)?;
     let expiry = expiry_after(cells, lifetime)?;
+    // No context names the chunks of a bitmap, so it is replaced as it is found.
+    if expect_string(cells)? == Kind::Bitmap {
+        key::delete(cells, draft)?;
+    }
     let has_ended = expiry.is_some_and(|expiry| expiry <= cells.now());
     match value.filter(|_| !has_ended) {
         Some(value) => {
@@ -132,16 +160,23 @@ pub(super) fn run_more(
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
-    expect_kind(cells, Kind::String)?;
+    if let StringOperation::SetBitmap { value } = operation {
+        let was_there = key::exists(cells)?.then_some(ChangeKind::Deleted);
+        said.extend(if value.is_empty() { was_there } else { Some(ChangeKind::Set) });
+        return Ok(bitmap::replace(cells, value, draft).map(|()| Outcome::Done)?);
+    }
+    let kind = expect_string(cells)?;
     match operation {
         StringOperation::Exchange { value, lifetime, condition } => {
-            let before = string::get(cells)?;
+            let before = get(cells, kind)?;
             write(cells, value, *lifetime, *condition, draft, said)?;
             Ok(Outcome::Optionals(vec![before]))
         }
         // The caller opens the context and calls `resolve` instead.
-        StringOperation::Resolve { .. } => Err(CallError::BadContext),
-        StringOperation::IfEqual { expected, then } => match (string::get(cells)?, then) {
+        StringOperation::Resolve { .. } | StringOperation::SetBitmap { .. } => {
+            Err(CallError::BadContext)
+        }
+        StringOperation::IfEqual { expected, then } => match (get(cells, kind)?, then) {
             (None, _) => Ok(Outcome::Nothing),
             (Some(other), _) if other != *expected => Ok(Outcome::Value(other)),
             (_, Some((value, lifetime))) => {
@@ -150,49 +185,89 @@ pub(super) fn run_more(
             (_, None) => Ok(keys::delete(cells, draft, said).map(|_| Outcome::Done)?),
         },
         StringOperation::Take => {
-            let before = string::get(cells)?;
+            let before = get(cells, kind)?;
             keys::delete(cells, draft, said)?;
             Ok(before.map_or(Outcome::Nothing, Outcome::Value))
         }
-        StringOperation::Touch { lifetime } => touch(cells, *lifetime, draft, said),
+        StringOperation::Touch { lifetime } => touch(cells, kind, *lifetime, draft, said),
         StringOperation::Range { start, end } => {
-            let value = string::get(cells)?.unwrap_or_default();
-            Ok(Outcome::Value(slice(&value, *start, *end).to_vec()))
+            let part = with_bytes(cells, kind, |mut all| all.read(span(all.size(), *start, *end)))?;
+            Ok(Outcome::Value(part.unwrap_or_default()))
         }
+        StringOperation::IsBitmap => Ok(integer(kind == Kind::Bitmap)),
+        StringOperation::Length => length(cells, kind),
+        StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => length(cells, kind),
         StringOperation::Append { bytes } => {
             said.push(ChangeKind::Append);
-            size(string::append(cells, bytes, draft)?)
-        }
-        StringOperation::Overwrite { bytes, .. } if bytes.is_empty() => {
-            size(string::get(cells)?.map_or(0, |value| value.len()))
+            overwrite(cells, kind, None, bytes, draft)
         }
         StringOperation::Overwrite { offset, bytes } => {
-            let offset = usize::try_from(*offset).unwrap_or(usize::MAX);
             said.push(ChangeKind::SetRange);
-            size(string::set_range(cells, offset, bytes, draft)?)
+            let offset = usize::try_from(*offset).unwrap_or(usize::MAX);
+            overwrite(cells, kind, Some(offset), bytes, draft)
         }
         StringOperation::IncrementDecimal { by } => {
             said.push(ChangeKind::IncrementDecimal);
-            Ok(Outcome::Value(string::increment_decimal(cells, by, draft)?))
+            increment_decimal(cells, kind, by, draft).map(Outcome::Value)
         }
-        StringOperation::SetBit { offset, bit } => bits::set(cells, *offset, *bit, draft, said),
-        StringOperation::BitFields { steps } if operation.is_write() => {
-            bits::fields(cells, steps, draft, said)
+        StringOperation::SetBit { .. } | StringOperation::BitFields { .. }
+            if operation.is_write() =>
+        {
+            bits::write(bitmap::Edit::begin(cells, kind)?, operation, draft, said)
         }
         StringOperation::GetBit { .. }
+        | StringOperation::SetBit { .. }
         | StringOperation::CountBits { .. }
         | StringOperation::FindBit { .. }
-        | StringOperation::BitFields { .. } => bits::read(cells, operation),
+        | StringOperation::BitFields { .. } => bits::read(cells, kind, operation),
     }
+}
+
+fn length(cells: &mut Reader<'_>, kind: Kind) -> Evaluated {
+    size(with_bytes(cells, kind, |bytes| Ok(bytes.size()))?.unwrap_or(0))
+}
+
+/// Writes bytes at an offset, or at the end; returns the new length.
+fn overwrite(
+    cells: &mut Reader<'_>,
+    kind: Kind,
+    offset: Option<usize>,
+    bytes: &[u8],
+    draft: &mut Draft,
+) -> Evaluated {
+    size(match (kind, offset) {
+        (Kind::Bitmap, _) => {
+            let mut edit = bitmap::Edit::begin(cells, kind)?;
+            edit.write(offset.unwrap_or(edit.size()), bytes, &vec![u8::MAX; bytes.len()])?;
+            let size = edit.size();
+            edit.finish(draft).map(|_| size)?
+        }
+        (_, Some(offset)) => string::set_range(cells, offset, bytes, draft)?,
+        (_, None) => string::append(cells, bytes, draft)?,
+    })
+}
+
+fn increment_decimal(
+    cells: &mut Reader<'_>,
+    kind: Kind,
+    by: &[u8],
+    draft: &mut Draft,
+) -> Result<Vec<u8>, CallError> {
+    if kind != Kind::Bitmap {
+        return Ok(string::increment_decimal(cells, by, draft)?);
+    }
+    let sum = string::decimal_sum(digits_of_bitmap(cells)?, by, draft)?;
+    replace_bitmap(cells, &sum, draft).map(|()| sum)
 }
 
 fn touch(
     cells: &mut Reader<'_>,
+    kind: Kind,
     lifetime: Lifetime,
     draft: &mut Draft,
     said: &mut ChangeKinds,
 ) -> Evaluated {
-    let Some(value) = string::get(cells)? else { return Ok(Outcome::Nothing) };
+    let Some(value) = get(cells, kind)? else { return Ok(Outcome::Nothing) };
     match lifetime {
         Lifetime::Keep => {}
         Lifetime::Forever => _ = keys::persist(cells, draft, said)?,
@@ -206,13 +281,13 @@ fn size(size: usize) -> Evaluated {
 }
 
 /// The bytes from `start` to `end`, both included; negative indexes count from the end.
-fn slice(bytes: &[u8], start: i64, end: i64) -> &[u8] {
-    let total = i64::try_from(bytes.len()).unwrap_or(i64::MAX);
+fn span(size: usize, start: i64, end: i64) -> std::ops::Range<usize> {
+    let total = i64::try_from(size).unwrap_or(i64::MAX);
     let place = |at: i64| (if at < 0 { at.saturating_add(total) } else { at }).max(0);
     let (first, last) = (place(start), place(end).min(total - 1));
     if (start < 0 && end < 0 && start > end) || first > last {
-        return &[];
+        return 0..0;
     }
     let index = |at: i64| usize::try_from(at).unwrap_or(usize::MAX);
-    bytes.get(index(first)..=index(last)).unwrap_or_default()
+    index(first)..index(last + 1)
 }

@@ -229,7 +229,7 @@ fn fallback_writes_survive_repeated_restores_of_one_backup() {
 #[test]
 fn the_largest_read_limit_is_usable() {
     let mut net =
-        Net::start_with(&[1], 1, |config| config.coordination.command_reads_max = usize::MAX);
+        Net::start_with(&[1], 1, |config| config.coordination.command_elements_max = usize::MAX);
     let owner = net.owners("k")[0];
     for sum in 1..=3 {
         assert_eq!(net.ask(owner, at(Level::One, add())), Outcome::Integer(sum));

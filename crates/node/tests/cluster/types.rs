@@ -114,13 +114,13 @@ fn concurrent_appends_are_last_writer_wins() {
 }
 
 #[test]
-fn concurrent_bit_writes_are_last_writer_wins_for_the_whole_string() {
+fn bits_that_are_set_concurrently_are_all_kept() {
     let mut net = partitioned(1, &[]);
     let set = |offset| Operation::String(StringOperation::SetBit { offset, bit: Bit::Set });
     ask(&mut net, LEFT, "k", set(1));
     ask(&mut net, RIGHT, "k", set(7));
     let count = Operation::String(StringOperation::CountBits { range: None });
-    assert_eq!(agreed(&mut net, "k", count), Outcome::Integer(1));
+    assert_eq!(agreed(&mut net, "k", count), Outcome::Integer(2));
 }
 
 #[test]

@@ -344,7 +344,7 @@ impl Execution {
     pub fn time_out(&mut self) {
         self.is_timed_out = true;
         self.kill("Script ended at its time limit; what it wrote stays.");
-        if self.paused.take().is_some() {
+        if self.paused.take_if(|command| !command.is_flushing()).is_some() {
             self.answer.reply.truncate(self.reply_start);
             Writer::new(&mut self.answer.reply, self.session.protocol()).error(NOT_FINISHED);
             self.end_item();

@@ -225,8 +225,10 @@ pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step 
     let needs_client_id = request.session.caching.is_some_and(|caching| caching.skips_own_writes)
         && request.command.flags.contains(&Flag::Write);
     let is_one = calls.len() == 1 && pending.is_last_round() && !needs_client_id;
-    let is_of_shard = |call: &Call| matches!(call.operation, Operation::OnShard { .. });
-    if is_one || calls.is_empty() || sends_itself(request.command) || calls.iter().any(is_of_shard)
+    let reads_shard = |call: &Call| {
+        matches!(call.operation, Operation::OnShard { .. }) && !call.operation.is_write()
+    };
+    if is_one || calls.is_empty() || sends_itself(request.command) || calls.iter().any(reads_shard)
     {
         return step;
     }

@@ -1,6 +1,6 @@
 //! Bit operations on strings.
 
-use api::{Bit, BitRange, BitUnit, Lifetime, Operation, Outcome, SetCondition, StringOperation};
+use api::{Bit, BitRange, BitUnit, Operation, Outcome, StringOperation};
 
 use crate::args::{integer_in, keyword, parse_integer};
 use crate::continuation::{Next, Then, on_each};
@@ -161,8 +161,6 @@ fn combine(operator: Operator, outcomes: &[Outcome]) -> Result<Vec<u8>, Refusal>
 
 /// Stores the result, or deletes the target if it is empty; replies with the size.
 fn store(target: Vec<u8>, value: Vec<u8>) -> Next {
-    let (size, lifetime, condition) = (value.len(), Lifetime::Forever, SetCondition::Always);
-    let operation =
-        if size == 0 { Operation::Delete } else { Operation::Set { value, lifetime, condition } };
-    Next::one(target, operation, ReplyShape::Constant(integer(size)))
+    let reply = ReplyShape::Constant(integer(value.len()));
+    Next::one(target, Operation::String(StringOperation::SetBitmap { value }), reply)
 }

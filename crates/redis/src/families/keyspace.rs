@@ -337,7 +337,9 @@ fn flush(request: &Request<'_, '_>, keyspaces: Vec<Keyspace>) -> Result<Step, Re
         _ => return Err(Refusal::Syntax),
     }
     // Clearing an empty shard reports no change, but clients still expect an invalidation.
-    request.session.hub.invalidate_all();
+    if !request.session.is_atomic {
+        request.session.hub.invalidate_all();
+    }
     request.start(clear_from(0, request.view.shard_count, ShardOperation::Clear { keyspaces }))
 }
 

@@ -154,7 +154,7 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
     let number = |name| usize::try_from(settings.number(name)).unwrap_or(usize::MAX);
     match content {
         WholeValue::String(value) => encoding_of_string(Some(value)),
-        WholeValue::Sketch(_) => "raw",
+        WholeValue::Bitmap(_) | WholeValue::Sketch(_) => "raw",
         WholeValue::List(_) => "quicklist",
         WholeValue::Stream(_) => "stream",
         WholeValue::Text(_) => "text",

@@ -91,7 +91,7 @@ pub(crate) fn read_inputs(
     read: &Operation,
     then: Then,
 ) -> Result<Step, Refusal> {
-    let count_max = request.view.command_reads_max;
+    let count_max = request.view.command_elements_max;
     let is_last = then.is_last();
     let checked = move |outcomes: &[Outcome], writer: &mut resp::Writer<'_>| {
         let counts = outcomes.iter().map(|outcome| match outcome {
@@ -100,7 +100,7 @@ pub(crate) fn read_inputs(
             _ => 0,
         });
         if counts.sum::<usize>() > count_max {
-            return Err(CallError::TooManyReads.into());
+            return Err(CallError::TooManyElements.into());
         }
         then.run(outcomes, writer)
     };

@@ -257,5 +257,9 @@ fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.call(request.first_arg(), Operation::Get, ReplyShape::Size)
+    request.call(
+        request.first_arg(),
+        Operation::String(StringOperation::Length),
+        ReplyShape::Integer,
+    )
 }

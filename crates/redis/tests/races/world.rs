@@ -41,7 +41,7 @@ fn view(me: NodeId) -> ClusterView {
     ClusterView {
         has_one_primary: true,
         has_one_datacenter: true,
-        command_reads_max: usize::MAX,
+        command_elements_max: usize::MAX,
         me,
         process: 1,
         started: Instant(0),

@@ -52,7 +52,7 @@ fn strings() {
     use SetCondition::{Always, IfAbsent, IfPresent};
     let year_2100 = Millis(4_102_444_800_000);
     check("GET k", &[("k", Operation::Get)]);
-    check("STRLEN k", &[("k", Operation::Get)]);
+    check("STRLEN k", &[("k", Operation::String(StringOperation::Length))]);
     for (line, lifetime, condition) in [
         ("SET k v", Forever, Always),
         ("SET k v NX", Forever, IfAbsent),

@@ -278,7 +278,7 @@ pub(crate) fn view() -> ClusterView {
     ClusterView {
         has_one_primary: false,
         has_one_datacenter: true,
-        command_reads_max: usize::MAX,
+        command_elements_max: usize::MAX,
         me: NodeId(1),
         process: 4711,
         started: Now::at(NOW.minus(90_061_000)).instant,

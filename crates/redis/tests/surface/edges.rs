@@ -100,9 +100,13 @@ fn extreme_numbers_do_not_stall_a_node() {
             let words: Vec<String> = shape.split(' ').map(|one| word(one, &mut rng)).collect();
             let line = words.join(" ");
             let begun = Instant::now();
-            let reply = client.execute(&line, &mut node);
-            assert!(begun.elapsed() < TIMEOUT, "seed {seed}: {line} took {:?}", begun.elapsed());
-            assert!(reply.len() < REPLY_SIZE_MAX, "seed {seed}: {line}: {} bytes", reply.len());
+            let reply = client.reply_to(&line, &mut node);
+            // As in Redis, one bit can make a string long, and a client may read that.
+            let is_bitmap = words[0].starts_with("GET") && reply.len() < api::ANSWER_SIZE_MAX;
+            let (took, size) = (begun.elapsed(), reply.len());
+            let shares = u32::try_from(1 + size / REPLY_SIZE_MAX).unwrap();
+            assert!(took < TIMEOUT * shares, "seed {seed}: {line} took {took:?}");
+            assert!(shares == 1 || is_bitmap, "seed {seed}: {line}: {size} bytes");
         }
     }
 }
@@ -194,7 +198,7 @@ fn subscriptions_are_not_recounted_for_each_channel() {
 
 #[test]
 fn the_size_of_a_large_collection_is_estimated_from_a_sample() {
-    let limits = node::CoordinationConfig { command_reads_max: 200, ..Default::default() };
+    let limits = node::CoordinationConfig { command_elements_max: 200, ..Default::default() };
     let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
     for (shape, size) in [
         ("RPUSH k #", 3),
@@ -220,11 +224,20 @@ fn the_size_of_a_large_collection_is_estimated_from_a_sample() {
 
 #[test]
 fn a_key_stays_when_it_is_too_large_to_rename() {
-    let limits = node::CoordinationConfig { command_writes_max: 10, ..Default::default() };
+    let limits = node::CoordinationConfig { command_elements_max: 10, ..Default::default() };
     let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
     (0..20).for_each(|number| drop(client.reply_to(&format!("SADD k {number}"), &mut node)));
-    assert!(client.execute("RENAME k {k}2", &mut node).contains("command_writes_max"));
+    assert!(client.execute("RENAME k {k}2", &mut node).contains("command_elements_max"));
     assert_eq!(client.reply_to("SCARD k", &mut node), b":20\r\n");
+}
+
+#[test]
+fn a_key_stays_when_it_has_too_many_counters_to_reset() {
+    let limits = node::CoordinationConfig { command_elements_max: 200, ..Default::default() };
+    let (mut client, mut node) = (Client::new(), Lone::with_limits(NOW, limits));
+    (0..30).for_each(|number| drop(client.reply_to(&format!("HINCRBY k {number} 1"), &mut node)));
+    assert!(client.execute("DEL k", &mut node).contains("command_elements_max"));
+    assert_eq!(client.reply_to("HLEN k", &mut node), b":30\r\n");
 }
 
 /// Builds the argument of `RESTORE` for a body, with the version and checksum of `DUMP`.
@@ -269,4 +282,70 @@ fn a_restored_hash_replaces_fields_counters_and_expiry() {
     }
     assert_eq!(client.reply_to("HGETALL k", &mut node), b"*2\r\n$1\r\nn\r\n$1\r\n7\r\n");
     assert_eq!(client.reply_to("TTL k", &mut node), b":-1\r\n");
+}
+
+#[test]
+fn a_bitmap_in_chunks_reads_like_the_same_string() {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    let mut ask = |line: &str| client.execute(line, &mut node);
+    let mut rng = Rng::with_seed(1);
+    for round in 0..40 {
+        ask("DEL chunks plain");
+        ask("SETBIT chunks 0 0");
+        for _ in 0..rng.usize(..5) {
+            let (offset, count) = (rng.usize(..5) * 512 + rng.usize(..2) * 510, rng.usize(1..600));
+            let bytes = ["\\xff", "\\xff", "\\x00", "x"][rng.usize(..4)].repeat(count);
+            let replies =
+                ["chunks", "plain"].map(|key| ask(&format!("SETRANGE {key} {offset} \"{bytes}\"")));
+            assert!(replies[0].starts_with(':') && replies[0] == replies[1], "{replies:?}");
+        }
+        ask("SET plain \"\\x00\" NX");
+        for _ in 0..100 {
+            let mut place =
+                |unit: i64| (rng.i64(-6..7) * 512 + rng.i64(-1..2)) * unit + rng.i64(-3..4);
+            let (start, end, first, last) = (place(1), place(1), place(8), place(8));
+            let (bit, offset) = (rng.u8(..2), first.abs());
+            let read = [
+                "GET K".to_owned(),
+                "STRLEN K".to_owned(),
+                format!("GETRANGE K {start} {end}"),
+                format!("BITCOUNT K {first} {last} BIT"),
+                format!("BITPOS K {bit} {start}"),
+                format!("BITPOS K {bit} {first} {last} BIT"),
+                format!("BITFIELD_RO K GET i61 {offset}"),
+            ];
+            let read = &read[rng.usize(..read.len())];
+            let [chunks, plain] = ["chunks", "plain"].map(|key| ask(&read.replace('K', key)));
+            assert_eq!(chunks, plain, "round {round}: {read}");
+        }
+    }
+}
+
+#[test]
+fn a_bitmap_is_a_string_to_every_command() {
+    for (lines, expected) in [
+        (&["SETBIT k 4294967295 1", "STRLEN k"][..], ":536870912\r\n"),
+        (&["SETBIT k 4294967295 1", "BITPOS k 1"], ":4294967295\r\n"),
+        (
+            &["SETBIT k 4294967295 1", "GET k"],
+            "-LIMIT the answer exceeds the maximum allowed size\r\n",
+        ),
+        (&["SET k 0 EX 100", "SETBIT k 7 1", "TTL k"], ":100\r\n"),
+        (&["SET k 0 EX 100", "SETBIT k 7 1", "INCR k", "TTL k"], ":100\r\n"),
+        (&["SET k 0 EX 100", "SETBIT k 7 1", "SET k v", "SETBIT k 7 1", "TTL k"], ":-1\r\n"),
+        (&["SET k 0 EX 100", "SETBIT k 7 1", "BITOP NOT k k", "TTL k"], ":-1\r\n"),
+        (&["SET k 0 EX 100", "SETBIT k 7 1", "DEL k", "SETBIT k 7 1", "TTL k"], ":-1\r\n"),
+        (&["INCRBY k 2", "EXPIRE k 100", "SETBIT k 7 1", "APPEND k 0", "TTL k"], ":100\r\n"),
+        (&["INCRBY k 2", "SETBIT k 7 1", "APPEND k 0", "INCR k"], ":31\r\n"),
+        (&["SET k 0", "SETBIT k 7 1", "INCRBYFLOAT k 0.5", "GET k"], "$3\r\n1.5\r\n"),
+        (&["SET k 0", "SETBIT k 7 1", "RENAME k {k}2", "GETDEL {k}2"], "$1\r\n1\r\n"),
+        (&["SETBIT k 99999 1", "INCR k"], "-ERR value is not an integer or out of range\r\n"),
+        (&["SETBIT k 9 1", "TYPE k"], "+string\r\n"),
+    ] {
+        assert_eq!(
+            end_of_reply(&lines[..lines.len() - 1], lines[lines.len() - 1]),
+            expected,
+            "{lines:?}"
+        );
+    }
 }

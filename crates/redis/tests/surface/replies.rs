@@ -40,7 +40,7 @@ fn one_outcome_becomes_one_reply() {
     check_same("SETNX k v", &[Outcome::Done], ":1\\r\\n");
     check_same("SETNX k v", &[Outcome::Nothing], ":0\\r\\n");
     check_same("SETEX k 5 v", &[Outcome::Done], "+OK\\r\\n");
-    check_same("STRLEN k", &[value("four")], ":4\\r\\n");
+    check_same("STRLEN k", &[Outcome::Integer(4)], ":4\\r\\n");
     check_same("INCR k", &[Outcome::Integer(i64::MIN)], ":-9223372036854775808\\r\\n");
     check_same("TYPE k", &[Outcome::Type(api::KeyType::Hash)], "+hash\\r\\n");
     check_same("SISMEMBER k m", &[Outcome::Integers(vec![1])], ":1\\r\\n");

@@ -75,6 +75,22 @@ pub(crate) fn first_group(keyspace: Keyspace, hash: u64) -> Vec<u8> {
     group
 }
 
+/// Drops the keys of a keyspace, and not the indexes, which sort among those of keyspace 0.
+pub(crate) fn drop_keys(
+    store: &mut dyn Store,
+    shard: u16,
+    keyspace: Keyspace,
+) -> Result<(), StoreError> {
+    let (mut from, end) = (first_group(keyspace, 0), first_group(Keyspace(keyspace.0 + 1), 0));
+    for index in [Index::Expiry, Index::Gone, Index::KeyExpiry].map(Index::group) {
+        if *from < *index {
+            store.drop_groups(shard, &from, index)?;
+            from = successor(index);
+        }
+    }
+    store.drop_groups(shard, &from, &end)
+}
+
 /// The smallest byte string greater than `group`.
 pub(crate) fn successor(group: &[u8]) -> Vec<u8> {
     [group, &[0]].concat()

@@ -76,6 +76,11 @@ pub(crate) fn decode_cell(bytes: &[u8]) -> Result<Cell<'_>, DecodeError> {
     Ok(cell)
 }
 
+/// Whether a row has a live version, judged by its header alone.
+pub(crate) fn has_live_version(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|header| *header >= ONLY)
+}
+
 /// Decodes a row with one live version and no gone dots; `None` for any other or malformed row.
 pub(crate) fn only_version(bytes: &[u8]) -> Option<Version<'_>> {
     let mut reader = Reader::new(bytes.strip_prefix(&[ONLY])?);

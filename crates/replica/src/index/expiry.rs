@@ -88,6 +88,9 @@ impl Replica {
         now: Millis,
     ) -> Result<BTreeMap<Vec<u8>, Millis>, ReplicaError> {
         let mut keys = BTreeMap::new();
+        if !self.totals.has_counters() {
+            return Ok(keys);
+        }
         self.scan_index(store, Index::KeyExpiry, &now.0.to_be_bytes(), |column| {
             let (at, key) = read_key_expiry_column(column)?;
             if key.keyspace == keyspace {

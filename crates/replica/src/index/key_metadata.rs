@@ -9,6 +9,7 @@
 //! first byte of the index's columns instead of a family: members with a score;
 //! 0xf1: versions of fields that have an expiry;
 //! 0xf2: one more than the fields that have only increments; absent if they were not counted
+//! in a large key, last: 0xf3 | versions varint | bytes varint | digest 16 B, of its elements
 //! ```
 
 use cells::Family;
@@ -18,16 +19,42 @@ use smallvec::SmallVec;
 
 use crate::format::COUNTER_MAX;
 use crate::index::scores::SCORE_COLUMN;
+use crate::write::edit::Listed;
 
 /// The tag under which field versions with an expiry are counted.
 pub(crate) const EXPIRING_FIELDS: u8 = 0xf1;
 
 const COUNTER_FIELDS: u8 = 0xf2;
+const SUMS: u8 = 0xf3;
 
 /// Counts of cells with live versions, by family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeyMetadata {
     counts: SmallVec<[(u8, u64); 4]>,
+    /// Only large keys have them.
+    pub(crate) sums: Option<ElementSums>,
+}
+
+/// What the [summed](is_summed) cells of a key add to the shard's digest and totals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ElementSums {
+    pub(crate) digest: u128,
+    pub(crate) version_count: u64,
+    pub(crate) bytes: u64,
+}
+
+impl ElementSums {
+    /// Adds a difference, which wraps around where it is negative.
+    pub(crate) const fn add(&mut self, other: Self) {
+        self.digest = self.digest.wrapping_add(other.digest);
+        self.version_count = self.version_count.wrapping_add(other.version_count);
+        self.bytes = self.bytes.wrapping_add(other.bytes);
+    }
+}
+
+/// Whether a family holds the elements of a collection.
+pub(crate) const fn is_summed(family: Family) -> bool {
+    is_element(family) && !matches!(family, Family::Register | Family::Generation)
 }
 
 /// Whether a key exists according to its metadata row, ignoring expiry and the string's register.
@@ -51,6 +78,11 @@ impl KeyMetadata {
         let mut metadata = Self::default();
         while !reader.is_empty() {
             let (family, count) = (reader.byte()?, reader.varint()?);
+            if family == SUMS {
+                let (bytes, digest) = (reader.varint()?, u128::from_le_bytes(reader.array()?));
+                metadata.sums = Some(ElementSums { digest, version_count: count, bytes });
+                return reader.finish().map(|()| metadata);
+            }
             if count == 0
                 || count > COUNTER_MAX
                 || metadata.counts.last().is_some_and(|(last, _)| *last >= family)
@@ -66,7 +98,7 @@ impl KeyMetadata {
     pub(crate) fn only(bytes: &[u8]) -> Option<(u8, u64)> {
         let mut reader = Reader::new(bytes);
         let only = (reader.byte().ok()?, reader.varint().ok()?);
-        reader.is_empty().then_some(only)
+        matches!(reader.rest(), [] | [SUMS, ..]).then_some(only)
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -75,6 +107,18 @@ impl KeyMetadata {
             out.push(*family);
             put_varint(out, *count);
         }
+        if let Some(ElementSums { digest, version_count, bytes }) = self.sums {
+            out.push(SUMS);
+            put_varint(out, version_count);
+            put_varint(out, bytes);
+            out.extend_from_slice(&digest.to_le_bytes());
+        }
+    }
+
+    /// Counts the cells of the [summed](is_summed) families.
+    pub(crate) fn summed_count(&self) -> u64 {
+        let is_wanted = |kind: u8| Family::from_byte(kind).is_some_and(is_summed);
+        self.counts.iter().filter(|(kind, _)| is_wanted(*kind)).map(|(_, count)| count).sum()
     }
 
     pub(crate) fn count(&self, family: Family) -> u64 {
@@ -131,8 +175,12 @@ impl KeyMetadata {
         }
     }
 
-    /// Decrements a family's count; an error if it is zero.
-    pub(crate) fn lower(&mut self, family: u8) -> Result<(), DecodeError> {
+    /// Increments or decrements a family's count; an error if it would be negative.
+    pub(crate) fn note(&mut self, family: u8, listed: Listed) -> Result<(), DecodeError> {
+        if listed == Listed::Yes {
+            self.raise(family);
+            return Ok(());
+        }
         let at = self.counts.binary_search_by_key(&family, |(counted, _)| *counted);
         let Ok(at) = at else { return Err(DecodeError::Inconsistent("head")) };
         self.counts[at].1 -= 1;

@@ -1,7 +1,7 @@
-//! Ranks in large sorted sets without counting from the beginning.
+//! Ranks in large sorted sets and lists without counting from the beginning.
 //!
-//! The order by score is stored without counts, so that a write costs the same however large the
-//! set is. A rank query leaves a mark at regular intervals, with the number of members before it;
+//! Their order is stored without counts, so that a write costs the same however large the
+//! key is. A rank query leaves a mark at regular intervals, with the number of members before it;
 //! later queries count from the nearest mark. A write only updates the count of the following mark.
 //!
 //! Marks are kept in memory only, and rebuilt on demand.
@@ -11,24 +11,28 @@ use std::collections::BTreeMap;
 
 use cells::ReadControl;
 use cells::types::zset::Toward;
+use storage::{Row, ScanControl};
 
 use crate::error::ReplicaError;
+use crate::format::has_live_version;
+use crate::index::scores::SCORE_COLUMN;
 use crate::read::reader::Reader;
 use crate::write::edit::Listed;
 
 /// The number of members between two marks when they are created.
 const STEP: u64 = 512;
 
-/// The most sorted sets with marks; exceeding it drops all marks.
+/// The most keys with marks; exceeding it drops all marks.
 const SETS_MAX: usize = 1_024;
 
-/// The marks of every sorted set that has some, by group.
+/// The marks of every key that has some, by group. A place is a column, whose first byte tells a
+/// list from an index by score; a key that is both has the marks of one.
 #[derive(Debug, Default)]
 pub(crate) struct Ranks {
     sets: RefCell<BTreeMap<Vec<u8>, Marks>>,
 }
 
-/// The marks of one sorted set, in its order.
+/// The marks of one key, in its order.
 #[derive(Debug, Default)]
 struct Marks {
     marks: Vec<Mark>,
@@ -36,18 +40,17 @@ struct Marks {
 
 #[derive(Debug)]
 struct Mark {
-    /// An index key; it need not belong to a current member.
+    /// A column; it need not belong to a current member.
     place: Box<[u8]>,
     /// The number of members between the previous mark (or the start) and this one.
     count: u64,
 }
 
-/// An index key and its rank.
-#[derive(Debug, Default)]
+/// A column and its rank.
+#[derive(Debug)]
 struct RankedKey {
     rank: u64,
-    /// `None` for the start of the set.
-    place: Option<Vec<u8>>,
+    place: Vec<u8>,
 }
 
 /// Counts members during a scan, and collects new marks.
@@ -63,9 +66,14 @@ impl Ranks {
     /// Updates the marks for a member added to or removed from the index.
     pub(crate) fn follow(&mut self, group: &[u8], place: &[u8], listed: Listed) {
         let sets = self.sets.get_mut();
-        if sets.get_mut(group).is_some_and(|marks| marks.follow(place, listed).is_none()) {
+        let marks = sets.get_mut(group).filter(|marks| marks.is_of(place[0]));
+        if marks.is_some_and(|marks| marks.follow(place, listed).is_none()) {
             sets.remove(group);
         }
+    }
+
+    pub(crate) fn forget(&mut self, group: &[u8]) {
+        self.sets.get_mut().remove(group);
     }
 
     /// Drops all marks, after rows were replaced in bulk.
@@ -73,22 +81,28 @@ impl Ranks {
         self.sets.get_mut().clear();
     }
 
-    /// Finds the last mark at or before an index key.
+    /// Finds the last mark at or before a column.
     fn near_place(&self, group: &[u8], place: &[u8]) -> RankedKey {
-        let sets = self.sets.borrow();
-        sets.get(group).map_or_else(RankedKey::default, |marks| marks.known(marks.successor(place)))
+        self.near(group, place[0], |marks| marks.successor(place))
     }
 
     /// Finds the last mark at or before a rank.
-    fn near_rank(&self, group: &[u8], rank: u64) -> RankedKey {
-        let sets = self.sets.borrow();
-        let Some(marks) = sets.get(group) else { return RankedKey::default() };
+    fn near_rank(&self, group: &[u8], kind: u8, rank: u64) -> RankedKey {
         let mut before = 0;
         let is_near = |mark: &&Mark| {
             before += mark.count;
             before <= rank
         };
-        marks.known(marks.marks.iter().take_while(is_near).count())
+        self.near(group, kind, |marks| marks.marks.iter().take_while(is_near).count())
+    }
+
+    /// The last of the first `count` marks; without any, the start of the columns of this kind.
+    fn near(&self, group: &[u8], kind: u8, count: impl FnOnce(&Marks) -> usize) -> RankedKey {
+        let sets = self.sets.borrow();
+        let marks = sets.get(group).filter(|marks| marks.is_of(kind));
+        let marks = marks.map_or(&[][..], |marks| &marks.marks[..count(marks)]);
+        let place = marks.last().map_or(vec![kind], |mark| mark.place.to_vec());
+        RankedKey { rank: marks.iter().map(|mark| mark.count).sum(), place }
     }
 
     /// Stores the marks collected by one scan.
@@ -101,6 +115,9 @@ impl Ranks {
             sets.clear();
         }
         let marks = sets.entry(group.to_vec()).or_default();
+        if !marks.is_of(passed[0][0]) {
+            marks.marks.clear();
+        }
         if passed.into_iter().try_for_each(|place| marks.add(place)).is_none() {
             sets.remove(group);
         }
@@ -115,11 +132,8 @@ impl Marks {
         self.marks.partition_point(|mark| &*mark.place <= place)
     }
 
-    /// The index key and rank of mark number `count`; the start of the set for 0.
-    fn known(&self, count: usize) -> RankedKey {
-        let marks = &self.marks[..count];
-        let place = marks.last().map(|mark| mark.place.to_vec());
-        RankedKey { rank: marks.iter().map(|mark| mark.count).sum(), place }
+    fn is_of(&self, kind: u8) -> bool {
+        self.marks.first().is_some_and(|mark| mark.place[0] == kind)
     }
 
     /// Adds a mark that has [`STEP`] members between it and the one before.
@@ -168,18 +182,20 @@ impl Count {
 
 impl Reader<'_> {
     /// Counts the members before an index key, as [`Reader::visit_scores`] sees them.
-    pub(crate) fn rank_of(&mut self, place: &[u8]) -> Result<u64, ReplicaError> {
-        let known = self.replica.ranks.near_place(&self.group, place);
-        let mut count = Count::from(&known);
-        self.visit_scores(known.place.as_deref(), Toward::Up, &mut |here| {
-            if here >= place {
-                return ReadControl::Stop;
-            }
-            count.pass(here);
-            ReadControl::Continue
-        })?;
-        self.replica.ranks.learn(&self.group, count.passed);
-        Ok(count.rank)
+    pub(crate) fn rank_of(&mut self, index_key: &[u8]) -> Result<u64, ReplicaError> {
+        let place = [&[SCORE_COLUMN], index_key].concat();
+        let known = self.replica.ranks.near_place(&self.group, &place);
+        Ok(self.count_on(&known, |_, here| here >= &place[..])?.0)
+    }
+
+    /// Returns the column with a rank among those that begin with `kind`, expired or not.
+    pub(crate) fn column_with_rank(
+        &mut self,
+        kind: u8,
+        rank: u64,
+    ) -> Result<Option<Vec<u8>>, ReplicaError> {
+        let known = self.replica.ranks.near_rank(&self.group, kind, rank);
+        Ok(self.count_on(&known, |here, _| here == rank)?.1)
     }
 
     /// Like [`Reader::visit_scores`], but ascending from a rank.
@@ -188,17 +204,38 @@ impl Reader<'_> {
         from: u64,
         visit: &mut dyn FnMut(&[u8]) -> ReadControl,
     ) -> Result<(), ReplicaError> {
-        let known = self.replica.ranks.near_rank(&self.group, from);
-        let mut count = Count::from(&known);
-        self.visit_scores(known.place.as_deref(), Toward::Up, &mut |here| {
-            if count.rank == from {
-                return visit(here);
+        if from == 0 {
+            return self.visit_scores(None, Toward::Up, visit);
+        }
+        let Some(column) = self.column_with_rank(SCORE_COLUMN, from)? else { return Ok(()) };
+        self.visit_scores(Some(&column[1..]), Toward::Up, visit)
+    }
+
+    /// Counts on from a known rank to a wanted column, and leaves marks. Returns the count, and the
+    /// column if there is one.
+    fn count_on(
+        &mut self,
+        known: &RankedKey,
+        is_wanted: impl Fn(u64, &[u8]) -> bool,
+    ) -> Result<(u64, Option<Vec<u8>>), ReplicaError> {
+        let (kind, mut count, mut found) = (known.place[0], Count::from(known), None);
+        let from = Row { shard: self.replica.rows, group: &self.group, column: &known.place };
+        self.store.scan_group(from, &mut |column, bytes| {
+            if column[0] != kind {
+                return ScanControl::Stop;
             }
-            count.pass(here);
-            ReadControl::Continue
+            // The row of an element may hold nothing but gone dots.
+            if kind == SCORE_COLUMN || has_live_version(bytes) {
+                if is_wanted(count.rank, column) {
+                    found = Some(column.to_vec());
+                    return ScanControl::Stop;
+                }
+                count.pass(column);
+            }
+            ScanControl::Continue
         })?;
         self.replica.ranks.learn(&self.group, count.passed);
-        Ok(())
+        Ok((count.rank, found))
     }
 }
 
@@ -219,7 +256,7 @@ mod tests {
         known: &RankedKey,
         is_there: impl Fn(u64, &[u8]) -> bool,
     ) -> (u64, u64) {
-        let from = known.place.clone().map_or([0; 4], |place| place.try_into().expect("a member"));
+        let from = known.place.clone().try_into().unwrap_or([0; 4]);
         let mut count = Count::from(known);
         for member in members.range(from..) {
             if is_there(count.rank, member) {
@@ -253,7 +290,7 @@ mod tests {
                 let (counted, _) = count(&ranks, &members, &known, |_, here| here >= &member[..]);
                 let rank = members.range(..member).count() as u64;
                 assert_eq!(counted, rank, "seed {seed}, step {step}");
-                let known = ranks.near_rank(GROUP, rank);
+                let known = ranks.near_rank(GROUP, 0, rank);
                 let (counted, passed) = count(&ranks, &members, &known, |at, _| at == rank);
                 assert_eq!(counted, rank, "seed {seed}, step {step}");
                 assert!(passed <= STEP, "seed {seed}, step {step}: {passed} rescanned");
@@ -264,11 +301,11 @@ mod tests {
     #[test]
     fn inconsistent_marks_are_dropped() {
         let mut ranks = Ranks::default();
-        ranks.learn(GROUP, vec![(*b"m").into()]);
-        assert_eq!(ranks.near_rank(GROUP, STEP).rank, STEP);
+        ranks.learn(GROUP, vec![(*b"\0m").into()]);
+        assert_eq!(ranks.near_rank(GROUP, 0, STEP).rank, STEP);
         for _ in 0..=STEP {
-            ranks.follow(GROUP, b"a", Listed::No);
+            ranks.follow(GROUP, b"\0a", Listed::No);
         }
-        assert_eq!(ranks.near_rank(GROUP, STEP).rank, 0);
+        assert_eq!(ranks.near_rank(GROUP, 0, STEP).rank, 0);
     }
 }

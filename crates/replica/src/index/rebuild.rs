@@ -10,7 +10,7 @@ use storage::{Row, ScanControl, Store};
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
 use crate::format::layout::{REGISTER, is_cell_column, scan_keys, split_group};
-use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata};
+use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata, is_summed};
 use crate::index::scores::{SCORE_COLUMN, score_column};
 use crate::replica::Replica;
 
@@ -28,7 +28,7 @@ impl Replica {
                 && !cell.live.is_empty()
             {
                 metadata.raise(row.column[0]);
-                if row.column[0] == Family::MapField as u8 {
+                if Family::of_column(row.column).is_some_and(is_summed) {
                     let expiring = cell.live.iter().filter(|version| version.expiry.is_some());
                     expiring.for_each(|_| metadata.raise(EXPIRING_FIELDS));
                 }
@@ -61,6 +61,9 @@ impl Replica {
         for (member, score) in members.unwrap_or_default() {
             store.put(Row { shard, group, column: &score_column(score, &member) }, &[])?;
             metadata.raise(SCORE_COLUMN);
+        }
+        if metadata.summed_count() >= self.settings.bulk_clear_min {
+            metadata.sums = self.sum_elements(store, key, group).ok();
         }
         self.write_metadata(store, group, &metadata)
     }

@@ -83,12 +83,12 @@ impl Replica {
         if let Some(before) = scored.before {
             let column = score_column(before, scored.member);
             store.delete(Row { shard: self.rows, group, column: &column })?;
-            self.ranks.follow(group, &column[1..], Listed::No);
+            self.ranks.follow(group, &column, Listed::No);
         }
         if let Some(after) = after {
             let column = score_column(after, scored.member);
             store.put(Row { shard: self.rows, group, column: &column }, &[])?;
-            self.ranks.follow(group, &column[1..], Listed::Yes);
+            self.ranks.follow(group, &column, Listed::Yes);
         }
         Ok(())
     }

@@ -22,12 +22,13 @@ use crate::write::edit::{CellSummary, Edit, Listed};
 /// their rows are removed, which takes seconds.
 const EXPIRED_MAX: usize = 4_096;
 
-/// With more keys than this, a range deletion is cheaper than deleting each.
-const MANY_KEYS: u64 = 256;
+/// Deleting a key costs about as much as reading so many.
+const DELETION_COST: u64 = 6;
 
 /// A replica's key, byte and cell counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
+    /// Every keyspace with a live version is listed, even if it has no keys.
     keys: BTreeMap<Keyspace, u64>,
     bytes: u64,
     /// The part of `bytes` that is in the cluster's own keyspace, by the stem of the key.
@@ -98,7 +99,12 @@ impl Totals {
     }
 
     /// Records that a cell became live or empty.
-    pub(crate) fn note_cell(&mut self, family: Family, listed: Listed) {
+    pub(crate) fn note_cell(&mut self, address: CellAddress<'_>, listed: Listed) {
+        let Some(family) = address.family() else { return };
+        if !is_element(family) {
+            // Such a cell may be there without a key that exists.
+            self.keys.entry(address.key.keyspace).or_default();
+        }
         let (floor, unclearable) =
             (u64::from(family.is_floor()), u64::from(!family.is_clearable()));
         (self.floors, self.unclearable) = match listed {
@@ -109,12 +115,15 @@ impl Totals {
         };
     }
 
-    /// Whether a keyspace is large, all others are small, and every cell is clearable.
-    pub(crate) fn is_nearly_all(&self, keyspace: Keyspace) -> bool {
-        let others = self.keys.iter().filter(|(other, _)| **other != keyspace);
-        let others: u64 = others.map(|(_, count)| count).sum();
+    /// Whether no other keyspace has a live version.
+    pub(crate) fn is_alone(&self, keyspace: Keyspace) -> bool {
+        self.keys.keys().all(|other| *other == keyspace)
+    }
+
+    /// Whether reading all other keyspaces is cheaper than deleting each key of this one.
+    pub(crate) fn is_large_part(&self, keyspace: Keyspace, count_min: u64) -> bool {
         let count = self.keys.get(&keyspace).copied().unwrap_or(0);
-        self.unclearable == 0 && count > MANY_KEYS && others < MANY_KEYS
+        count >= count_min && count * DELETION_COST >= self.keys.values().sum()
     }
 
     /// Whether any cell holds the floor of a counter.
@@ -171,9 +180,7 @@ impl TotalsBuilder {
             Some(Family::Register) => self.has_register = true,
             _ => self.metadata.raise(column[0]),
         }
-        if let Some(family) = address.family() {
-            self.totals.note_cell(family, Listed::Yes);
-        }
+        self.totals.note_cell(address, Listed::Yes);
     }
 
     fn end_key(&mut self) {

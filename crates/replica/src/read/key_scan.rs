@@ -146,6 +146,10 @@ impl Replica {
         store: &mut dyn Store,
         keyspace: Keyspace,
     ) -> Result<bool, ReplicaError> {
+        // A scan first sorts the shard's keys in memory.
+        if self.key_count_of(keyspace) > 0 {
+            return Ok(true);
+        }
         let mut has_any = false;
         self.visit_keys(store, keyspace, 0, &mut |_, _| {
             has_any = true;

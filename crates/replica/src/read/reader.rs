@@ -375,6 +375,13 @@ impl ReadCells for Reader<'_> {
         Ok(count)
     }
 
+    fn list_column(&mut self, index: u64) -> Result<Option<Vec<u8>>, TypeError> {
+        if self.has_hidden_cells()? {
+            return Ok(None);
+        }
+        Ok(self.column_with_rank(Family::ListItem as u8, index)?)
+    }
+
     fn cardinality(&mut self, part: Part) -> Result<Option<u64>, TypeError> {
         if part == Part::String || self.has_hidden_cells()? {
             return Ok(None);

@@ -1,30 +1,33 @@
-//! The fast path for clearing a large key: one pass sums its cells, and one range tombstone drops
-//! its rows, the metadata and the score index included.
+//! The fast path for clearing a large key: the sums of its elements leave the digests, and one
+//! range tombstone drops its rows, the metadata and the score index included. The metadata has the
+//! sums, and the log shows which elements are newer than the clear, so usually none is read.
 //!
 //! Invariant: the result equals that of dropping cell by cell. Cells that survive the clear, or are
 //! listed in an index of the shard, are removed one by one first, and written back afterwards.
 
+use std::collections::BTreeMap;
+
 use causality::Clock;
-use cells::{Cell, CellAddress, CellHash, KeyAddress, element_digest};
+use cells::{Cell, CellAddress, CellHash, Family, KeyAddress, element_digest};
 use merkle::Digest;
 use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{is_cell_column, put_group, successor};
-use crate::index::key_metadata::is_element;
+use crate::format::layout::{
+    Index, REGISTER, is_cell_column, put_gone_column, put_group, read_index_cell, successor,
+};
+use crate::index::key_metadata::{ElementSums, KeyMetadata, is_summed};
 use crate::index::totals::bytes_of;
+use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::write::edit::Listed;
 
-/// The sums over the cells that the range tombstone drops, and the rows of all other cells.
-#[derive(Default)]
-struct Scanned {
-    digest: u128,
-    version_count: u64,
-    bytes: u64,
-    others: Vec<(Vec<u8>, Vec<u8>)>,
-}
+/// The rows, by column, of the cells that the range tombstone alone must not drop.
+type Others = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// At most this part of a key's cells is taken out and written back.
+const OTHERS_PART_MAX: u64 = 3;
 
 impl Replica {
     /// Drops the covered versions of a key, if it is large and most of it is covered; returns
@@ -38,78 +41,188 @@ impl Replica {
         let mut group = Vec::new();
         let key_hash = put_group(key, &mut group);
         let metadata = self.read_metadata(store, &group)?;
-        let cell_count: u64 = metadata.families().map(|family| metadata.count(family)).sum();
-        if cell_count < self.settings.bulk_clear_min {
+        let count = metadata.summed_count();
+        let all_count: u64 = metadata.families().map(|family| metadata.count(family)).sum();
+        let others_max = all_count / OTHERS_PART_MAX;
+        if count < self.settings.bulk_clear_min || all_count - count > others_max {
             return Ok(false);
         }
-        let Some(scanned) = self.scan_covered(store, key, &group, covered, cell_count / 3)? else {
-            return Ok(false);
+        let others = match self.look_up_others(store, (key, &group), &metadata, covered)? {
+            None => self.scan_others(store, (key, &group), covered, others_max)?,
+            found => found,
         };
+        let Some(others) = others else { return Ok(false) };
 
         self.undo.settle_all();
         let mut survivors = Vec::new();
-        for (column, bytes) in &scanned.others {
+        for (column, bytes) in &others {
             let address = CellAddress { key, column };
             let mut cell = self.decode_row(bytes)?;
             self.replace_cell(store, address, &cell, &Cell::default())?;
-            if address.family().is_none_or(cells::Family::is_clearable) {
+            if address.family().is_none_or(Family::is_clearable) {
                 cell.live.retain(|version| !covered.contains(version.dot));
             }
             survivors.push((address, cell));
         }
-
-        store.drop_groups(self.rows, &group, &successor(&group))?;
-        self.tree.subtract_many(key_hash, Digest(scanned.digest), scanned.version_count);
-        self.state.digest = self.state.digest.wrapping_sub(scanned.digest);
-        self.state.element_count = self.state.element_count.saturating_sub(scanned.version_count);
-        self.totals.note_bytes(key, scanned.bytes, 0);
-        self.totals.note_key(key.keyspace, Listed::No);
-        self.resize = None;
-        self.ranks.clear();
-
+        self.drop_elements(store, (key, &group), key_hash)?;
         for (address, cell) in &survivors {
             self.replace_cell(store, *address, &Cell::default(), cell)?;
         }
         Ok(true)
     }
 
-    /// Returns `None` if more than `others_max` cells must be removed one by one, or all must.
-    fn scan_covered(
+    /// Drops a key that has nothing but elements, none of which is in an index of the shard.
+    fn drop_elements(
+        &mut self,
+        store: &mut dyn Store,
+        (key, group): (KeyAddress<'_>, &[u8]),
+        key_hash: u64,
+    ) -> Result<(), ReplicaError> {
+        let ElementSums { digest, version_count, bytes } = match self.read_metadata(store, group)? {
+            metadata if metadata.is_empty() => return Ok(()),
+            KeyMetadata { sums: Some(sums), .. } => sums,
+            _ => self.sum_elements(store, key, group)?,
+        };
+        store.drop_groups(self.rows, group, &successor(group))?;
+        self.tree.subtract_many(key_hash, Digest(digest), version_count);
+        self.state.digest = self.state.digest.wrapping_sub(digest);
+        self.state.element_count = self.state.element_count.saturating_sub(version_count);
+        self.totals.note_bytes(key, bytes, 0);
+        self.totals.note_key(key.keyspace, Listed::No);
+        self.ranks.forget(group);
+        if let Some(resize) = &mut self.resize {
+            let (first, last) =
+                (CellAddress { key, column: &[] }, CellAddress { key, column: &[u8::MAX] });
+            if let Some(digests) = resize.digests_with(last, key_hash) {
+                digests.tree.subtract_many(key_hash, Digest(digest), version_count);
+            } else if resize.digests_with(first, key_hash).is_some() {
+                self.resize = None;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sums the elements of a key by reading them.
+    pub(crate) fn sum_elements(
         &self,
         store: &mut dyn Store,
         key: KeyAddress<'_>,
         group: &[u8],
-        covered: &Clock,
-        others_max: u64,
-    ) -> Result<Option<Scanned>, ReplicaError> {
-        let mut scanned = Scanned::default();
-        let is_too_many = |scanned: &Scanned| scanned.others.len() as u64 > others_max;
-        let from = Row { shard: self.rows, group, column: &[cells::Family::Clear as u8] };
-        store.scan_group(from, &mut |column, bytes| {
-            if !is_cell_column(column) || is_too_many(&scanned) {
-                return ScanControl::Stop;
-            }
+    ) -> Result<ElementSums, ReplicaError> {
+        let (mut sums, mut failed) = (ElementSums::default(), Ok(()));
+        self.scan_key(store, group, REGISTER, |column, bytes| {
             let address = CellAddress { key, column };
             match decode_cell(bytes) {
-                Ok(cell) if is_dropped_whole(address, &cell, covered) => {
+                _ if !address.family().is_some_and(is_summed) => {}
+                Ok(cell) => {
                     let hash = CellHash::new(address);
-                    for version in &cell.live {
-                        let digest = element_digest(hash, version.dot);
-                        scanned.digest = scanned.digest.wrapping_add(digest);
-                        scanned.version_count += 1;
-                    }
-                    scanned.bytes += bytes_of(address, &cell);
+                    let digests = cell.live.iter().map(|one| element_digest(hash, one.dot));
+                    let (digest, bytes) =
+                        (digests.fold(0, u128::wrapping_add), bytes_of(address, &cell));
+                    sums.add(ElementSums { digest, version_count: cell.live.len() as u64, bytes });
                 }
-                _ => scanned.others.push((column.to_vec(), bytes.to_vec())),
+                Err(source) => failed = Err(self.damaged("row", source)),
             }
-            ScanControl::Continue
+            failed.is_ok()
         })?;
-        Ok((scanned.version_count > 0 && !is_too_many(&scanned)).then_some(scanned))
+        failed.map(|()| sums)
+    }
+
+    /// Finds the other cells without reading the elements; `None` if that is not possible, or not
+    /// cheaper.
+    fn look_up_others(
+        &self,
+        store: &mut dyn Store,
+        (key, group): (KeyAddress<'_>, &[u8]),
+        metadata: &KeyMetadata,
+        covered: &Clock,
+    ) -> Result<Option<Others>, ReplicaError> {
+        if metadata.has_expiring_fields() {
+            return Ok(None);
+        }
+        let mut others = Others::new();
+        let families = metadata.families().filter(|family| !is_summed(*family));
+        for family in families.chain([Family::Register]) {
+            self.scan_key(store, group, &[family as u8], |column, bytes| {
+                column[0] == family as u8 && others.insert(column.into(), bytes.into()).is_none()
+            })?;
+        }
+        // An expiry record that the clear spares may have left the log long ago.
+        let cells = others.values().filter_map(|bytes| decode_cell(bytes).ok());
+        let mut known: Vec<_> = cells.flat_map(|cell| cell.dots()).collect();
+        known.sort_unstable();
+        let unseen =
+            self.whole_clock().difference(covered).difference(&known.into_iter().collect());
+        if unseen.dot_count() > metadata.summed_count() / OTHERS_PART_MAX {
+            return Ok(None);
+        }
+        let is_wanted = |cell: CellAddress<'_>| {
+            cell.key == key && !self.is_mutated(Mutation::BulkClearDropsUnseen)
+        };
+        let Some(newer) = self.group_by_cell(store, &unseen, is_wanted)? else { return Ok(None) };
+        let newer = newer.into_keys().map(|(_, cell)| cell.column.into_vec());
+        for column in self.columns_with_gone(store, key)?.into_iter().chain(newer) {
+            let row = self.read_row(store, CellAddress { key, column: &column })?;
+            others.insert(column, row);
+        }
+        Ok(Some(others))
+    }
+
+    fn columns_with_gone(
+        &self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+    ) -> Result<Vec<Vec<u8>>, ReplicaError> {
+        let (mut columns, mut from) = (Vec::new(), Vec::new());
+        put_gone_column(CellAddress { key, column: &[] }, &mut from);
+        self.scan_index(store, Index::Gone, &from, |listed| {
+            if !listed.starts_with(&from) {
+                return Ok(ScanControl::Stop);
+            }
+            columns.push(read_index_cell(listed)?.column.to_vec());
+            Ok(ScanControl::Continue)
+        })?;
+        Ok(columns)
+    }
+
+    /// Finds the other cells by reading all; `None` if there are more than `others_max`.
+    fn scan_others(
+        &self,
+        store: &mut dyn Store,
+        (key, group): (KeyAddress<'_>, &[u8]),
+        covered: &Clock,
+        others_max: u64,
+    ) -> Result<Option<Others>, ReplicaError> {
+        let mut others = Vec::new();
+        self.scan_key(store, group, &[Family::Clear as u8], |column, bytes| {
+            let is_whole = |cell| is_dropped_whole(CellAddress { key, column }, &cell, covered);
+            if !decode_cell(bytes).is_ok_and(is_whole) {
+                others.push((column.to_vec(), bytes.to_vec()));
+            }
+            others.len() as u64 <= others_max
+        })?;
+        Ok((others.len() as u64 <= others_max).then(|| others.into_iter().collect()))
+    }
+
+    /// Visits the rows of a key's cells from a column on, while `goes_on` says so.
+    fn scan_key(
+        &self,
+        store: &mut dyn Store,
+        group: &[u8],
+        column: &[u8],
+        mut goes_on: impl FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), ReplicaError> {
+        Ok(store.scan_group(Row { shard: self.rows, group, column }, &mut |column, bytes| {
+            match is_cell_column(column) && goes_on(column, bytes) {
+                true => ScanControl::Continue,
+                false => ScanControl::Stop,
+            }
+        })?)
     }
 }
 
 fn is_dropped_whole(address: CellAddress<'_>, cell: &Cell<'_>, covered: &Clock) -> bool {
-    address.family().is_some_and(is_element)
+    address.family().is_some_and(is_summed)
         && cell.gone.is_empty()
         && !cell.has_expiry()
         && cell.live.iter().all(|version| covered.contains(version.dot))

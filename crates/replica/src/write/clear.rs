@@ -6,7 +6,10 @@ use storage::{Row, ScanControl, Store};
 
 use crate::error::ReplicaError;
 use crate::format::decode_cell;
-use crate::format::layout::{Index, first_group, group_of, is_cell_column, scan_keys, successor};
+use crate::format::layout::{
+    Index, drop_keys, first_group, group_of, is_cell_column, read_expiry_column,
+    read_key_expiry_column, scan_keys, successor,
+};
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 use crate::write::pending_clears::Clear;
@@ -74,51 +77,70 @@ impl Replica {
         Ok(())
     }
 
-    /// Drops a keyspace with one range deletion, if the clear covers every dot and other keyspaces
-    /// are small. The digests are recomputed from the remaining rows. Returns whether it did.
+    /// Drops a large keyspace with one range deletion, if the clear covers every dot. Its counters
+    /// are written back, and the digests are recomputed from the rows that remain. Returns whether
+    /// it did.
     fn drop_keyspace(
         &mut self,
         store: &mut dyn Store,
-        clear: &Clear,
+        &Clear { keyspace, ref covered, .. }: &Clear,
     ) -> Result<bool, ReplicaError> {
         let is_simple = self.state.gone_digest == 0
-            && self.totals.is_nearly_all(clear.keyspace)
-            && clear.covered.covers(&self.state.whole_clock());
-        if !is_simple || self.other_keyspaces_have_expiries(store, clear.keyspace)? {
+            && self.totals.is_large_part(keyspace, self.settings.bulk_clear_min.div_ceil(16))
+            && covered.covers(&self.state.whole_clock());
+        if !is_simple {
             return Ok(false);
         }
-        let next = first_group(Keyspace(clear.keyspace.0 + 1), 0);
-        store.drop_groups(self.rows, &first_group(clear.keyspace, 0), &next)?;
-        for index in [Index::Expiry, Index::KeyExpiry] {
-            store.drop_groups(self.rows, index.group(), &successor(index.group()))?;
+        let mut counters: Vec<Picked> = Vec::new();
+        if self.totals.has_counters() {
+            scan_keyspace(store, self.rows, keyspace, &mut |key, column, bytes| {
+                if Family::of_column(column).is_some_and(|family| !family.is_clearable()) {
+                    counters.push((CellAddress { key, column }.into(), bytes.to_vec()));
+                }
+                ScanControl::Continue
+            })?;
+        }
+        if self.totals.is_alone(keyspace) {
+            store.drop_groups(self.rows, &[], &first_group(Keyspace(keyspace.0 + 1), 0))?;
+            // The new hash tree is sized by this.
+            self.state.element_count = 0;
+        } else {
+            drop_keys(store, self.rows, keyspace)?;
+            self.unlist_expiries(store, keyspace)?;
         }
         self.recompute_digests(store)?;
+        for (address, bytes) in &counters {
+            let cell = self.decode_row(bytes)?;
+            self.replace_cell(store, address.borrow(), &Cell::default(), &cell)?;
+        }
         Ok(true)
     }
 
-    /// Whether a key of another keyspace is in the expiry indexes.
-    fn other_keyspaces_have_expiries(
+    /// Removes the keys of a keyspace from the expiry indexes.
+    fn unlist_expiries(
         &self,
         store: &mut dyn Store,
         keyspace: Keyspace,
-    ) -> Result<bool, ReplicaError> {
-        let mut found = false;
-        let mut look = |column: &[u8], bytes: &[u8]| {
-            let has_expiry = |cell: Cell<'_>| cell.has_expiry();
-            found |= column.first() == Some(&(Family::KeyExpiry as u8))
-                || is_cell_column(column) && decode_cell(bytes).map_or(true, has_expiry);
-            if found { ScanControl::Stop } else { ScanControl::Continue }
-        };
-        let next = first_group(Keyspace(keyspace.0 + 1), 0);
-        for from in [Vec::new(), next] {
-            scan_keys(store, self.rows, &from, &mut |row, (key, _), bytes| {
-                if key.keyspace == keyspace {
-                    return ScanControl::Stop;
-                }
-                look(row.column, bytes)
+    ) -> Result<(), ReplicaError> {
+        for index in [Index::Expiry, Index::KeyExpiry] {
+            let (mut listed, mut has_others) = (Vec::new(), false);
+            self.scan_index(store, index, &[], |column| {
+                let key = match index {
+                    Index::KeyExpiry => read_key_expiry_column(column)?.1,
+                    _ => read_expiry_column(column)?.1.key,
+                };
+                has_others |= key.keyspace != keyspace;
+                listed.extend((key.keyspace == keyspace).then(|| column.to_vec()));
+                Ok(ScanControl::Continue)
             })?;
+            let (shard, group) = (self.rows, index.group());
+            if has_others {
+                listed.iter().try_for_each(|column| store.delete(Row { shard, group, column }))?;
+            } else if !listed.is_empty() {
+                store.drop_groups(shard, group, &successor(group))?;
+            }
         }
-        Ok(found)
+        Ok(())
     }
 
     fn pick_covered(
@@ -231,7 +253,7 @@ mod tests {
             ops.push(write(&mut replica, &mut store, (2, number), column));
         }
         (0..5).for_each(|number| {
-            ops.push(write(&mut replica, &mut store, (0, number * 3 + 1), set(1)));
+            ops.push(write(&mut replica, &mut store, (0, number), set(1)));
         });
         (0..5).for_each(|number| {
             ops.push(write(&mut replica, &mut store, (7, number * 3 + 1), set(1)));
@@ -240,7 +262,7 @@ mod tests {
             other.apply(&mut other_store, NOW, &op.borrow()).unwrap();
         }
         let whole = KeyAddress { keyspace: Keyspace(2), key: &[] };
-        assert!(replica.totals.is_nearly_all(Keyspace(2)));
+        assert!(replica.totals.is_large_part(Keyspace(2), 1_000));
         let clear = replica.mint_clear(&mut store, NOW, whole).unwrap();
         // A dot that the clear does not cover forces the per-row path.
         other.state.applied.insert(causality::Dot::new(other.actor(), 1));

@@ -17,7 +17,7 @@ use crate::format::encode_cell;
 use crate::format::layout::{
     Index, METADATA_COLUMN, put_expiry_column, put_gone_column, put_group,
 };
-use crate::index::key_metadata::{EXPIRING_FIELDS, KeyMetadata};
+use crate::index::key_metadata::{EXPIRING_FIELDS, ElementSums, KeyMetadata, is_summed};
 use crate::index::scores::written_score;
 use crate::index::totals::bytes_of;
 use crate::repair::scrub::Digests;
@@ -191,11 +191,13 @@ impl Replica {
         } else {
             store.delete(at)?;
         }
-        self.sum_edit(address, key_hash, edit);
+        let added = self.sum_edit(address, key_hash, edit);
         self.totals.note_bytes(address.key, edit.before.bytes, edit.after.bytes);
         self.conflict_log.note(&edit.conflicts);
         if edit.before.live != edit.after.live {
-            self.count_cell(store, address, group, edit.after)?;
+            self.count_cell(store, target, edit.after, added)?;
+        } else {
+            self.add_to_sums(store, target, added)?;
         }
         if let Some(scored) = &scored {
             self.score_after(store, address.key, group, scored)?;
@@ -212,8 +214,9 @@ impl Replica {
         self.index_edit(store, address, group, edit)
     }
 
-    fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) {
-        let cell = (address, CellHash::new(address));
+    /// Returns what the edit has added.
+    fn sum_edit(&mut self, address: CellAddress<'_>, key_hash: u64, edit: &Edit) -> ElementSums {
+        let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
         edit.dropped.iter().for_each(|(dot, _)| self.subtract_version(cell, key_hash, *dot));
         let gone = edit.after.gone_digest.wrapping_sub(edit.before.gone_digest);
         self.state.gone_digest = self.state.gone_digest.wrapping_add(gone);
@@ -223,6 +226,11 @@ impl Replica {
             digests.gone = digests.gone.wrapping_add(gone);
         }
         edit.inserted.iter().for_each(|(dot, _)| self.add_version(cell, key_hash, *dot));
+        ElementSums {
+            digest: self.state.digest.wrapping_sub(before),
+            version_count: (edit.inserted.len() as u64).wrapping_sub(edit.dropped.len() as u64),
+            bytes: edit.after.bytes.wrapping_sub(edit.before.bytes),
+        }
     }
 
     /// Removes a version from the hash tree, the digest and the element count.
@@ -266,17 +274,49 @@ impl Replica {
     fn count_cell(
         &mut self,
         store: &mut dyn Store,
-        address: CellAddress<'_>,
-        group: &[u8],
+        &Target { address, group, .. }: &Target<'_>,
         after: CellSummary,
+        added: ElementSums,
     ) -> Result<(), ReplicaError> {
         let family = address.column.first().copied().unwrap_or_default();
         if family == Family::Register as u8 {
             return Ok(());
         }
         let listed = if after.live { Listed::Yes } else { Listed::No };
-        address.family().into_iter().for_each(|family| self.totals.note_cell(family, listed));
-        self.count_in_metadata(store, group, family, listed)
+        self.totals.note_cell(address, listed);
+        if family == Family::ListItem as u8 {
+            self.ranks.follow(group, address.column, listed);
+        }
+        let mut metadata = self.read_metadata(store, group)?;
+        metadata.note(family, listed).map_err(|source| self.damaged("head", source))?;
+        if address.family().is_some_and(is_summed) {
+            let (count, count_min) = (metadata.summed_count(), self.settings.bulk_clear_min);
+            match &mut metadata.sums {
+                Some(_) if count <= count_min / 2 => metadata.sums = None,
+                Some(sums) => sums.add(added),
+                None if count == count_min => {
+                    metadata.sums = Some(self.sum_elements(store, address.key, group)?);
+                }
+                None => {}
+            }
+        }
+        self.write_metadata(store, group, &metadata)
+    }
+
+    /// Updates the sums of a large key, for a cell that has neither come nor gone.
+    pub(crate) fn add_to_sums(
+        &mut self,
+        store: &mut dyn Store,
+        &Target { address, group, .. }: &Target<'_>,
+        added: ElementSums,
+    ) -> Result<(), ReplicaError> {
+        if !address.family().is_some_and(is_summed) {
+            return Ok(());
+        }
+        let mut metadata = self.read_metadata(store, group)?;
+        let Some(sums) = &mut metadata.sums else { return Ok(()) };
+        sums.add(added);
+        self.write_metadata(store, group, &metadata)
     }
 
     /// Increments or decrements one count in the key's metadata row.
@@ -288,11 +328,7 @@ impl Replica {
         listed: Listed,
     ) -> Result<(), ReplicaError> {
         let mut metadata = self.read_metadata(store, group)?;
-        if listed == Listed::Yes {
-            metadata.raise(kind);
-        } else {
-            metadata.lower(kind).map_err(|source| self.damaged("head", source))?;
-        }
+        metadata.note(kind, listed).map_err(|source| self.damaged("head", source))?;
         self.write_metadata(store, group, &metadata)
     }
 
@@ -322,7 +358,7 @@ impl Replica {
                 let Some(expiry) = *expiry else { continue };
                 put_expiry_column(expiry, *dot, address, &mut self.scratch.index);
                 self.list(store, Index::Expiry, listed)?;
-                if address.family() == Some(Family::MapField) {
+                if address.family().is_some_and(is_summed) {
                     self.count_in_metadata(store, group, EXPIRING_FIELDS, listed)?;
                 }
             }

@@ -14,6 +14,7 @@ use storage::{Row, Store};
 
 use crate::error::ReplicaError;
 use crate::format::encode_only;
+use crate::index::key_metadata::ElementSums;
 use crate::replica::Replica;
 use crate::write::edit::Target;
 
@@ -37,7 +38,11 @@ impl Replica {
         let Body::Insert(Insert { payload, expiry: None }) = op.body else { return None };
         let ([old], [removed]) = (&cell.live[..], op.removed) else { return None };
         let is_independent = match op.cell.family()? {
-            Family::Register | Family::MapField | Family::SetMember | Family::Account => true,
+            Family::Register
+            | Family::MapField
+            | Family::SetMember
+            | Family::Account
+            | Family::Chunk => true,
             // An increment may outgrow a floor that hides it.
             Family::RegisterCount | Family::MapCount => !self.totals.has_floors(),
             _ => false,
@@ -69,13 +74,15 @@ impl Replica {
     ) -> Result<(), ReplicaError> {
         let Target { address, key_hash, group, row } = *target;
         store.put(Row { shard: self.rows, group, column: address.column }, row)?;
-        let cell = (address, CellHash::new(address));
+        let (cell, before) = ((address, CellHash::new(address)), self.state.digest);
         self.subtract_version(cell, key_hash, overwrite.removed);
         self.add_version(cell, key_hash, overwrite.inserted);
         if overwrite.size_before != overwrite.size_after {
             self.totals.note_bytes(address.key, overwrite.size_before, overwrite.size_after);
         }
-        Ok(())
+        let digest = self.state.digest.wrapping_sub(before);
+        let bytes = overwrite.size_after.wrapping_sub(overwrite.size_before);
+        self.add_to_sums(store, target, ElementSums { digest, version_count: 0, bytes })
     }
 
     fn matches_general_path<'a>(&self, cell: &Cell<'a>, op: &Op<'a>, row: &[u8]) -> bool {

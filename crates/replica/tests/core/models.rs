@@ -51,6 +51,11 @@ fn whole_key_clears() {
 }
 
 #[test]
+fn clears_of_a_large_key() {
+    check_profile("large", Profile::LARGE);
+}
+
+#[test]
 fn log_exchange_mixed_with_snapshot_sync() {
     check_profile("mix", Profile::MIX);
 }
@@ -109,6 +114,8 @@ fn regression_seeds() {
         ("all", 1224),
         // The same, via a replica frozen by a new round after an earlier one ended elsewhere.
         ("all-keyed", 485),
+        // The range deletion of keyspace 0 took the expiry index of the other keyspaces with it.
+        ("keyed", 0),
     ];
     for (name, seed) in seeds {
         let profile = Profile::named(name).unwrap();

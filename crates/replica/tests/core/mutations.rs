@@ -84,4 +84,5 @@ caught! {
     dot_reused: DotReused in CRASH;
     keys_equal_unseen: KeysEqualUnseen in KEYED;
     keys_without_clears: KeysWithoutClears in KEYED;
+    bulk_clear_drops_unseen: BulkClearDropsUnseen in LARGE;
 }

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
+mod large;
+
 use std::collections::BTreeSet;
 
 use causality::{Actor, Incarnation, Millis, NodeId};

@@ -113,10 +113,8 @@ settings! {
     calls_max: usize, "COUNT", "STARLING_CALLS_MAX";
     /// The total size of the calls that wait for other nodes
     call_bytes_max: Size, "SIZE", "STARLING_CALL_BYTES_MAX";
-    /// How many elements one command may scan
-    command_reads_max: usize, "COUNT", "STARLING_COMMAND_READS_MAX";
-    /// How many elements of a key one command may write or remove one by one
-    command_writes_max: usize, "COUNT", "STARLING_COMMAND_WRITES_MAX";
+    /// How many elements of a key one command may scan, copy or store
+    command_elements_max: usize, "COUNT", "STARLING_COMMAND_ELEMENTS_MAX";
     /// The most bytes of answers that are kept for one user's idempotency keys
     receipt_bytes_max: Size, "SIZE", "STARLING_RECEIPT_BYTES_MAX";
     /// How long hints are kept for an absent owner

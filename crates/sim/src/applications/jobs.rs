@@ -4,6 +4,7 @@ use fastrand::Rng;
 use histories::Slots;
 
 use super::editors;
+use super::large::LargeJob;
 use super::promises::Promises;
 use super::sessions::SessionJob;
 use super::stock::StockJob;
@@ -32,6 +33,7 @@ pub(super) enum Job {
     Recover,
     Session(SessionJob),
     Stock(StockJob),
+    Large(LargeJob),
     /// Reads the text with its context.
     Open,
     /// Edits the text as this client knows it.
@@ -55,6 +57,7 @@ impl Job {
             Workload::Editors => return Self::Open,
             Workload::Sessions => return Self::Session(SessionJob::draw(rng, number, setup)),
             Workload::Stock => return Self::Stock(StockJob::draw(rng, number)),
+            Workload::Large => return Self::Large(promises.large.draw(rng, number)),
             Workload::Calls | Workload::Connections | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
@@ -109,6 +112,7 @@ impl Job {
             Self::Recover => format!("{create}\n{}\nXAUTOCLAIM log g c 0 0 COUNT 9999", consume(0)),
             Self::Session(job) => job.command(),
             Self::Stock(job) => job.command(),
+            Self::Large(job) => promises.large.command(job),
             Self::Open => editors::READ.to_owned(),
             Self::Edit(number) => promises.editors.begin_edit(client, number),
         };

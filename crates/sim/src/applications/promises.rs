@@ -11,6 +11,7 @@ use histories::Jobs;
 
 use super::editors::Editors;
 use super::jobs::Job;
+use super::large::Large;
 use super::sessions::Sessions;
 use super::stock::Stock;
 use crate::setup::{Goal, Setup, Workload};
@@ -23,6 +24,7 @@ pub(super) struct Promises {
     /// The cluster has converged, and no more faults follow.
     pub(super) is_over: bool,
     pub(super) editors: Editors,
+    pub(super) large: Large,
     /// Whether any disk has lost data, and whether so many that acknowledged writes may be gone.
     pub(super) has_lost_disks: bool,
     pub(super) has_lost_writes: bool,
@@ -77,6 +79,7 @@ impl Promises {
         match job {
             Job::Session(job) => return self.sessions.check(job, reply),
             Job::Stock(job) => return self.stock.check(job, reply),
+            Job::Large(job) => return self.large.check(job, replies),
             Job::Ordered(job) if self.is_over => self.last_reads.push(job),
             _ => {}
         }
@@ -131,7 +134,7 @@ impl Promises {
         let last =
             self.sessions.left().map(Job::Session).chain(self.stock.left(setup).map(Job::Stock));
         let unread = self.jobs.last_reads().filter(|job| !self.last_reads.contains(job));
-        let last = last.chain(unread.map(Job::Ordered));
+        let last = last.chain(self.large.left().map(Job::Large)).chain(unread.map(Job::Ordered));
         let last = (0..u32::MAX - 1).rev().zip(last);
         let last = last.map(|(client, job)| (client, job, format!("{job:?} never succeeded")));
         let text = (setup.workload == Workload::Editors && !self.editors.is_proofread())

@@ -113,6 +113,22 @@ pub(super) fn sessions(rng: &mut Rng) -> Setup {
     }
 }
 
+/// A bitmap and large collections in several datacenters, also while primaries and members change
+/// and disks run low.
+pub(super) fn large(rng: &mut Rng) -> Setup {
+    let mut setup = sessions(rng);
+    setup.faults.extend(swarm(rng, &["primary", "split", "low"]));
+    if setup.datacenters[1] == 3 && rng.bool() {
+        setup.faults.push("members");
+    }
+    Setup {
+        workload: Workload::Large,
+        ask_every_ms: 2 * setup.ask_every_ms,
+        timeout_ms: 300_000,
+        ..setup
+    }
+}
+
 /// Datacenters sell a fixed stock through cuts, failovers, full disks and changes of members.
 pub(super) fn stock(rng: &mut Rng) -> Setup {
     let setup = applications(rng);

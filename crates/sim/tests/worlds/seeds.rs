@@ -165,6 +165,11 @@ fn a_push_waits_for_a_primary() {
 }
 
 #[test]
+fn large() {
+    check("large", 10, 20);
+}
+
+#[test]
 fn editors() {
     check("editors", 20, 40);
 }
@@ -520,6 +525,10 @@ fn named_seeds() {
         // for up to two seconds again and again, so that no primary lasted.
         ("applications", 8_812_431),
         ("applications", 4_000_003_347),
+        // Checker bug: a link stalled again and again, so that a node's own reads overlapped.
+        ("mixed", 63_010_731),
+        // Checker bug: a late count in one datacenter showed what the other had just drained.
+        ("stock", 63_010_079),
     ];
     for (name, seed) in named {
         pass_plan(name, &Plan::draw(seed, profile(name).variant(seed)));

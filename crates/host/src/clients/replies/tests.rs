@@ -34,7 +34,7 @@ fn begin(replies: &mut Replies, args: &[&[u8]]) -> Ticket {
         ranges: vec![],
         has_one_primary: false,
         has_one_datacenter: true,
-        command_reads_max: usize::MAX,
+        command_elements_max: usize::MAX,
     };
     let mut begin = |replies: &mut Replies, args: &[&[u8]]| {
         replies.write(|writer| redis::begin(&mut session, args, Now::at(Millis(0)), &view, writer))

@@ -82,6 +82,9 @@ impl Profile {
         ..SMALL
     };
 
+    /// The same with one key that is large enough for a clear to look up its newer elements.
+    pub const LARGE: Self = Self { steps: 160, keyspaces: 1, keys: 1, members: 24, ..Self::CLEAR };
+
     /// Log exchange and snapshot sync, with truncation, node loss, empty joiners and aborts.
     pub const MIX: Self = Self {
         weights: &[
@@ -245,6 +248,7 @@ impl Profile {
         let profiles = [
             ("oplog", Self::OPLOG),
             ("clear", Self::CLEAR),
+            ("large", Self::LARGE),
             ("mix", Self::MIX),
             ("crash", Self::CRASH),
             ("loss", Self::LOSS),

@@ -223,11 +223,8 @@ impl World for Target {
 }
 
 fn lone_node() -> (Node<MemoryStore>, ClusterView) {
-    let coordination = CoordinationConfig {
-        command_reads_max: 100_000,
-        command_writes_max: 10_000,
-        ..CoordinationConfig::default()
-    };
+    let coordination =
+        CoordinationConfig { command_elements_max: 30_000, ..CoordinationConfig::default() };
     let view = ClusterView {
         me: ME,
         process: 1,
@@ -237,7 +234,7 @@ fn lone_node() -> (Node<MemoryStore>, ClusterView) {
         ranges: Vec::new(),
         has_one_primary: true,
         has_one_datacenter: true,
-        command_reads_max: coordination.command_reads_max,
+        command_elements_max: coordination.command_elements_max,
     };
     let member = MemberConfig { id: ME, datacenter: "d".into(), rack: "r".into() };
     let config = Config {

@@ -1,0 +1,231 @@
+//! The bitmap: a string in chunks, which merge bit by bit.
+//!
+//! A string becomes a bitmap when one of its bits is written, and stays one until it is replaced
+//! or incremented. A chunk that is absent is all zeros; the last one gives the length. The subkey
+//! of a chunk is its number, 4 B, big-endian.
+
+mod chunk;
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::Range;
+
+use causality::Dots;
+
+use super::key::{self, Kind};
+use super::{Draft, KeyExpiry, TypeError, string};
+use crate::{Family, ReadCells, ReadControl};
+pub use chunk::CHUNK_SIZE;
+use chunk::Chunk;
+
+/// The most bytes of a bitmap, as in Redis.
+pub const BITMAP_SIZE_MAX: usize = 512 << 20;
+
+/// Returns the length in bytes; 0 if there is no bitmap.
+///
+/// # Errors
+/// Reading failed, or a `Malformed` cell.
+pub fn size(cells: &mut impl ReadCells) -> Result<usize, TypeError> {
+    let mut size = 0;
+    cells.scan_back(&column(BITMAP_SIZE_MAX / CHUNK_SIZE - 1), |column, cell| {
+        if let Some(subkey) = column.strip_prefix(&[Family::Chunk as u8]) {
+            size = offset_of(subkey)? + Chunk::of(cell)?.size;
+        }
+        Ok(ReadControl::Stop)
+    })?;
+    Ok(size)
+}
+
+/// Visits the stored bytes within a range, in order and each piece with its offset. Those in
+/// between are zero.
+///
+/// # Errors
+/// Reading failed, or a `Malformed` cell.
+pub fn visit(
+    cells: &mut impl ReadCells,
+    range: Range<usize>,
+    mut visit: impl FnMut(usize, &[u8]) -> ReadControl,
+) -> Result<(), TypeError> {
+    cells.scan(&[Family::Chunk as u8], &column(range.start / CHUNK_SIZE), |subkey, cell| {
+        let offset = offset_of(subkey)?;
+        let (start, end) = (range.start.max(offset), range.end.min(offset + CHUNK_SIZE));
+        if start >= end {
+            return Ok(ReadControl::Stop);
+        }
+        let control = visit(start, &Chunk::of(cell)?.bits[start - offset..end - offset]);
+        Ok(if end == range.end { ReadControl::Stop } else { control })
+    })
+}
+
+/// Replaces the key, of any type, with a bitmap that has no expiry.
+///
+/// # Errors
+/// `TooLong`; reading failed, or `Malformed` cells.
+pub fn replace(
+    cells: &mut impl ReadCells,
+    value: &[u8],
+    draft: &mut Draft,
+) -> Result<(), TypeError> {
+    check_size(value.len())?;
+    key::delete(cells, draft)?;
+    for (number, chunk) in split(value) {
+        draft.insert(column(number), Dots::new(), chunk.encode(), None);
+    }
+    Ok(())
+}
+
+/// The changes of one command to a string or a bitmap.
+#[derive(Debug)]
+pub struct Edit<'c, R> {
+    cells: &'c mut R,
+    size: usize,
+    /// The chunks that were read or written, by number.
+    chunks: BTreeMap<usize, Edited>,
+    /// The key is no bitmap yet, so stored chunks do not count.
+    is_new: bool,
+}
+
+#[derive(Debug)]
+struct Edited {
+    chunk: Box<Chunk>,
+    dots: Dots,
+    is_changed: bool,
+}
+
+impl<'c, R: ReadCells> Edit<'c, R> {
+    /// Begins to edit a key that shows as this kind; a string is split into chunks.
+    ///
+    /// # Errors
+    /// Reading failed, or `Malformed` cells.
+    pub fn begin(cells: &'c mut R, kind: Kind) -> Result<Self, TypeError> {
+        if kind == Kind::Bitmap {
+            return Ok(Self { size: size(cells)?, cells, chunks: BTreeMap::new(), is_new: false });
+        }
+        let value = string::get(cells)?.unwrap_or_default();
+        let edited =
+            |chunk| Edited { chunk: Box::new(chunk), dots: Dots::new(), is_changed: false };
+        let chunks = split(&value).map(|(number, chunk)| (number, edited(chunk))).collect();
+        Ok(Self { cells, size: value.len(), chunks, is_new: true })
+    }
+
+    /// Returns the length in bytes.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Adds zeros until the bitmap has a length.
+    ///
+    /// # Errors
+    /// `TooLong`; reading failed, or a `Malformed` cell.
+    pub fn grow(&mut self, size: usize) -> Result<(), TypeError> {
+        check_size(size)?;
+        if size > self.size {
+            let last = self.chunk((size - 1) / CHUNK_SIZE)?;
+            (last.chunk.size, last.is_changed) = ((size - 1) % CHUNK_SIZE + 1, true);
+            self.size = size;
+        }
+        Ok(())
+    }
+
+    /// Fills `bytes` with those from an offset on.
+    ///
+    /// # Errors
+    /// Reading failed, or a `Malformed` cell.
+    pub fn read(&mut self, offset: usize, bytes: &mut [u8]) -> Result<(), TypeError> {
+        for (number, at, part) in parts(offset, bytes.len()) {
+            bytes[part.clone()]
+                .copy_from_slice(&self.chunk(number)?.chunk.bits[at..at + part.len()]);
+        }
+        Ok(())
+    }
+
+    /// Writes those bits of `bytes` that are set in `mask`, from an offset on.
+    ///
+    /// # Errors
+    /// As [`Self::grow`].
+    pub fn write(&mut self, offset: usize, bytes: &[u8], mask: &[u8]) -> Result<(), TypeError> {
+        self.grow(offset.saturating_add(bytes.len()))?;
+        for (number, at, part) in parts(offset, bytes.len()) {
+            let Edited { chunk, is_changed, .. } = self.chunk(number)?;
+            (chunk.size, *is_changed) = (chunk.size.max(at + part.len()), true);
+            chunk.write(at, &bytes[part.clone()], &mask[part]);
+        }
+        Ok(())
+    }
+
+    /// Drafts the changes; returns whether any byte has changed. The expiry is kept.
+    ///
+    /// # Errors
+    /// Reading failed, or `Malformed` cells.
+    pub fn finish(self, draft: &mut Draft) -> Result<bool, TypeError> {
+        let Self { cells, size, chunks, is_new } = self;
+        let is_changed = chunks.values().any(|one| one.is_changed);
+        // A long string is split all the same, or every such command would read all of it.
+        if !is_changed && (!is_new || size <= CHUNK_SIZE) {
+            return Ok(false);
+        }
+        if !is_new {
+            // A value that was set concurrently has lost, and is superseded like a sibling.
+            string::remove(cells, draft)?;
+        } else if key::exists(cells)? {
+            let expiry = key::expiry(cells)?;
+            key::delete(cells, draft)?;
+            if expiry.is_some() {
+                KeyExpiry::read(cells)?.change(cells, expiry, draft);
+            }
+        }
+        for (number, Edited { chunk, dots, is_changed }) in chunks {
+            if is_changed || is_new && chunk.size > 0 {
+                draft.insert(column(number), dots, chunk.encode(), None);
+            }
+        }
+        Ok(is_changed)
+    }
+
+    fn chunk(&mut self, number: usize) -> Result<&mut Edited, TypeError> {
+        let vacant = match self.chunks.entry(number) {
+            Entry::Occupied(edited) => return Ok(edited.into_mut()),
+            Entry::Vacant(vacant) => vacant,
+        };
+        let (chunk, dots) = match self.is_new {
+            true => (Chunk::of_bytes(&[]), Dots::new()),
+            false => self
+                .cells
+                .read(&column(number), |cell| Chunk::of(cell).map(|it| (it, cell.dots())))??,
+        };
+        Ok(vacant.insert(Edited { chunk: Box::new(chunk), dots, is_changed: false }))
+    }
+}
+
+/// The chunks of a value that must be stored, with their numbers.
+fn split(value: &[u8]) -> impl Iterator<Item = (usize, Chunk)> {
+    let is_needed = |(number, bytes): &(usize, &[u8])| {
+        (number + 1) * CHUNK_SIZE >= value.len() || bytes.iter().any(|byte| *byte != 0)
+    };
+    let needed = value.chunks(CHUNK_SIZE).enumerate().filter(is_needed);
+    needed.map(|(number, bytes)| (number, Chunk::of_bytes(bytes)))
+}
+
+/// Divides `size` bytes at an offset: a chunk's number, the offset in it, and its part of them.
+fn parts(offset: usize, size: usize) -> impl Iterator<Item = (usize, usize, Range<usize>)> {
+    (offset / CHUNK_SIZE..(offset + size).div_ceil(CHUNK_SIZE)).map(move |number| {
+        let start = offset.max(number * CHUNK_SIZE);
+        let end = (offset + size).min((number + 1) * CHUNK_SIZE);
+        (number, start % CHUNK_SIZE, start - offset..end - offset)
+    })
+}
+
+fn column(number: usize) -> Vec<u8> {
+    Family::Chunk.column(&u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes())
+}
+
+fn offset_of(subkey: &[u8]) -> Result<usize, TypeError> {
+    let number = subkey.try_into().ok().map(|bytes| u32::from_be_bytes(bytes) as usize);
+    let number = number.filter(|number| *number < BITMAP_SIZE_MAX / CHUNK_SIZE);
+    number.map(|number| number * CHUNK_SIZE).ok_or(TypeError::Malformed(Family::Chunk))
+}
+
+const fn check_size(size: usize) -> Result<(), TypeError> {
+    if size <= BITMAP_SIZE_MAX { Ok(()) } else { Err(TypeError::TooLong) }
+}

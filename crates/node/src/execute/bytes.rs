@@ -1,0 +1,88 @@
+//! The bytes of a string, whether it is one value or a bitmap in chunks.
+
+use std::ops::Range;
+
+use api::{ANSWER_SIZE_MAX, CallError};
+use cells::types::key::{self, Kind};
+use cells::types::{bitmap, string};
+use cells::{ReadControl, TypeError};
+use replica::Reader;
+
+/// The most bytes of a bitmap in one answer, which must fit in a message with its envelope.
+const READ_SIZE_MAX: usize = ANSWER_SIZE_MAX - (1 << 20);
+
+/// A string that is being read.
+pub(super) enum Bytes<'a, 'r> {
+    Value(&'a [u8]),
+    /// A bitmap, with its length.
+    Chunks(&'a mut Reader<'r>, usize),
+}
+
+/// Returns how a string is stored; a key that is absent counts as a value.
+pub(super) fn expect_string(cells: &mut Reader<'_>) -> Result<Kind, CallError> {
+    if key::is_absent_or_kind(cells, Kind::String) {
+        return Ok(Kind::String);
+    }
+    match key::kinds(cells)?.map_or(Kind::String, |kinds| kinds.shown) {
+        kind @ (Kind::String | Kind::Bitmap) => Ok(kind),
+        _ => Err(CallError::WrongType),
+    }
+}
+
+/// Hands a string to `see`; `None` if there is none.
+pub(super) fn with_bytes<T>(
+    cells: &mut Reader<'_>,
+    kind: Kind,
+    see: impl FnOnce(Bytes<'_, '_>) -> Result<T, CallError>,
+) -> Result<Option<T>, CallError> {
+    if kind == Kind::Bitmap {
+        let size = bitmap::size(cells)?;
+        return see(Bytes::Chunks(cells, size)).map(Some);
+    }
+    string::with_value(cells, |value| value.map(Bytes::Value).map(see).transpose())?
+}
+
+/// Returns all of a string.
+pub(super) fn get(cells: &mut Reader<'_>, kind: Kind) -> Result<Option<Vec<u8>>, CallError> {
+    if kind == Kind::String {
+        return Ok(string::get(cells)?);
+    }
+    with_bytes(cells, kind, |mut bytes| bytes.read(0..bytes.size()))
+}
+
+impl Bytes<'_, '_> {
+    pub(super) const fn size(&self) -> usize {
+        match self {
+            Self::Value(value) => value.len(),
+            Self::Chunks(_, size) => *size,
+        }
+    }
+
+    /// Visits pieces of a range, in order and each with its offset. Any other byte is zero.
+    pub(super) fn visit(
+        &mut self,
+        range: Range<usize>,
+        mut visit: impl FnMut(usize, &[u8]) -> ReadControl,
+    ) -> Result<(), TypeError> {
+        let range = range.start..range.end.min(self.size());
+        match self {
+            _ if range.is_empty() => {}
+            Self::Value(value) => _ = visit(range.start, &value[range]),
+            Self::Chunks(cells, _) => bitmap::visit(*cells, range, visit)?,
+        }
+        Ok(())
+    }
+
+    /// Copies a range; it is zero beyond the end.
+    pub(super) fn read(&mut self, range: Range<usize>) -> Result<Vec<u8>, CallError> {
+        if range.len() > READ_SIZE_MAX {
+            return Err(CallError::TooLarge { what: "the answer".into() });
+        }
+        let (start, mut bytes) = (range.start, vec![0; range.len()]);
+        self.visit(range, |offset, piece| {
+            bytes[offset - start..][..piece.len()].copy_from_slice(piece);
+            ReadControl::Continue
+        })?;
+        Ok(bytes)
+    }
+}
