@@ -226,12 +226,12 @@ pub fn delete(cells: &mut impl ReadCells, draft: &mut Draft) -> Result<bool, Typ
 /// # Errors
 /// Reading failed, or `Malformed` cells.
 pub fn expiry(cells: &mut impl ReadCells) -> Result<Option<Millis>, TypeError> {
-    if cells.families().may_have(Family::Generation)
-        && kinds(cells)?.is_some_and(|kinds| kinds.shown == Kind::Bounded)
-    {
+    if cells.families().may_have(Family::Generation) && is_shown(cells, Kind::Bounded)? {
         return bounded::expiry(cells);
     }
-    if let Some(shown) = string::shown(cells)? {
+    if let Some(shown) = string::shown(cells)?
+        && (is_absent_or_kind(cells, Kind::String) || is_shown(cells, Kind::String)?)
+    {
         return Ok(shown.expiry);
     }
     let now = cells.now();
@@ -385,6 +385,10 @@ fn change_expiry(
     Ok(true)
 }
 
+fn is_shown(cells: &mut impl ReadCells, kind: Kind) -> Result<bool, TypeError> {
+    Ok(kinds(cells)?.is_some_and(|kinds| kinds.shown == kind))
+}
+
 /// Returns whether a type has an element, or an increment that was not reset.
 fn shows(cells: &mut impl ReadCells, kind: Kind, families: Families) -> Result<bool, TypeError> {
     let mut has = |family| match families.surely_has(family) {
@@ -439,7 +443,8 @@ fn newest(cells: &mut impl ReadCells, kind: Kind) -> Result<HybridTime, TypeErro
     scan_types(cells, &FIRST_TYPE, |family, _, cell| {
         // Floors are traces of deletions, not live data.
         if Kind::of(family) == Some(kind) && !family.is_floor() {
-            newest = newest.max(cell.newest());
+            let is_register = register::is_register(Some(family));
+            newest = newest.max(if is_register { register::written(cell) } else { cell.newest() });
         }
         ReadControl::Continue
     })?;

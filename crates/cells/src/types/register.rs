@@ -146,6 +146,12 @@ pub fn siblings<'a>(cell: &Cell<'a>) -> Result<SmallVec<[Sibling<'a>; 2]>, TypeE
     Ok(siblings)
 }
 
+/// Returns when the newest value was written: a touch does not make it newer.
+pub(super) fn written(cell: &Cell<'_>) -> HybridTime {
+    let time = |one: &Version<'_>| Sibling::of_touch(one).map_or(one.time, |touch| touch.origin.0);
+    cell.live.iter().map(time).max().unwrap_or_default()
+}
+
 /// Returns the value that the last writer wrote.
 ///
 /// # Errors

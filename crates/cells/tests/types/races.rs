@@ -250,6 +250,31 @@ fn the_newest_type_hides_a_concurrent_one_and_del_removes_both() {
     assert!(cluster.replicas[1].cells.is_empty());
 }
 
+/// A set that hides an older string, which has this expiry.
+fn set_over_string(expiry: Option<Millis>) -> Cluster {
+    let mut cluster = Cluster::new(2);
+    cluster.replicas[1].now = Millis(2_000);
+    cluster.run(0, |view, draft| string::set(view, b"v", expiry, draft)).unwrap();
+    cluster.run(1, |view, draft| set::add(view, b"m", draft)).unwrap();
+    settled(cluster)
+}
+
+#[test]
+fn an_expiry_does_not_bring_a_hidden_string_forward() {
+    let mut cluster = set_over_string(None);
+    cluster.replicas[1].now = Millis(3_000);
+    assert!(cluster.run(1, |view, draft| key::expire(view, Millis(90_000), draft)).unwrap());
+    let cluster = settled(cluster);
+    assert_eq!(cluster.query(0, |view| key::kinds(view)).unwrap().shown, Kind::Set);
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), Some(Millis(90_000)));
+}
+
+#[test]
+fn the_expiry_of_a_hidden_string_is_not_that_of_its_key() {
+    let cluster = set_over_string(Some(Millis(90_000)));
+    assert_eq!(cluster.query(0, |view| key::expiry(view)), None);
+}
+
 #[test]
 fn concurrent_sketch_additions_are_merged() {
     let mut cluster = Cluster::new(2);
