@@ -147,6 +147,14 @@ pub fn kinds(cells: &mut impl ReadCells) -> Result<Option<Kinds>, TypeError> {
     Ok(shown.map(|shown| Kinds { shown, hidden: present.collect() }))
 }
 
+/// Returns whether the key exists, and this is its visible type.
+///
+/// # Errors
+/// Reading failed, or `Malformed` cells.
+pub fn is_shown(cells: &mut impl ReadCells, kind: Kind) -> Result<bool, TypeError> {
+    Ok(kinds(cells)?.is_some_and(|kinds| kinds.shown == kind))
+}
+
 /// Returns true if the key is certain, without reading its cells, to be absent or of this type.
 pub fn is_absent_or_kind(cells: &impl ReadCells, kind: Kind) -> bool {
     let families = cells.families();
@@ -383,10 +391,6 @@ fn change_expiry(
         record.change(cells, end, draft);
     }
     Ok(true)
-}
-
-fn is_shown(cells: &mut impl ReadCells, kind: Kind) -> Result<bool, TypeError> {
-    Ok(kinds(cells)?.is_some_and(|kinds| kinds.shown == kind))
 }
 
 /// Returns whether a type has an element, or an increment that was not reset.

@@ -64,8 +64,8 @@ pub(super) fn accounting(
 
 /// Fails if the key is a bounded counter; `what` is not possible for one.
 pub(super) fn refuse_bounded(cells: &mut Reader<'_>, what: &str) -> Result<(), CallError> {
-    let is_bounded = cells.families().may_have(Family::Generation)
-        && key::kinds(cells)?.is_some_and(|kinds| kinds.shown == Kind::Bounded);
+    let is_bounded =
+        cells.families().may_have(Family::Generation) && key::is_shown(cells, Kind::Bounded)?;
     if is_bounded { Err(CallError::NotForBounded { what: what.into() }) } else { Ok(()) }
 }
 
