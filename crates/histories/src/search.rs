@@ -1,12 +1,13 @@
 //! The search for an order of one group's calls: Wing and Gong's (1993), which tries every call
 //! that may be next and backtracks, with Lowe's (2017) memory of the positions that it has been in.
 //!
-//! Open calls would double the positions each, so it departs from theirs in three ways:
+//! Open calls would double the positions each, so it departs from theirs in four ways:
 //!
 //! - A call that changes nothing is taken as soon as it fits, without trying others first.
 //! - An open write is tried only when an answered call needs it. One that merges can always wait
 //!   that long, because it does the same later.
 //! - Of open writes that are alike, only the earliest is tried.
+//! - An open write that the next call overwrites unseen is left out: it may as well be lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -188,11 +189,14 @@ impl<'a> Search<'_, 'a> {
                     || steps.any(|(of, step)| of == name && key.is_helped(step, late)))
         };
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
-        let mut queue = VecDeque::from([(from.clone(), true)]);
-        while let Some((state, may_merge)) = queue.pop_front().filter(|_| self.work <= WORK_MAX) {
+        let mut queue = VecDeque::from([(from.clone(), true, None)]);
+        while let Some((state, may_merge, just_set)) = queue.pop_front()
+            && self.work <= WORK_MAX
+        {
+            let hides = |steps| just_set.is_some() && overwritten_key(steps) == just_set;
             let after = state.after(&operation.steps, now);
             let fits = after.is_some();
-            found.extend(after);
+            found.extend(after.filter(|_| !hides(&operation.steps)));
             if fits && !operation.is_write() {
                 break;
             }
@@ -200,7 +204,8 @@ impl<'a> Search<'_, 'a> {
             let may_merge = may_merge && !fits;
             for (index, write) in self.open.iter().enumerate() {
                 let is_next = write.twin.is_none_or(|twin| state.used.contains(&twin));
-                let is_tried = is_next && (may_merge || !write.merges);
+                let is_tried =
+                    is_next && if write.merges { may_merge } else { !hides(&write.steps) };
                 if state.used.contains(&index) || !is_tried || !is_relevant(write, &state) {
                     continue;
                 }
@@ -210,7 +215,8 @@ impl<'a> Search<'_, 'a> {
                     self.work += 1;
                     next.used.insert(index);
                     if seen.insert(next.clone()) {
-                        queue.push_back((next, may_merge));
+                        let just_set = overwritten_key(&write.steps).filter(|_| !write.merges);
+                        queue.push_back((next, may_merge, just_set));
                     }
                 }
             }
@@ -263,6 +269,11 @@ impl<'a> OpenWrite<'a> {
         }
         state.keys.get(name).unwrap_or(&Key::default()).merged(step).into_iter().map(with).collect()
     }
+}
+
+/// The key of a call that only sets a value, whatever was there.
+fn overwritten_key<'a>(steps: &Steps<'a>) -> Option<&'a str> {
+    if let [(key, Step::Write(..))] = steps[..] { Some(key) } else { None }
 }
 
 fn open_writes<'a>(open: &[Operation<'a>], open_calls: OpenCalls) -> Vec<OpenWrite<'a>> {

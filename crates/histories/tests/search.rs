@@ -200,3 +200,15 @@ fn the_search_agrees_with_trying_every_order() {
     }
     assert!(counts.iter().all(|count| *count > 2_000), "{counts:?}");
 }
+
+#[test]
+fn many_failed_overwrites_do_not_exhaust_the_search() {
+    let failed: String =
+        (0..40).map(|at| format!("{at} {} SET k lost{at} -> ?\n", at + 1)).collect();
+    let judged = |last: &str| {
+        let text =
+            format!("{failed}50 55 SET k a -> OK\n51 56 SET k b -> OK\n60 61 GET k -> {last}");
+        history(&text).judge(OpenCalls::RunWhole).failure().map(|text| text.starts_with("no order"))
+    };
+    assert_eq!([judged("a"), judged("lost7"), judged("never")], [None, None, Some(true)]);
+}
