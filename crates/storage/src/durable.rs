@@ -392,6 +392,10 @@ impl Store for DurableStore {
         self.log.entry(&mut *self.disk, shard, id, record)
     }
 
+    fn log_order(&self) -> Option<&dyn crate::LogOrder> {
+        Some(&self.log)
+    }
+
     fn replay(&mut self, out: &mut Vec<Entry>) -> Result<bool, StoreError> {
         self.replay.next_part(&mut *self.disk, out)
     }

@@ -65,6 +65,6 @@ pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
-    Entry, EntryId, FirstRows, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,
+    Entry, EntryId, FirstRows, LogOrder, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,
     ScanControl, Store, StoreError,
 };

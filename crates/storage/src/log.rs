@@ -8,6 +8,7 @@
 //! and the store must be reopened. The exception is a full disk, if the partly written bytes can be
 //! truncated; the turn then stays in the buffer.
 
+mod checkpoint;
 mod flushing;
 mod group_commit;
 mod index;
@@ -31,12 +32,12 @@ use index::ShardIndex;
 use marks::Marks;
 use record::{Body, HEADER_BYTES, Record};
 
+pub(crate) use checkpoint::{Checkpoint, Forgotten, ShardMarks};
 use flushing::WrittenOffset;
 pub use flushing::{FlushResult, PendingFlush};
 pub use group_commit::GroupCommit;
 use preallocation::Preallocation;
 pub(crate) use record::Position;
-pub(crate) use recover::{Checkpoint, Forgotten, ShardMarks};
 pub(crate) use replay::Replay;
 
 /// Once the buffer has this many bytes, it is written without waiting for the end of the turn.
@@ -391,6 +392,7 @@ impl Log {
         let is_safe = |(_, mark): &mut (u32, Option<Position>)| mark.is_some_and(|at| at <= synced);
         for (number, _) in self.obsolete.extract_if(.., is_safe) {
             if let Some(segment) = self.segments.remove(&number) {
+                self.marks.index.forget(number);
                 disk.remove(&segment.name)
                     .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
             }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::store::{EntryId, FirstRows, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError};
+use crate::store::{
+    EntryId, FirstRows, LogOrder, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
+};
 
 type Columns = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -16,12 +18,15 @@ pub struct MemoryStore {
     last_pin: u64,
     do_reads_fail: bool,
     is_log_too_large: bool,
+    appended_count: u64,
+    marks: Vec<u64>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Shard {
     groups: BTreeMap<Vec<u8>, Columns>,
-    log: BTreeMap<EntryId, Vec<u8>>,
+    /// Each entry with its position.
+    log: BTreeMap<EntryId, (u64, Vec<u8>)>,
     state: Option<Vec<u8>>,
 }
 
@@ -42,6 +47,13 @@ impl MemoryStore {
         self.is_log_too_large = true;
     }
 
+    /// Notes that every transaction in the log is whole, as a durable store does after a turn.
+    pub fn mark(&mut self) {
+        if self.marks.last() != Some(&self.appended_count) {
+            self.marks.push(self.appended_count);
+        }
+    }
+
     /// Counts the pins that have not ended.
     #[must_use]
     pub fn pin_count(&self) -> usize {
@@ -56,6 +68,20 @@ impl MemoryStore {
 
     fn columns(&self, row: Row<'_>) -> Option<&Columns> {
         self.shards.get(&row.shard)?.groups.get(row.group)
+    }
+}
+
+impl LogOrder for MemoryStore {
+    fn position(&self, shard: u16, id: EntryId) -> Option<u64> {
+        Some(self.shards.get(&shard)?.log.get(&id)?.0)
+    }
+
+    fn is_ascending(&self, _: u16, _: u64) -> bool {
+        false
+    }
+
+    fn mark_after(&self, position: u64) -> Option<u64> {
+        self.marks.get(self.marks.partition_point(|mark| *mark <= position)).copied()
     }
 }
 
@@ -157,7 +183,9 @@ impl Store for MemoryStore {
     }
 
     fn append(&mut self, shard: u16, id: EntryId, record: &[u8]) -> Result<(), StoreError> {
-        let old = self.shards.entry(shard).or_default().log.insert(id, record.to_vec());
+        let entry = (self.appended_count, record.to_vec());
+        self.appended_count += 1;
+        let old = self.shards.entry(shard).or_default().log.insert(id, entry);
         assert!(old.is_none(), "entry {id:?} of shard {shard} appended twice");
         Ok(())
     }
@@ -165,10 +193,14 @@ impl Store for MemoryStore {
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError> {
         record.clear();
         let held = self.shards.get(&shard).and_then(|shard| shard.log.get(&id));
-        if let Some(held) = held {
+        if let Some((_, held)) = held {
             record.extend_from_slice(held);
         }
         Ok(held.is_some())
+    }
+
+    fn log_order(&self) -> Option<&dyn LogOrder> {
+        Some(self)
     }
 
     fn forget(&mut self, shard: u16, actor: u64, through: u64) -> Result<(), StoreError> {

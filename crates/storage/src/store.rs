@@ -247,6 +247,11 @@ pub trait Store: fmt::Debug {
     /// Reads one entry into `record` (cleared first); false if it is unknown or forgotten.
     fn entry(&mut self, shard: u16, id: EntryId, record: &mut Vec<u8>) -> Result<bool, StoreError>;
 
+    /// Returns the order in which the entries were appended; `None` if the store keeps none.
+    fn log_order(&self) -> Option<&dyn LogOrder> {
+        None
+    }
+
     /// Returns the entries that the last checkpoint does not cover, in order and in batches,
     /// appending them to `out`. False when there are no more. To be applied before anything else is
     /// written; the entries are in the log already.
@@ -324,6 +329,19 @@ pub trait Store: fmt::Debug {
         let _ = shard;
         Ok(())
     }
+}
+
+/// The order of a log's entries, across shards.
+pub trait LogOrder {
+    /// Returns where an entry is; `None` if it is unknown or forgotten.
+    fn position(&self, shard: u16, id: EntryId) -> Option<u64>;
+
+    /// Whether it is known that an actor's entries were appended in the order of their counters.
+    fn is_ascending(&self, shard: u16, actor: u64) -> bool;
+
+    /// Returns a position soon after another at which every transaction is whole; `None` if the
+    /// next that is known is the end of the log.
+    fn mark_after(&self, position: u64) -> Option<u64>;
 }
 
 /// Two log positions, comparable only within one process.

@@ -24,6 +24,10 @@ struct ActorIndex {
     base: u64,
     window: VecDeque<Position>,
     stragglers: BTreeMap<u64, Position>,
+    /// The counter and position of the last entry that was added.
+    last: (u64, Position),
+    /// Whether the order of counters has ever differed from that of positions.
+    is_shuffled: bool,
 }
 
 impl ShardIndex {
@@ -36,7 +40,16 @@ impl ShardIndex {
                 place
             }
         };
-        self.actors[place].1.insert(id.counter, position)
+        let held = &mut self.actors[place].1;
+        held.is_shuffled |= id.counter < held.last.0 || position < held.last.1;
+        held.last = (id.counter, position);
+        held.insert(id.counter, position)
+    }
+
+    /// Whether an actor's positions are known to rise with its counters.
+    pub(crate) fn is_ascending(&self, actor: u64) -> bool {
+        let place = self.actors.binary_search_by_key(&actor, |(actor, _)| *actor);
+        place.is_ok_and(|place| !self.actors[place].1.is_shuffled)
     }
 
     /// Finds an entry.
@@ -228,6 +241,10 @@ mod tests {
                 assert!(held.insert(id, at).is_none(), "seed {seed}: twice");
             });
             assert_eq!(held, model, "seed {seed}");
+            for actor in (0..3).filter(|actor| index.is_ascending(*actor)) {
+                let own = model.iter().filter(|(id, _)| id.actor == actor);
+                assert!(own.map(|(_, at)| at).is_sorted(), "seed {seed}");
+            }
         }
     }
 }

@@ -16,6 +16,11 @@ use super::Log;
 use super::record::{Body, Position};
 use super::segment::file_name;
 use crate::disk::Disk;
+use crate::options::Options;
+use crate::store::{EntryId, LogOrder};
+
+/// One mark is remembered for so many bytes of log, or for a sixteenth of a segment.
+const SPACING_MAX: u32 = 64 << 10;
 
 /// Where the log stands between its marks.
 #[derive(Debug, Default)]
@@ -25,6 +30,46 @@ pub(super) struct Marks {
     /// The cluster time for the next one, in milliseconds.
     pub(super) time: u64,
     pub(super) is_in_transaction: bool,
+    pub(super) index: MarkIndex,
+}
+
+/// The positions of some marks, in order. A peer's repair can pause at these.
+#[derive(Debug, Default)]
+pub(super) struct MarkIndex {
+    spacing: u64,
+    positions: Vec<Position>,
+}
+
+impl MarkIndex {
+    pub(super) fn new(options: &Options) -> Self {
+        let spacing = (options.segment_bytes / 16).min(SPACING_MAX).into();
+        Self { spacing, positions: Vec::new() }
+    }
+
+    pub(super) fn note(&mut self, mark: Position) {
+        if self.positions.last().is_none_or(|last| last.0 + self.spacing <= mark.0) {
+            self.positions.push(mark);
+        }
+    }
+
+    pub(super) fn forget(&mut self, segment: u32) {
+        self.positions.retain(|mark| mark.segment() != segment);
+    }
+}
+
+impl LogOrder for Log {
+    fn position(&self, shard: u16, id: EntryId) -> Option<u64> {
+        Some(self.shards.get(shard)?.index.find(id)?.0)
+    }
+
+    fn is_ascending(&self, shard: u16, actor: u64) -> bool {
+        self.shards.get(shard).is_some_and(|held| held.index.is_ascending(actor))
+    }
+
+    fn mark_after(&self, position: u64) -> Option<u64> {
+        let marks = &self.marks.index.positions;
+        Some(marks.get(marks.partition_point(|mark| mark.0 <= position))?.0)
+    }
 }
 
 impl Log {
@@ -59,6 +104,7 @@ impl Log {
             self.stamp();
             self.push(0, Body::Mark { time: self.marks.time });
             self.marks.last = self.end();
+            self.marks.index.note(self.marks.last);
             for (_, mark) in &mut self.obsolete {
                 mark.get_or_insert(self.marks.last);
             }

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use codec::Reader;
 
-use super::marks::{Marks, cut_after};
+use super::checkpoint::{Checkpoint, Forgotten, ShardMarks};
+use super::marks::{MarkIndex, Marks, cut_after};
 use super::record::{Body, MARK_BYTES, Position, Record};
 use super::segment::{Parsed, file_name, file_segment, parse};
 use super::{Log, Preallocation, Replay, Segment, ShardLog, WrittenOffset};
@@ -21,59 +22,6 @@ use crate::disk::{Disk, read_file};
 use crate::options::{Millis, Options};
 use crate::report::{Affected, Cut, Damage, Report};
 use crate::store::StoreError;
-
-/// The log metadata stored in a checkpoint.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Checkpoint {
-    /// The rows contain everything logged before this position.
-    pub(crate) position: Position,
-    /// The segments that existed.
-    pub(crate) segments: Vec<u32>,
-    /// The discarded entries, by shard.
-    pub(crate) shards: BTreeMap<u16, ShardMarks>,
-}
-
-/// Which earlier entries of a shard are discarded.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ShardMarks {
-    /// Everything before this position is discarded.
-    pub(crate) dropped: Position,
-    pub(crate) forgotten: Vec<Forgotten>,
-}
-
-/// An actor's entries up to a counter and before a position are discarded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Forgotten {
-    pub(crate) actor: u64,
-    pub(crate) through: u64,
-    pub(crate) before: Position,
-}
-
-impl ShardMarks {
-    pub(super) fn forget(&mut self, new: Forgotten) {
-        let implies = |one: &Forgotten, other: &Forgotten| {
-            one.actor == other.actor && one.through >= other.through && one.before >= other.before
-        };
-        if !self.forgotten.iter().any(|old| implies(old, &new)) {
-            self.forgotten.retain(|old| !implies(&new, old));
-            self.forgotten.push(new);
-        }
-    }
-
-    /// Returns only the marks that can affect segments from `oldest` on.
-    pub(super) fn since(&self, oldest: u32) -> Self {
-        let start = Position::new(oldest, 0);
-        let forgotten = self.forgotten.iter().filter(|mark| mark.before > start);
-        let dropped = if self.dropped > start { self.dropped } else { Position::default() };
-        Self { dropped, forgotten: forgotten.copied().collect() }
-    }
-
-    fn discards(&self, actor: u64, counter: u64, at: Position) -> bool {
-        let is_forgotten =
-            |mark: &Forgotten| mark.actor == actor && counter <= mark.through && at < mark.before;
-        at < self.dropped || self.forgotten.iter().any(is_forgotten)
-    }
-}
 
 /// A recovered log.
 #[derive(Debug)]
@@ -121,6 +69,7 @@ struct Scan<'a> {
     end: Position,
     /// The end of the last mark, unless damage after it may have hidden a later one.
     mark: Option<Position>,
+    mark_index: MarkIndex,
     /// How many records follow the last mark.
     unfinished_count: u64,
     run: u64,
@@ -143,7 +92,7 @@ impl Log {
     ) -> Result<Opened, StoreError> {
         let names = disk.list().map_err(|source| StoreError::Disk { doing: "listing", source })?;
         let mut found: BTreeSet<u32> = names.iter().filter_map(|name| file_segment(name)).collect();
-        let mut scan = Scan::new(checkpoint, durable.max(checkpoint.position));
+        let mut scan = Scan::new(options, checkpoint, durable.max(checkpoint.position));
         scan.run(disk, &found, report)?;
         scan.report_missing(&found, report);
         report.is_tail_lost |= scan.end < scan.durable;
@@ -156,7 +105,7 @@ impl Log {
             found.retain(|segment| scan.segments.contains_key(segment));
             cut_after(disk, &mut found, mark)
                 .map_err(|source| StoreError::Disk { doing: "cutting the log", source })?;
-            scan = Scan::new(checkpoint, mark);
+            scan = Scan::new(options, checkpoint, mark);
             scan.run(disk, &found, &mut Report::default())?;
         } else if !is_half_created && found.contains(&last) {
             settle_last(disk, &file_name(last), scan.end)
@@ -186,7 +135,7 @@ impl Log {
             written_offset: WrittenOffset::new(0),
             preallocation: Preallocation::new(options.flush, options.segment_bytes, 0),
             obsolete: Vec::new(),
-            marks: Marks { last: end, ..Marks::default() },
+            marks: Marks { last: end, index: scan.mark_index, ..Marks::default() },
             is_full: false,
             is_failed: false,
         };
@@ -196,7 +145,7 @@ impl Log {
 }
 
 impl<'a> Scan<'a> {
-    fn new(checkpoint: &'a Checkpoint, durable: Position) -> Self {
+    fn new(options: &Options, checkpoint: &'a Checkpoint, durable: Position) -> Self {
         let mut shards = ByShard::<ShardLog>::default();
         for (shard, marks) in &checkpoint.shards {
             shards.get_or_default(*shard).marks = marks.clone();
@@ -215,6 +164,7 @@ impl<'a> Scan<'a> {
             absent: Vec::new(),
             end: Position::default(),
             mark: None,
+            mark_index: MarkIndex::new(options),
             unfinished_count: 0,
             run: 0,
             is_last_half_created: false,
@@ -366,6 +316,7 @@ impl<'a> Scan<'a> {
             }
             Body::Mark { .. } => {
                 (self.mark, self.unfinished_count) = (Some(Position(at.0 + MARK_BYTES)), 0);
+                self.mark_index.note(Position(at.0 + MARK_BYTES));
             }
             Body::Synced { .. } => {}
         }
