@@ -148,7 +148,8 @@ function showTiles(facts) {
       Math.max(0, ...silences) > 5000 ? "warn" : "good"],
     ["clients", `${totals.clients}`, "", "good"],
     ["conflicts", `${totals.conflicts}`, "since the start", "good"],
-    ["stale reads", `${totals.stale}`, `of ${totals.compared} compared`, "good"],
+    ["stale reads", `${totals.stale}`, `of ${totals.compared} sampled`,
+      totals.stale > totals.compared / 10 ? "warn" : "good"],
   ];
   for (const line of [...CHARTS[0].lines].reverse()) {
     const value = latest(line[0]);

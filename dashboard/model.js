@@ -86,7 +86,8 @@ function totals(facts) {
     answering: facts.nodes.filter((node) => node.state === "up").length,
     links: known.length,
     down: known.filter((pair) => pair.state === "down").length,
-    behind: known.filter((pair) => pair.state === "behind").length,
+    behind: known.filter((pair) =>
+      pair.state === "behind" || pair.state === "down" && pair.lacking > 0).length,
     differing: Math.max(0, ...known.map((pair) => pair.differing)),
     clients: sum((report) => report.clients),
     conflicts: sum((report) => report.conflicts),
@@ -128,6 +129,18 @@ export function span(ms) {
   return `${Math.floor(seconds / 3600)} h ${Math.floor(seconds / 60) % 60} min`;
 }
 
+// How many writes of one datacenter the other lacks, if some of its nodes report that.
+function lackingIn(facts, from, to) {
+  const counts = new Map();
+  for (const pair of facts.pairs.values()) {
+    if (pair.from.datacenter === from && pair.to.datacenter === to && pair.state !== "unknown") {
+      counts.set(pair.from, Math.min(pair.lacking ?? 0, counts.get(pair.from) ?? Infinity));
+    }
+  }
+  const count = [...counts.values()].reduce((sum, one) => sum + one, 0);
+  return counts.size === 0 ? "" : `${to} lacks ${count} writes of ${from}. `;
+}
+
 // The alerts, worst first, each with its evidence and advice.
 function alerts(facts) {
   const found = [];
@@ -139,7 +152,8 @@ function alerts(facts) {
       level: "bad",
       what: `${one.a} and ${one.b} cannot reach each other`,
       why: `All ${one.count} links that can be seen from node ${facts.me} are down${lasting}. ` +
-        "Both sides accept writes and will converge when the links are back.",
+        "Both sides accept writes and will converge when the links are back. " +
+        lackingIn(facts, one.a, one.b) + lackingIn(facts, one.b, one.a),
       what_to_do: "Look at the network between the datacenters. EACH_QUORUM, ALL and some " +
         "QUORUM requests are refused until then; LOCAL_QUORUM still works.",
     });
@@ -201,6 +215,15 @@ function lesser(facts, cut) {
         "nodes.",
       what_to_do: "Correct it, and check its time service. Data is safe: the node " +
         "uses cluster time.",
+    });
+  }
+  for (const node of facts.nodes.filter((one) => one.report?.causal_order === "suspended")) {
+    found.push({
+      level: "warn",
+      what: `Node ${node.node} may show half a transaction`,
+      why: "A repair has suspended causal order there, such as a snapshot sync.",
+      what_to_do: "It ends by itself once the node has been compared with every owner. Bring " +
+        "back or remove those that are down.",
     });
   }
   if (facts.nodes.some((node) => node.report?.clock?.agreement === "scattered")) {

@@ -156,16 +156,17 @@ export function predictedTable({ rows, measured }) {
   if (rows.length === 0) {
     const hint = document.createElement("p");
     hint.className = "hint";
-    hint.textContent = "How fresh reads would be is predicted once this node has made writes.";
+    hint.textContent = "How fresh reads would be is predicted once writes have been made.";
     return hint;
   }
-  const found = measured.reads_compared === 0 ? "no read has compared owners yet"
-    : `${measured.reads_stale} of ${measured.reads_compared} compared reads were stale`;
+  const found = measured.reads_compared === 0 ? "no read was sampled yet"
+    : `${measured.reads_stale} of ${measured.reads_compared} sampled reads were stale`;
   const spread = milliseconds(measured.everywhere_p99_ms);
   return table("How fresh a read is, predicted from the round trips of " +
     `${measured.writes} writes; found: ${found}, and 99 of 100 writes were everywhere after ` +
-    `${spread}`, ["reader in", "read", "write", "sees the last write at once", "99.9 % after"],
-  rows.map((row) => [row.reader, row.read.toUpperCase(), row.write.toUpperCase(),
+    `${spread}`,
+  ["reader in", "order", "read", "write", "sees the last write at once", "99.9 % after"],
+  rows.map((row) => [row.reader, row.order, row.read.toUpperCase(), row.write.toUpperCase(),
     `${(row.fresh_at_once * 100).toFixed(2)} %`, milliseconds(row.wait_ms_for_99_9_percent)]));
 }
 

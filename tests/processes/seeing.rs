@@ -44,6 +44,10 @@ fn a_key_is_traced_and_the_lag_is_shown() {
         predicted.status.success().then(|| text(&predicted))
     });
     assert!(predicted.contains("quorum") && predicted.contains("measured over"), "{predicted}");
+    let at_follower =
+        starling().args(["predict", "--node", &cluster.redis(2).to_string()]).output().unwrap();
+    let usual = text(&at_follower).lines().nth(1).unwrap().to_owned();
+    assert!(usual.contains("100.00 %") && usual.ends_with("primary"), "{usual}");
     let repaired = run(&cluster, &["repair", "--json"]);
     let report: Value = serde_json::from_slice(&repaired.stdout).unwrap();
     assert!(repaired.status.success(), "{report}");

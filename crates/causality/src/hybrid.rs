@@ -27,7 +27,7 @@ impl Millis {
     }
 }
 
-/// A timestamp: strictly increasing for one actor, ordered by wall time across actors.
+/// A timestamp: it rises from each unit of an actor to the next, and follows wall time.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HybridTime(u64);
 
@@ -79,7 +79,7 @@ impl fmt::Debug for HybridTime {
     }
 }
 
-/// The hybrid logical clock of one actor: strictly increasing, near wall time.
+/// The hybrid logical clock of one actor: it never goes back, and stays near wall time.
 #[derive(Clone, Debug)]
 pub struct HybridClock {
     last: HybridTime,
@@ -102,6 +102,16 @@ impl HybridClock {
         let wall = HybridTime::at(now);
         let near = if seen < self.limit(now) { seen.next() } else { HybridTime::default() };
         self.last = wall.max(self.last.next()).max(near);
+        self.last
+    }
+
+    /// Returns the timestamp of an operation in a unit that has the time `unit`. Only what
+    /// [`Self::mint`] must also exceed can make it later.
+    pub fn mint_in_unit(&mut self, now: Millis, unit: HybridTime, seen: HybridTime) -> HybridTime {
+        self.last = self.last.max(unit);
+        if self.last < seen && seen < self.limit(now) {
+            self.last = seen.next();
+        }
         self.last
     }
 

@@ -4,7 +4,7 @@ mod convergence;
 mod failover;
 pub(crate) mod members;
 pub(crate) mod peer_queries;
-pub(crate) mod prediction;
+mod prediction;
 mod settings;
 pub(crate) mod status;
 pub(crate) mod trace;

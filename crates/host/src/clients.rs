@@ -118,6 +118,10 @@ impl Clients {
         &self.hub.work
     }
 
+    pub(crate) fn set_causal_order(&self, order: node::CausalOrder) {
+        self.hub.causal_order.set(order.name());
+    }
+
     /// Records when the node starts a request, for latency statistics.
     pub(crate) fn note_begun(&self, request: RequestId, at: Micros) {
         self.open_calls.borrow_mut().begin(request, at);

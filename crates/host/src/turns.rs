@@ -14,6 +14,7 @@ pub(crate) mod caller;
 pub(crate) mod delay;
 mod held;
 pub(crate) mod inbox;
+pub(crate) mod order;
 pub(crate) mod profile;
 mod reads;
 pub(crate) mod slice;
@@ -89,6 +90,8 @@ pub(crate) struct Turns<'a> {
     is_disk_full: bool,
     /// Held output depends on a checkpoint that is not written yet.
     owes_checkpoint: bool,
+    /// What the data directory says.
+    is_unordered: bool,
     /// A write stall: the memtable must be written to tables first.
     is_write_stalled: bool,
     /// Where the last event came from.
@@ -114,6 +117,7 @@ impl<'a> Turns<'a> {
             group_commit: GroupCommit::default(),
             is_disk_full: false,
             owes_checkpoint: false,
+            is_unordered: order::was_unordered(&*shared.directory),
             is_write_stalled: false,
             last_source: Source::Timer,
             spare: Default::default(),
@@ -231,6 +235,8 @@ impl<'a> Turns<'a> {
         arrivals.shrink_to(EVENTS_COUNT_MAX);
         self.spare.0 = arrivals;
         self.persist_notes(&mut out)?;
+        order::save(&*self.shared.directory, &mut self.is_unordered, node.is_unordered());
+        self.clients.set_causal_order(node.causal_order());
         let notes_count = out.waits.len() + out.changes.len();
         let outputs_count =
             out.sends.len() + out.replies.len() + notes_count + served.replies_count();

@@ -1,17 +1,19 @@
 //! Anti-entropy: repairs what replication has missed.
 //!
 //! The [`exchange`] compares clocks every round, [`read_repair`] the keys that are read, and
-//! [`verification`] the rows themselves. A replica that is too far behind takes a snapshot
-//! ([`snapshot_sync`]).
+//! [`verification`] the rows themselves. What is missing is fetched in the order of a peer's log
+//! ([`log_fetches`]). A replica that is too far behind takes a snapshot ([`snapshot_sync`]).
 
 pub(crate) mod exchange;
+mod log_fetches;
+mod log_pages;
 pub(crate) mod read_repair;
 pub(crate) mod snapshot_sync;
 pub(crate) mod verification;
 
-use causality::NodeId;
+use causality::{Clock, Millis, NodeId};
 use wire::shard::{OpsResponse, Remaining};
-use wire::{Message, RequestId, ShardId};
+use wire::{LogPage, Message, RequestId, ShardId};
 
 use crate::cluster::retired::learn_sealed;
 use crate::context::Context;
@@ -21,6 +23,7 @@ use crate::mutation::Mutation;
 use crate::mutation::calls::taken_groups;
 use crate::primaries::Primaries;
 use exchange::{Exchange, on_root_digest};
+use log_fetches::{LogFetches, is_here};
 use read_repair::{KeyRequest, ReadRepairs};
 use snapshot_sync::SnapshotSyncs;
 use verification::Verification;
@@ -30,6 +33,7 @@ use verification::answering::on_tree_request;
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     pub(crate) exchange: Exchange,
+    pub(crate) log_fetches: LogFetches,
     pub(crate) repairs: ReadRepairs,
     pub(crate) snapshot_syncs: SnapshotSyncs,
     pub(crate) verification: Verification,
@@ -62,7 +66,7 @@ impl AntiEntropy {
 
     /// Handles a message of the exchange, of read repair, of verification or of a snapshot sync.
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
-        let Self { exchange, repairs, snapshot_syncs, verification } = self;
+        let Self { exchange, repairs, snapshot_syncs, verification, .. } = self;
         let rpc = |shard, request| Rpc { peer: from, shard, request };
         match message {
             Message::RootDigest { now: at, handed_over, root } => {
@@ -73,6 +77,10 @@ impl AntiEntropy {
             }
             Message::OpsRequest { shard, request, query } => {
                 exchange.on_ops_request(cx, rpc(shard, request), &query);
+            }
+            Message::LogRequest { request, shards } => {
+                let page = log_pages::next_page(cx, &shards);
+                cx.send(from, Message::LogResponse { request, page });
             }
             Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query } => {
                 let (keys, query) = (&keys[..], &query);
@@ -107,13 +115,55 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether a shard is catching up: a fetch or a snapshot sync is running or queued.
-    pub(crate) fn is_catching_up(&self, shard: u16) -> bool {
-        self.exchange.fetches.is_asked(shard) || self.snapshot_syncs.has(shard)
+    /// Takes a page of a peer's log.
+    pub(crate) fn on_log_page(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        (peer, request): (NodeId, RequestId),
+        page: LogPage,
+    ) {
+        let counts = &mut self.exchange.counts;
+        if self.log_fetches.on_page(cx, (primaries, counts), (peer, request), page) {
+            primaries.note_fetched(cx, peer, Fetched::Partly, 1);
+        }
+    }
+
+    /// Has the dots fetched that a peer has named. Returns the result, unless that must wait.
+    fn fetch_dots(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        fetch: Fetch,
+        (dots, horizon): (Clock, Millis),
+    ) -> Option<Fetched> {
+        let (Fetch { peer, shard, request, .. }, time) = (fetch, cx.time());
+        // The horizon is the evidence for versions that the peer has logged as dead.
+        if cx.replicas.get_mut(shard)?.apply_groups(&mut cx.store, time, horizon, &[]).is_err() {
+            return Some(Fetched::Failed);
+        }
+        cx.unstable.insert(shard);
+        cx.emit(Effect::Applied { shard });
+        let is_ignored = cx.is_mutated(Mutation::ReadResponsesIgnored) && request != UNAWAITED;
+        if is_here(cx, shard, &dots) || is_ignored {
+            return Some(Fetched::Completely { was_empty: dots.is_empty() });
+        }
+        if !cx.takes_in_order(shard) {
+            return Some(Fetched::Partly);
+        }
+        if request == UNAWAITED {
+            self.log_fetches.fetch_unless_busy(cx, primaries, peer, shard);
+            return Some(Fetched::Completely { was_empty: false });
+        }
+        // No read waits for a repair in the background, and its operations are probably in flight.
+        let delay_ms =
+            if self.repairs.is_in_background(request) { cx.ledger.lag.lag_ms() } else { 0 };
+        self.log_fetches.await_dots(cx, fetch, dots, delay_ms);
+        None
     }
 
     /// Applies the response to a fetch. Returns how far it got and how many operations were new;
-    /// `None` if the replica is gone.
+    /// `None` if the replica is gone, or [`Effect::Fetched`] will tell.
     pub(crate) fn apply_ops_response(
         &mut self,
         cx: &mut Context,
@@ -130,6 +180,10 @@ impl AntiEntropy {
                 self.snapshot_syncs.request_snapshot(cx, shard, peer);
                 return Some((Fetched::SnapshotNeeded, 0));
             }
+            OpsResponse::Dots { dots, horizon, sealed, .. } => {
+                sealed.inspect(|sealed| learn_sealed(cx, peer, shard, sealed));
+                return Some((self.fetch_dots(cx, primaries, fetch, (dots, horizon))?, 0));
+            }
             OpsResponse::Groups { groups, rest, horizon, sealed } => {
                 if let Some(sealed) = &sealed {
                     learn_sealed(cx, peer, shard, sealed);
@@ -138,9 +192,6 @@ impl AntiEntropy {
             }
         };
         let dots = groups.iter().flat_map(|group| &group.members).map(|member| member.dot);
-        if request == UNAWAITED && dots.clone().any(|dot| cx.topology.is_near(dot.actor.node())) {
-            primaries.reconcile(cx, peer);
-        }
         primaries.others_have_written(cx, shard, dots);
         let time = cx.time();
         let result =
@@ -148,6 +199,15 @@ impl AntiEntropy {
         // A read must not count this peer if some of its operations were refused.
         let is_mutated = cx.is_mutated(Mutation::RefusalForgotten);
         let is_applied = result.as_ref().is_ok_and(|result| !result.is_refused || is_mutated);
+        let is_mutated =
+            [Mutation::FetchedByCell, Mutation::KeyFetchedEarly].map(|it| cx.is_mutated(it));
+        if !groups.is_empty() && is_mutated == [false; 2] {
+            cx.note_unordered();
+        }
+        let members = groups.iter().flat_map(|group| &group.members);
+        for member in members.filter(|member| cx.replicas[shard].is_applied(member.dot)) {
+            cx.order.note(shard, member.dot);
+        }
         let result = result.unwrap_or_default();
         let count = result.applied.len() as u64;
         cx.counts.delivered.by_exchange += count;

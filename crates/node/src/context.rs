@@ -24,6 +24,7 @@ use crate::fallbacks::Fallbacks;
 use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
+use crate::order::Order;
 use crate::shard_set::ShardSet;
 use crate::time::cluster_clock::ClusterClock;
 use crate::withdrawn::Withdrawn;
@@ -60,6 +61,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) unstable: ShardSet,
     /// By shard, the first dot of a suspended transaction: a crash would take it back.
     pub(crate) unfinished: BTreeMap<u16, Dot>,
+    pub(crate) order: Order,
     pub(crate) changes: Changes,
     pub(crate) ledger: Ledger,
     pub(crate) withdrawn: Withdrawn,
@@ -92,9 +94,9 @@ pub(crate) struct Counts {
 pub struct Delivered {
     /// Sent by the coordinator of the write.
     pub by_write: u64,
-    /// Replayed from hints, stored while this node was unreachable.
+    /// Handed over by fallback nodes, which had stored them while this node was unreachable.
     pub by_hint: u64,
-    /// Fetched from peers, as by the exchange or a read.
+    /// Fetched from peers, as by the exchange, after a hint or for a read.
     pub by_exchange: u64,
     /// Completed snapshot syncs.
     pub snapshot_syncs: u64,

@@ -4,11 +4,15 @@
 //! in order as soon as the component returns; those that they cause come before the next one.
 
 use causality::{Instant, NodeId};
-use wire::{Batch, Ops, Outcome, RequestId};
+use wire::{Batch, Outcome, Parts, RequestId, ShardOps};
 
 use crate::cluster::levels::FallbackNode;
 use crate::event::KeyOf;
 use crate::fallbacks::ReplicaKind;
+use crate::fetch::{Fetch, Fetched};
+
+/// The largest unit that is replicated as one message; larger ones go in pieces.
+pub(crate) const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 /// Something that has happened in one component and concerns another.
 #[derive(Debug)]
@@ -16,15 +20,19 @@ pub(crate) enum Effect {
     /// A client's write was applied here, and goes to the other owners.
     Replicate(Write),
     /// A background task has written. No hints are kept: the exchange repairs lost messages.
-    Broadcast { batch: Batch, ops: Ops },
+    Broadcast(ShardOps),
+    /// This primary has fetched a page from another datacenter, which its followers lack too.
+    PassOn(Parts),
     /// Operations of other nodes were applied: calls and operations may have waited for them.
     Applied { shard: u16 },
     /// Withdrawn operations of this node were applied again.
     Revived { shard: u16 },
     /// Acknowledges a write to its coordinator, after the writes that it has unblocked.
     Acknowledge { origin: NodeId, batch: Batch, outcome: Outcome },
-    /// Operations have waited too long for the operations that they supersede.
-    DependenciesMissing { origin: NodeId, shard: u16, ops: Ops },
+    /// A unit has waited too long for its causes, which its sender has.
+    CausesMissing { sender: NodeId, shard: u16 },
+    /// The operations that a peer has named in answer to a fetch have come, or will not.
+    Fetched { fetch: Fetch, fetched: Fetched, count: u64 },
     /// A read at one owner was chosen for read repair in the background.
     ReadSampled { shard: u16, keys: Vec<KeyOf> },
     /// A stream has trimmed entries whose rows can be reclaimed.
@@ -58,9 +66,8 @@ pub(crate) enum Effect {
 /// The operations of one call, on their way to the other owners.
 #[derive(Debug)]
 pub(crate) struct Write {
-    pub(crate) batch: Batch,
+    pub(crate) part: ShardOps,
     pub(crate) kind: ReplicaKind,
-    pub(crate) ops: Ops,
     pub(crate) fallback_nodes: Vec<FallbackNode>,
     /// Operations that are unacknowledged by then become hints.
     pub(crate) deadline: Instant,

@@ -32,6 +32,7 @@ use replica::Reader;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::ReplicaKind;
+use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
 use batches::{execute_batch, version};
@@ -58,6 +59,11 @@ pub(crate) fn execute(
     (shard, kind): (u16, ReplicaKind),
     call: &Call,
 ) -> Result<Executed, CallError> {
+    let is_unit = call.operation.is_write() && !cx.is_mutated(Mutation::TimePerOperation);
+    if is_unit {
+        let time = cx.order.transaction_time.unwrap_or_else(|| cx.unit_time(shard..shard + 1));
+        cx.replicas.get_mut(shard).into_iter().for_each(|it| it.set_unit_time(Some(time)));
+    }
     let done = match &call.operation {
         // A fallback replica has too little of the shard for these.
         Operation::OnShard { .. } | Operation::Atomic { .. } if kind == ReplicaKind::Fallback => {
@@ -73,6 +79,9 @@ pub(crate) fn execute(
         Operation::Version | Operation::Watch => read_version(cx, shard, kind, call),
         _ => execute_on_key(cx, primaries, shard, kind, call),
     };
+    if is_unit && let Some(replica) = cx.replicas.get_mut(shard) {
+        replica.set_unit_time(None);
+    }
     if matches!(done, Err(CallError::Storage(_))) && kind == ReplicaKind::Owned {
         cx.emit(Effect::DamageSuspected { shard });
     }

@@ -1,14 +1,17 @@
 //! Requests for the operations that a peer has and this node lacks.
 //!
 //! The exchange, reads of several owners, read repair and new primaries all send them. The answer
-//! is applied in one place, and the component that asked learns how far it got: [`Fetched`].
+//! names the operations, which then come in the order of the peer's log; only a replica that cannot
+//! keep that order gets them at once, by cell. The component that asked learns how far it got:
+//! [`Fetched`].
 
 use causality::{Instant, NodeId};
 use replica::SealedDetail;
-use wire::shard::KeySum;
+use wire::shard::{KeySum, OpsRequest};
 use wire::{Message, Repair, RequestId, ShardId};
 
 use crate::context::Context;
+use crate::mutation::Mutation;
 
 /// The request id of messages whose answer no call waits for.
 pub(crate) const UNAWAITED: RequestId = RequestId(0);
@@ -54,6 +57,8 @@ pub(crate) fn fetch_shard(cx: &mut Context, fetch: Fetch) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
     let budget = if request == UNAWAITED { EXCHANGE_BUDGET } else { CALL_BUDGET };
+    let is_ordered = cx.takes_in_order(shard) && !cx.is_mutated(Mutation::FetchedByCell);
+    let budget = if is_ordered { OpsRequest::DOTS_ONLY } else { budget };
     let query = replica.groups_request(budget, sealed);
     cx.send(peer, Message::OpsRequest { shard: ShardId(shard), request, query });
 }
@@ -68,7 +73,9 @@ pub(crate) fn fetch_keys(
 ) {
     let Fetch { peer, shard, request, sealed } = fetch;
     let Some(replica) = cx.replicas.get(shard) else { return };
-    let query = replica.groups_request(CALL_BUDGET, sealed);
+    let is_ordered = cx.takes_in_order(shard) && !cx.is_mutated(Mutation::KeyFetchedEarly);
+    let budget = if is_ordered { OpsRequest::DOTS_ONLY } else { CALL_BUDGET };
+    let query = replica.groups_request(budget, sealed);
     let (shard, timeout_ms) = (ShardId(shard), deadline.since(cx.now));
     let message = Message::KeyOpsRequest { shard, request, repair, timeout_ms, keys, query };
     cx.send(peer, message);

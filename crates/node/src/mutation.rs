@@ -10,6 +10,24 @@ pub(crate) mod calls;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by the suite only"))]
 pub enum Mutation {
+    /// A write waits only for its causes in its own shard.
+    AfterPerShard,
+    /// A write waits only for the earlier ones of its own node.
+    OwnOrderOnly,
+    /// A transaction travels shard by shard.
+    PartsSentAlone,
+    /// The exchange fetches by cell.
+    FetchedByCell,
+    /// A read fetches its keys ahead of their causes.
+    KeyFetchedEarly,
+    /// A page of the log is applied although it ends within a unit.
+    PageCutAnywhere,
+    /// A page of the log has one shard after the other.
+    PageByShard,
+    /// Each operation of a unit has its own time.
+    TimePerOperation,
+    /// A node that takes something out of order does not say so.
+    DisorderUnsaid,
     /// A primary answers a read at a quorum from its own data.
     PrimaryReadsAlone,
     /// The log does not set a transaction apart, so what a crash leaves of it is replayed.
@@ -155,7 +173,8 @@ pub enum Mutation {
     LastCopyHintExpires,
     /// A hint may expire because an owner that has it seems up, although it may have died.
     HolderPresumed,
-    /// A read counts a peer although some of its operations were refused.
+    /// An actor is frozen before every owner has its operations, and a read counts a peer although
+    /// some were refused.
     RefusalForgotten,
     /// Hints are dropped when they are sent, not when they are acknowledged.
     HintDroppedWhenSent,

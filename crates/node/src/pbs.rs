@@ -42,6 +42,8 @@ pub struct Scenario<'a> {
     pub reader: Datacenter,
     /// The read quorum.
     pub read: Quorum,
+    /// Whether that owner is its datacenter's primary. The writer is one too.
+    pub is_at_primary: bool,
 }
 
 /// The predicted staleness and latencies.
@@ -101,7 +103,7 @@ pub fn predict(
         read_latency: Histogram::new(),
     };
     for _ in 0..draws {
-        let reader = readers[rng.usize(..readers.len())];
+        let reader = readers[if scenario.is_at_primary { 0 } else { rng.usize(..readers.len()) }];
         let (arrivals, answered) = owners.write(scenario.write, rng);
         let reads = owners.read(reader, scenario.read, rng);
         // The read sees the write if a responding owner had the write when asked.
@@ -259,7 +261,7 @@ mod tests {
     fn predicted(trips: &Histogram, (owners, read, write): (usize, usize, usize)) -> Prediction {
         let peers = peers(trips, owners - 1);
         let (read, write) = (of_all(read), of_all(write));
-        let scenario = Scenario { peers: &peers, write, reader: HERE, read };
+        let scenario = Scenario { peers: &peers, write, reader: HERE, read, is_at_primary: false };
         predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
     }
 
@@ -295,7 +297,7 @@ mod tests {
             .map(|(datacenter, trips)| Peer { datacenter, trips });
         let ask = |reader, read| {
             let write = Quorum { within: Some(HERE), answers: 2 };
-            let scenario = Scenario { peers: &peers, write, reader, read };
+            let scenario = Scenario { peers: &peers, write, reader, read, is_at_primary: false };
             predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1)).unwrap()
         };
         let at_one = |reader| ask(reader, Quorum { within: Some(reader), answers: 1 });
@@ -332,7 +334,7 @@ mod tests {
         let is_predicted = |trips, reader, read, write| {
             let peers = peers(trips, 2);
             let (read, write) = (of_all(read), of_all(write));
-            let scenario = Scenario { peers: &peers, write, reader, read };
+            let scenario = Scenario { peers: &peers, write, reader, read, is_at_primary: false };
             predict(scenario, 10, &mut fastrand::Rng::with_seed(1)).is_some()
         };
         assert!(is_predicted(&trips, HERE, 1, 1));

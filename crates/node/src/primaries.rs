@@ -34,7 +34,6 @@ mod handover;
 mod inheritance;
 mod lag;
 mod messages;
-mod reconciling;
 pub(crate) mod route;
 mod stamps;
 mod tenure;
@@ -139,8 +138,6 @@ enum Purpose {
     CatchUp,
     /// To catch up with the primary.
     Follow,
-    /// To get the remaining writes of a former primary.
-    Reconcile,
 }
 
 /// The clock that this replica must cover before it counts for its primary's writes.
@@ -189,7 +186,6 @@ pub(crate) struct Primaries {
     next_claim: Instant,
     last_tick: Instant,
     next_tick: Instant,
-    reconciling_until: Instant,
     fetches: BTreeMap<RequestId, (u16, Purpose)>,
     covering: BTreeMap<u16, CatchUpTarget>,
     /// The owner that has asked to take over, and when it last did.

@@ -26,7 +26,7 @@ use crate::fallbacks::actor::{is_fallback_actor, node_incarnation};
 use crate::fallbacks::late::LAST_INCARNATION;
 use crate::mutation::Mutation;
 use crate::notice::Notice;
-use crate::replication::dependencies::WaitingOps;
+use crate::replication::waiting::WaitingUnits;
 
 /// How often members that have not answered are asked: a link may drop messages.
 const ASK_EVERY_MS: u64 = 250;
@@ -156,7 +156,7 @@ impl Startup {
 /// of others that it has reported to have.
 pub(crate) fn on_history_request(
     cx: &mut Context,
-    waiting_ops: &WaitingOps,
+    waiting: &WaitingUnits,
     from: NodeId,
     assumed: Incarnation,
 ) {
@@ -171,7 +171,7 @@ pub(crate) fn on_history_request(
         (!minted.is_empty()).then_some(MintedIn { shard: ShardId(shard), clock: minted })
     };
     let held = cx.replicas.iter().map(|(shard, replica)| (shard, replica.whole_clock()));
-    let known = held.chain(cx.fallbacks.clocks()).chain(waiting_ops.clocks());
+    let known = held.chain(cx.fallbacks.clocks()).chain(waiting.clocks());
     // A follower mints little. What it has said that it has is the evidence then.
     let reported = cx.replicas.iter().filter_map(|(shard, replica)| {
         let mut clock = Clock::new();

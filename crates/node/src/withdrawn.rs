@@ -134,6 +134,7 @@ fn apply(cx: &mut Context, write: &WithdrawnWrite) -> bool {
         let is_done = ops.iter().all(|op| match replica.apply(&mut cx.store, time, &op.borrow()) {
             Ok(applied) => {
                 is_changed |= applied == Applied::Now;
+                cx.order.note(*shard, op.dot);
                 true
             }
             Err(error) => matches!(error, ReplicaError::Sealed { .. }),

@@ -97,6 +97,8 @@ pub struct ClientHub {
     pub memory: Rc<MemoryBudget>,
     /// What the node's thread has done for them.
     pub work: Work,
+    /// How far causal order holds at this node, for `INFO`; the driver keeps it current.
+    pub causal_order: Cell<&'static str>,
     /// The wrong rule that a test has enabled.
     #[cfg(feature = "mutation")]
     pub mutation: Cell<Option<Mutation>>,
@@ -128,7 +130,7 @@ impl ClientHub {
     /// Creates a hub with the given keyspace defaults, and the node's budget for clients.
     #[must_use]
     pub fn new(default_consistency: Rc<KeyspaceConsistency>, memory: Rc<MemoryBudget>) -> Self {
-        Self { default_consistency, memory, ..Self::default() }
+        Self { default_consistency, memory, causal_order: Cell::new("cluster"), ..Self::default() }
     }
 
     #[cfg(feature = "mutation")]

@@ -92,6 +92,8 @@ pub struct Replica {
     pub(crate) state: DurableState,
     pub(crate) condition: Condition,
     pub(crate) time: HybridClock,
+    /// The time of the unit that is being minted.
+    pub(crate) unit_time: Option<HybridTime>,
     pub(crate) tree: Tree,
     /// A deeper tree being built.
     pub(crate) resize: Option<TreeResize>,
@@ -196,6 +198,7 @@ impl Replica {
             me,
             settings,
             time: HybridClock::new(state.last_time, settings.skew_bound_ms),
+            unit_time: None,
             state,
             condition: Condition::Serving,
             tree: Tree::new(),

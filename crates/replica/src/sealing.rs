@@ -190,7 +190,10 @@ impl Replica {
     }
 
     /// Seals the actors that peers have sealed and whose dots have all arrived.
-    pub(crate) fn seal_completed(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
+    ///
+    /// # Errors
+    /// The store failed.
+    pub fn seal_completed(&mut self, store: &mut dyn Store) -> Result<(), ReplicaError> {
         let has_come = |actor: &Actor, freeze: &Freeze| {
             let mine = self.state.counters(*actor);
             freeze.is_sealed_elsewhere

@@ -41,6 +41,7 @@ struct Running {
     job: Job,
     commands: Vec<String>,
     replies: Vec<Reply>,
+    begun: causality::Millis,
 }
 
 impl Applications {
@@ -119,12 +120,15 @@ impl World<'_> {
         }
         let commands = job.commands(client, promises);
         connection.send(&commands[..1]);
-        running.insert(client, Running { connection, job, commands, replies: Vec::new() });
+        running.insert(
+            client,
+            Running { connection, job, commands, replies: Vec::new(), begun: self.now },
+        );
         self.reschedule_wake(at);
     }
 
     fn end_job(&mut self, client: u32) {
-        let Some(Running { connection, job, commands, replies }) =
+        let Some(Running { connection, job, commands, replies, begun }) =
             self.applications.running.remove(&client)
         else {
             return;
@@ -138,12 +142,13 @@ impl World<'_> {
             let call = &mut self.order.history.calls[promises.recorded[&client]];
             (call.ended, call.replies) = (Some(since_start(self.now)), replies.clone());
         }
+        self.applications.promises.was_unordered = self.was_unordered_since(begun);
         // Message loss never stops, so recovery needs only its last reply to succeed.
         let is_last_enough = matches!(job, Job::Recover | Job::Ordered(_));
         let mut needed = replies.iter().skip(if is_last_enough { commands.len() - 1 } else { 0 });
         if replies.len() == commands.len()
             && !needed.any(is_error)
-            && let Err(text) = self.applications.promises.check(client, job, &words, self.setup)
+            && let Err(text) = self.applications.promises.check(client, job, &words)
         {
             self.fail(CHECKER, text);
         }

@@ -1,5 +1,6 @@
 //! The checkers, one file per guarantee. They observe every event and change only their own state.
 
+mod causal;
 mod converged;
 mod equal;
 mod fallback_actors;
@@ -81,6 +82,7 @@ pub(crate) struct Checkers {
     turn_count: usize,
     /// A disk has lost data, and the owners have not been equal since.
     has_lost_data: bool,
+    causal: causal::Causal,
     dots: names::UniqueDots,
     starts: ledger::Starts,
     sessions: sessions::Sessions,
@@ -94,9 +96,13 @@ impl Checkers {
             Observed::Started { at } => {
                 self.dots.started(world, at);
                 self.starts.note(world, at);
+                self.causal.started(world, at);
             }
             Observed::Turned { at } => self.turned(world, at)?,
-            Observed::Sent { at, message } => self.monotonic.sent(world, at, message),
+            Observed::Sent { at, message } => {
+                self.monotonic.sent(world, at, message);
+                self.causal.sent(world, at, message);
+            }
             Observed::Arrived { from, at, message } => {
                 world.judge("unique dots", self.dots.arrived([from, at], message))?;
             }
@@ -105,6 +111,7 @@ impl Checkers {
             Observed::DataLost { at } => {
                 self.has_lost_data = true;
                 self.dots.data_lost(at);
+                self.causal.data_lost(at);
                 self.monotonic.data_lost(at);
                 self.transfers.data_lost(world, at);
             }
@@ -120,6 +127,7 @@ impl Checkers {
         if is_due((pair_count / 4).max(32)) {
             world.judge("equal clocks, equal state", equal::check(world))?;
         }
+        world.judge("causal order", self.causal.turned(world, at))?;
         self.monotonic.turned(world, at);
         if world.setup.has_changes() {
             world.judge(TRANSFERS, self.transfers.turned(world, at))?;

@@ -3,8 +3,8 @@
 use causality::{Actor, Clock, Counters};
 use cells::OwnedOp;
 use node::Event;
-use wire::Message;
 use wire::shard::OpsResponse;
+use wire::{LogPage, Message, ShardOps};
 
 use crate::process::Output;
 
@@ -43,8 +43,10 @@ pub(crate) fn output(out: &Output) -> String {
 fn describe(message: &Message) -> String {
     let kind = message.kind();
     match message {
-        Message::Replicate { shard, ops, .. } => {
-            format!("{kind:?} shard {}: {}", shard.0, dots(ops))
+        Message::Unit(unit) => format!("{kind:?} {}", parts(&unit.parts)),
+        Message::LogResponse { page, .. } => {
+            let LogPage { end, skipped, .. } = page;
+            format!("{kind:?} to {end:?}, {} skipped: {}", skipped.len(), parts(&page.parts))
         }
         Message::Acknowledged { shard, outcome, .. } => {
             format!("{kind:?} shard {}: {outcome:?}", shard.0)
@@ -67,6 +69,14 @@ fn describe(message: &Message) -> String {
     }
 }
 
+fn parts(parts: &[ShardOps]) -> String {
+    let part = |ShardOps { shard, after, ops, .. }: &ShardOps| {
+        let after = after.iter().map(|cause| format!(" after {}/{}", cause.shard.0, cause.dot));
+        format!("shard {}: {}{}", shard.0, dots(ops), after.collect::<String>())
+    };
+    parts.iter().map(part).collect::<Vec<_>>().join(", ")
+}
+
 fn dots(ops: &[OwnedOp]) -> String {
     let dots: Vec<String> = ops.iter().map(|op| op.dot.to_string()).collect();
     dots.join(" ")
@@ -74,6 +84,7 @@ fn dots(ops: &[OwnedOp]) -> String {
 
 fn groups(response: &OpsResponse) -> String {
     match response {
+        OpsResponse::Dots { dots, .. } => format!("lacks {}", clock(dots)),
         OpsResponse::Groups { groups, rest, .. } => {
             let members = groups.iter().flat_map(|group| &group.members);
             let dots: Vec<String> = members.map(|member| member.dot.to_string()).collect();

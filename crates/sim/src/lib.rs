@@ -52,5 +52,5 @@ pub use plan::{Outage, Plan};
 pub use plot::{Line, Plot, Scale};
 pub use profile::Profile;
 pub use run::{Report, Violation, measure, replay, run_plan};
-pub use setup::{Delay, Goal, Noise, Setup, Workload};
+pub use setup::{Delay, Noise, Setup, Workload};
 pub use shrink::shrink;

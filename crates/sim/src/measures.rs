@@ -181,10 +181,9 @@ impl Meter {
         let Event::Received { message, .. } = event else { return Vec::new() };
         let by = |path| message.ops().map(|(shard, op)| ((shard.0, op.dot), path)).collect();
         match message {
-            Message::Replicate { .. } | Message::Transaction { .. } | Message::Relay { .. } => {
-                by(Path::Write)
-            }
-            Message::Relayed { .. } => by(Path::Relay),
+            Message::Unit(unit) if unit.origin.is_some() => by(Path::Relay),
+            Message::Unit(_) | Message::Piece { .. } => by(Path::Write),
+            Message::LogResponse { .. } => by(Path::Exchange),
             Message::Hints { .. } => by(Path::Hint),
             Message::OpsResponse {
                 shard,

@@ -106,8 +106,6 @@ pub struct Setup {
     pub timeout_ms: u64,
     /// How often nodes gossip.
     pub gossip_interval_ms: u64,
-    /// What the checkers demand beyond what is promised.
-    pub goal: Option<Goal>,
     /// The deliberate bug that is enabled, if any.
     #[cfg(feature = "mutation")]
     pub mutation: Option<crate::mutation::Mutation>,
@@ -130,13 +128,6 @@ pub enum Workload {
     Editors,
     /// A bitmap and large collections, in several datacenters.
     Large,
-}
-
-/// A guarantee that is not given yet. Runs that demand one are expected to fail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goal {
-    /// No datacenter sees half of another's transaction.
-    WholeInEveryDatacenter,
 }
 
 impl Delay {
@@ -312,7 +303,6 @@ impl Default for Setup {
             coordination: CoordinationConfig::default(),
             timeout_ms: 60_000,
             gossip_interval_ms: GossipConfig::default().interval_ms,
-            goal: None,
             #[cfg(feature = "mutation")]
             mutation: None,
         }

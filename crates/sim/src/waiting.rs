@@ -188,7 +188,11 @@ fn single_fault(seed: u64, mutation: Option<M>) -> Checked {
 fn slow_return(seed: u64, mutation: Option<M>) -> Checked {
     let coordination =
         CoordinationConfig { spreads_primaries: seed % 2 == 1, ..Default::default() };
-    let setup = Setup { coordination, ..few_shards(3, mutation) };
+    let mut setup = Setup { coordination, ..few_shards(3, mutation) };
+    // From the log all shards catch up together; snapshots come one by one.
+    if seed >= 2 {
+        setup.log_bytes_max = 1 << 20;
+    }
     let mut load = Load::start(seed, &setup);
     // From now on the others hand shards to each other at once, and not during the catch-up.
     load.run_for(10_000)?;
@@ -339,7 +343,7 @@ fn no_single_fault_keeps_the_clients_of_healthy_nodes_waiting() {
 
 #[test]
 fn a_node_that_catches_up_slowly_takes_nothing_over() {
-    check(slow_return, 2, &[M::HandedToLaggard]);
+    check(slow_return, 3, &[M::HandedToLaggard]);
 }
 
 #[test]

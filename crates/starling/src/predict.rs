@@ -9,11 +9,11 @@ use crate::{Exit, http_client, output};
 
 /// Predict what each level would cost, and how fresh its reads would be
 ///
-/// By the model of probabilistically bounded staleness, from the round trips that the node has
-/// measured with its own writes, for a key that it owns; beside what it has measured. The model
+/// By the model of probabilistically bounded staleness, from the round trips that the nodes have
+/// measured with their writes; beside what they have measured. The model
 /// knows no read repair, hints or exchange, so it is pessimistic.
 #[derive(Args, Debug)]
-#[command(after_help = "Exits with 3 before the node has measured anything.\n\n\
+#[command(after_help = "Exits with 3 before anything was measured.\n\n\
                         Example:\n  starling predict --node 127.0.0.1:7002")]
 pub(crate) struct Predict {
     #[command(flatten)]
@@ -42,6 +42,7 @@ fn show(predicted: &Value) -> String {
         "write p50",
         "write p99",
         "read p99",
+        "order",
     ];
     let mut table = Table::new(&titles);
     for row in predicted["rows"].as_array().into_iter().flatten() {
@@ -49,14 +50,15 @@ fn show(predicted: &Value) -> String {
         let fresh = row["fresh_at_once"].as_f64().map(|part| format!("{:.2} %", part * 100.0));
         let cells = [&row["reader"], &row["read"], &row["write"], &json!(fresh)].map(Value::clone);
         let times = times.map(|name| json!(row[name].as_f64().map(|ms| format!("{ms:.1} ms"))));
-        table.row(cells.iter().chain(&times));
+        table.row(cells.iter().chain(&times).chain([&row["order"]]));
     }
     let measured = &predicted["measured"];
     let number = |name: &str| measured[name].as_f64().unwrap_or_default();
     format!(
-        "{}\nmeasured over {} writes: answered after p50 {:.1} ms, p99 {:.1} ms; at every owner \
-         after p50 {:.1} ms, p99 {:.1} ms; {} of {} compared reads were stale",
+        "{}\nfor a write in {}; measured over {} writes: answered after p50 {:.1} ms, p99 {:.1} \
+         ms; at every owner after p50 {:.1} ms, p99 {:.1} ms; {} of {} sampled reads were stale",
         table.text(),
+        predicted["writer"].as_str().unwrap_or_default(),
         measured["writes"],
         number("answered_p50_ms"),
         number("answered_p99_ms"),

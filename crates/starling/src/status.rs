@@ -81,6 +81,12 @@ fn warnings_of(node: &Value) -> Vec<String> {
         warnings.push(format!("the disk of node {id} will be full in {hours} hours at this rate"));
     }
     warnings.extend(node["fetching"].as_str().map(|line| format!("node {id} has {line}")));
+    if node["causal_order"] == "suspended" {
+        warnings.push(format!(
+            "node {id} may show half a transaction: a repair has suspended causal order, until it \
+             has been compared with every owner"
+        ));
+    }
     let all = coverage["shards"].as_u64().unwrap_or(0);
     let short = coverage["under_replicated"].as_u64().unwrap_or(0);
     match coverage["unavailable"]["local_quorum"].as_u64() {

@@ -32,6 +32,7 @@ mod link;
 mod message;
 mod ops;
 pub mod shard;
+mod unit;
 mod version;
 
 pub use clients::ClientMessage;
@@ -42,7 +43,8 @@ pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 pub use layout::Kind;
 pub use link::{Batch, Decoder, Encoder};
-pub use message::{Hello, Message, Outcome, Reason, ShardHash, ShardOps, TEXT_SIZE_MAX};
+pub use message::{Hello, Message, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
 pub use ops::Ops;
 pub use shard::Repair;
+pub use unit::{After, LogPage, PageEnd, Parts, ShardDot, ShardOps, ShardQuery, Unit};
 pub use version::{ProtocolRange, ProtocolVersion, VersionError};

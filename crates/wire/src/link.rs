@@ -11,7 +11,7 @@ use crate::layout::{Actors, ActorsByName, BodyReader, BodyWriter};
 use crate::message::Message;
 use crate::version::ProtocolVersion;
 
-/// What the operations of one [`Message::Replicate`] have in common.
+/// What the operations of one part of a [`Message::Unit`] have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Batch {
     /// Their shard.

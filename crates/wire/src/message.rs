@@ -4,7 +4,7 @@
 //! receiver; the values that only replicas understand are in [`crate::shard`].
 
 use api::UserTag;
-use causality::{Clock, HybridTime, Incarnation, Millis, NodeId};
+use causality::{HybridTime, Incarnation, Millis, NodeId};
 use merkle::{WalkRequest, WalkResponse};
 
 use crate::clients::ClientMessage;
@@ -14,6 +14,7 @@ use crate::shard::{
     CellsRequest, Comparison, KeySum, LostVersion, OpsRequest, OpsResponse, Reinstate, Repair,
     Sealing, SnapshotId, Summary, VersionList,
 };
+use crate::unit::{LogPage, ShardOps, ShardQuery, Unit};
 use crate::version::ProtocolRange;
 
 /// A message between two nodes.
@@ -62,38 +63,22 @@ pub enum Message {
         /// The request that it answered.
         request: RequestId,
     },
-    /// Operations to apply: live replication, or hints.
-    Replicate {
-        /// Their shard.
-        shard: ShardId,
-        /// Identifies the batch.
-        request: RequestId,
-        /// The term of the primary that sends it, if it may still withdraw some of the operations;
-        /// otherwise 0.
-        term: u64,
-        /// The operations; the messages to all owners share them.
-        ops: Ops,
-    },
-    /// One transaction's writes to several shards. Each part is handled and answered like a
-    /// [`Message::Replicate`]; they arrive together or not at all.
-    Transaction {
-        /// One for each shard.
-        parts: Vec<ShardOps>,
-    },
+    /// Live replication: writes to apply together, after their causes.
+    Unit(Unit),
     /// The answers to forwarded writes that follow, in case their primary is lost; opaque here.
     Receipts(Box<[u8]>),
     /// A question about writes whose primary was lost, or its answer; opaque here.
     Inquiry(Box<[u8]>),
-    /// A part of a transaction that is too large for one message; none is applied before all are.
+    /// A part of a unit that is too large for one message; none is applied before all are.
     Piece {
         /// The request of the transaction's first piece.
         transaction: RequestId,
         /// How many pieces it has.
         count: u64,
-        /// Answered like a [`Message::Replicate`].
+        /// The part.
         part: ShardOps,
     },
-    /// The answer to [`Message::Replicate`].
+    /// The answer to a part of a [`Message::Unit`].
     Acknowledged {
         /// The shard.
         shard: ShardId,
@@ -101,8 +86,8 @@ pub enum Message {
         request: RequestId,
         /// The result.
         outcome: Outcome,
-        /// Optionally, the sender's applied clock.
-        clock: Option<Clock>,
+        /// Whether the sender is the shard's primary in its datacenter, and so the best relay.
+        is_primary: bool,
     },
     /// Asks "are we equal?" for all shared shards at once.
     RootDigest {
@@ -151,10 +136,24 @@ pub enum Message {
         shard: ShardId,
         /// The request that this answers.
         request: RequestId,
-        /// As in [`Message::Replicate`].
+        /// As in [`ShardOps`].
         term: u64,
         /// The operations that the requester is missing.
         response: OpsResponse,
+    },
+    /// Asks for the first operations in the receiver's log that the sender lacks, of some shards.
+    LogRequest {
+        /// Identifies the request.
+        request: RequestId,
+        /// What the sender has.
+        shards: Vec<ShardQuery>,
+    },
+    /// The answer to [`Message::LogRequest`].
+    LogResponse {
+        /// The request that this answers.
+        request: RequestId,
+        /// The operations.
+        page: LogPage,
     },
     /// Asks the receiver to pin a snapshot of a shard. It may be repeated.
     SnapshotRequest {
@@ -262,32 +261,10 @@ pub enum Message {
     Hints {
         /// Their shard.
         shard: ShardId,
-        /// Identifies the batch; answered like [`Message::Replicate`].
+        /// Identifies the batch; answered like a part of a [`Message::Unit`].
         request: RequestId,
         /// The owner they are for.
         target: NodeId,
-        /// The operations.
-        ops: Ops,
-    },
-    /// Operations to apply and to pass on: one copy for the owners of a remote datacenter.
-    Relay {
-        /// Their shard.
-        shard: ShardId,
-        /// Identifies the batch; every owner answers the sender as if it had come directly.
-        request: RequestId,
-        /// The owners to forward it to.
-        targets: Vec<NodeId>,
-        /// The operations.
-        ops: Ops,
-    },
-    /// Operations to apply that a relay passes on.
-    Relayed {
-        /// Their shard.
-        shard: ShardId,
-        /// Identifies the batch.
-        request: RequestId,
-        /// The node that waits for the answer, which is that of [`Message::Replicate`].
-        origin: NodeId,
         /// The operations.
         ops: Ops,
     },
@@ -361,25 +338,6 @@ pub struct Hello {
     pub proof: Proof,
 }
 
-/// The part of a [`Message::Transaction`] in one shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardOps {
-    /// The shard.
-    pub shard: ShardId,
-    /// Identifies the batch.
-    pub request: RequestId,
-    /// As in [`Message::Replicate`].
-    pub term: u64,
-    /// The operations.
-    pub ops: Ops,
-}
-
-impl From<ShardOps> for Message {
-    fn from(ShardOps { shard, request, term, ops }: ShardOps) -> Self {
-        Self::Replicate { shard, request, term, ops }
-    }
-}
-
 /// The hash of one shard's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardHash {
@@ -436,18 +394,23 @@ numbered! {
 pub const TEXT_SIZE_MAX: usize = 1024;
 
 impl Message {
-    /// The operations that a write or a hint carries, each with its shard.
+    /// The parts of a unit or of a page of a log.
+    #[must_use]
+    #[inline]
+    pub fn parts(&self) -> &[ShardOps] {
+        match self {
+            Self::Unit(Unit { parts, .. })
+            | Self::LogResponse { page: LogPage { parts, .. }, .. } => parts,
+            Self::Piece { part, .. } => std::slice::from_ref(part),
+            _ => &[],
+        }
+    }
+
+    /// The operations that a write, a hint or a page of a log carries, each with its shard.
     pub fn ops(&self) -> impl Iterator<Item = (ShardId, &cells::OwnedOp)> {
-        let (one, parts) = match self {
-            Self::Replicate { shard, ops, .. }
-            | Self::Relay { shard, ops, .. }
-            | Self::Relayed { shard, ops, .. }
-            | Self::Hints { shard, ops, .. } => (Some((*shard, ops)), &[][..]),
-            Self::Transaction { parts } => (None, &parts[..]),
-            Self::Piece { part, .. } => (Some((part.shard, &part.ops)), &[][..]),
-            _ => (None, &[][..]),
-        };
-        let all = one.into_iter().chain(parts.iter().map(|part| (part.shard, &part.ops)));
+        let hinted =
+            if let Self::Hints { shard, ops, .. } = self { Some((*shard, ops)) } else { None };
+        let all = hinted.into_iter().chain(self.parts().iter().map(|part| (part.shard, &part.ops)));
         all.flat_map(|(shard, ops)| ops.iter().map(move |op| (shard, op)))
     }
 }

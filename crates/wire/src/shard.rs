@@ -12,8 +12,13 @@ pub struct OpsRequest {
     pub sealed: SealedPart,
     /// The sender has dropped versions that expired up to this time.
     pub horizon: Millis,
-    /// Roughly how many bytes the answer may take.
+    /// Roughly how many bytes the answer may take; [`Self::DOTS_ONLY`] asks for no operations.
     pub budget: u32,
+}
+
+impl OpsRequest {
+    /// The budget of a sender that takes operations only in the order of a log.
+    pub const DOTS_ONLY: u32 = 0;
 }
 
 /// A replica's sealed clock (the dots of retired actors), which usually equals its peer's.
@@ -68,6 +73,17 @@ pub enum OpsResponse {
         groups: Vec<Group>,
         /// Are there more than the budget allowed?
         rest: Remaining,
+        /// The sender has dropped versions that expired up to this time.
+        horizon: Millis,
+        /// The sender's retired actors, when the receiver's differ.
+        sealed: Option<Sealed>,
+    },
+    /// Only the names of the operations, which the receiver fetches in the order of the log.
+    Dots {
+        /// The missing dots.
+        dots: Clock,
+        /// When the first operation on the requested keys was minted, if the keys were looked at.
+        oldest: Option<HybridTime>,
         /// The sender has dropped versions that expired up to this time.
         horizon: Millis,
         /// The sender's retired actors, when the receiver's differ.

@@ -11,8 +11,8 @@ use causality::{Actor, Clock, Dot};
 use generate::Generator;
 use peak_alloc::PeakAlloc;
 use wire::{
-    Decoder, Encoder, Frame, FrameLimit, Kind, Message, Outcome, ProtocolVersion, RequestId, Scan,
-    ShardId, scan,
+    Decoder, Encoder, Frame, FrameLimit, Kind, Message, ProtocolVersion, RequestId, Scan, ShardId,
+    scan,
 };
 
 #[global_allocator]
@@ -72,17 +72,19 @@ fn worst_case_frames() -> Vec<(&'static str, Kind, Vec<u8>)> {
     let cells = [&[0; 3][..], &count, &first_cell, &[3, 1, 3].repeat(COUNT - 1)].concat();
     let versions = [&[0; 3][..], &[1], &head(2, (COUNT as u64) << 1), &key, &[1, 3, 0], &stamp];
     let versions = [&versions.concat()[..], &[0xc0, 0].repeat(COUNT - 1)].concat();
-    let runs = [&[0, 0, 0, 1, 1][..], &stamp[..10], &[3], &count, &[0].repeat(COUNT)].concat();
+    let runs =
+        [&[0, 0, 0, 3, 0, 0, 1][..], &stamp[..10], &[3], &count, &[0].repeat(COUNT)].concat();
     let prefix = |bytes: &[u8], rest: Vec<u8>| [bytes, &rest].concat();
     vec![
-        ("operations", Kind::Replicate, prefix(&[&[0; 3][..], &count].concat(), ops)),
+        ("operations", Kind::Unit, prefix(&[&[0, 0, 1, 0, 0, 0, 0][..], &count].concat(), ops)),
+        ("parts", Kind::Unit, [&[0, 0][..], &count, &[0; 5].repeat(COUNT)].concat()),
         ("groups", Kind::OpsResponse, prefix(&[&[0; 5][..], &count].concat(), groups)),
         ("members", Kind::OpsResponse, members(&[0xc0, 0], 3, &plain)),
         ("clears", Kind::OpsResponse, members(&[0xc3, 0, 1, 1, 4], 1, &clear)),
         ("cells", Kind::VersionList, prefix(&[0, 0], cells)),
         ("versions", Kind::VersionList, prefix(&[0, 0], versions)),
-        ("runs", Kind::Acknowledged, runs),
-        ("actors", Kind::Acknowledged, clock_of_known_actors(&[0, 0, 0, 1])),
+        ("runs", Kind::OpsResponse, runs),
+        ("actors", Kind::OpsResponse, clock_of_known_actors(&[0, 0, 0, 3, 0, 0])),
         ("sealed", Kind::OpsRequest, clock_of_known_actors(&[0, 0, 1])),
     ]
 }
@@ -97,8 +99,11 @@ fn clock_of_known_actors(prefix: &[u8]) -> Vec<u8> {
 /// A decoder with a full actor table.
 fn full_decoder() -> Decoder {
     let clock: Clock = (0..8191).map(|bits| Dot::new(Actor::from_bits(bits), 1)).collect();
-    let (shard, request, outcome) = (ShardId(0), RequestId(0), Outcome::Applied);
-    let all = Message::Acknowledged { shard, request, outcome, clock: Some(clock) };
+    let (shard, request) = (ShardId(0), RequestId(0));
+    let horizon = causality::Millis(0);
+    let response =
+        wire::shard::OpsResponse::Dots { dots: clock, oldest: None, horizon, sealed: None };
+    let all = Message::OpsResponse { shard, request, term: 0, response };
     let mut bytes = Vec::new();
     let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
     encoder.message(&all, &mut bytes).unwrap();

@@ -1,10 +1,15 @@
-//! Predicts the latency and staleness of each consistency level from this node's measurements.
+//! Predicts the latency and staleness of each consistency level from the cluster's measurements.
+
+use std::collections::BTreeMap;
 
 use http::documents::node::{Measured, PredictedLevels, Prediction};
 use node::pbs::{Datacenter, Peer, Quorum, Scenario, predict};
-use node::{Histogram, Introspection, MemberStatus};
+use node::{Histogram, MemberStatus};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 
-use crate::config::Config;
+use super::peer_queries::REPORT_TIMEOUT;
+use crate::shared::Shared;
 
 /// Monte Carlo samples per row: about a millisecond of work.
 const DRAWS: usize = 2_000;
@@ -17,56 +22,97 @@ struct Site<'a> {
     trips: Histogram,
 }
 
-/// Predicts each useful pair of read and write levels, for readers in each datacenter. The write
-/// goes to a key that this node owns.
-pub(crate) fn describe(
-    config: &Config,
-    members: &[MemberStatus],
-    seen: &Introspection,
-    copies: u8,
-) -> Prediction {
-    let sites = sites(config, members, seen, copies);
-    let reads = &seen.ledger.reads;
-    Prediction {
-        node: config.node.me.0,
-        rows: rows(&sites),
-        measured: Measured {
-            writes: seen.ledger.everywhere.count(),
-            answered_p50_ms: millis(seen.ledger.answered.quantile(0.5)),
-            answered_p99_ms: millis(seen.ledger.answered.quantile(0.99)),
-            everywhere_p50_ms: millis(seen.ledger.everywhere.quantile(0.5)),
-            everywhere_p99_ms: millis(seen.ledger.everywhere.quantile(0.99)),
-            reads_compared: reads.compared,
-            reads_stale: reads.stale,
-        },
+/// The buckets of a histogram, each with its count.
+type Buckets = Vec<(u64, u64)>;
+
+/// What one node has measured. Only primaries make writes, so any node must ask the others.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct Measurements {
+    datacenter: String,
+    answered: Buckets,
+    everywhere: Buckets,
+    /// Round trips, by the datacenter of the other end.
+    trips: BTreeMap<String, Buckets>,
+    reads_compared: u64,
+    reads_stale: u64,
+}
+
+impl Shared {
+    pub(crate) fn measurements(&self) -> Measurements {
+        let seen = self.introspect();
+        let (ledger, buckets) = (&seen.ledger, |times: &Histogram| times.buckets().collect());
+        let trips = ledger.arrivals.iter().map(|(name, it)| (name.clone(), buckets(&it.heard)));
+        Measurements {
+            datacenter: seen.status.datacenter.clone(),
+            answered: buckets(&ledger.answered),
+            everywhere: buckets(&ledger.everywhere),
+            trips: trips.collect(),
+            reads_compared: ledger.reads.compared,
+            reads_stale: ledger.reads.stale,
+        }
+    }
+
+    /// Predicts each useful pair of read and write levels, for readers in each datacenter.
+    pub(crate) async fn predict(&self) -> Prediction {
+        let answers = self.ask_peers(&json!({ "what": "measurements" }), REPORT_TIMEOUT).await;
+        let others = answers.into_values().filter_map(|one| serde_json::from_value(one).ok());
+        let all: Vec<Measurements> = [self.measurements()].into_iter().chain(others).collect();
+        let has_written = |name: &&str| {
+            all.iter().any(|one| one.datacenter == *name && !one.everywhere.is_empty())
+        };
+        let mut names = all.iter().map(|one| one.datacenter.as_str());
+        let writer = names.find(has_written).unwrap_or(&all[0].datacenter);
+        let (members, copies) = (self.active_members(), self.node.borrow().settings().now.copies());
+        let answered = merged(all.iter().map(|one| &one.answered));
+        let everywhere = merged(all.iter().map(|one| &one.everywhere));
+        Prediction {
+            node: self.config.node.me.0,
+            writer: writer.to_owned(),
+            rows: rows(&sites(writer, &members, &all, copies)),
+            measured: Measured {
+                writes: everywhere.count(),
+                answered_p50_ms: millis(answered.quantile(0.5)),
+                answered_p99_ms: millis(answered.quantile(0.99)),
+                everywhere_p50_ms: millis(everywhere.quantile(0.5)),
+                everywhere_p99_ms: millis(everywhere.quantile(0.99)),
+                reads_compared: all.iter().map(|one| one.reads_compared).sum(),
+                reads_stale: all.iter().map(|one| one.reads_stale).sum(),
+            },
+        }
     }
 }
 
-/// All datacenters with copies, this node's first.
+fn merged<'a>(all: impl Iterator<Item = &'a Buckets>) -> Histogram {
+    let mut histogram = Histogram::new();
+    all.flatten().for_each(|(end, count)| histogram.record_many(*end, *count));
+    histogram
+}
+
+/// All datacenters with copies, the writer's first.
 fn sites<'a>(
-    config: &'a Config,
+    writer: &str,
     members: &'a [MemberStatus],
-    seen: &Introspection,
+    all: &[Measurements],
     copies: u8,
 ) -> Vec<Site<'a>> {
-    let own = config.own().datacenter.as_str();
     let mut names: Vec<&str> = members.iter().map(|member| member.datacenter.as_str()).collect();
     names.sort_unstable();
     names.dedup();
-    names.sort_by_key(|name| *name != own);
+    names.sort_by_key(|name| *name != writer);
     let site = |name: &'a str| {
         let members = members.iter().filter(|member| member.datacenter == name);
-        let arrivals = seen.ledger.arrivals.get(name);
+        let writers = all.iter().filter(|one| one.datacenter == writer);
         Site {
             name,
             copies: members.count().min(usize::from(copies)),
-            trips: arrivals.map(|arrivals| arrivals.heard.clone()).unwrap_or_default(),
+            trips: merged(writers.filter_map(|one| one.trips.get(name))),
         }
     };
     names.into_iter().map(site).collect()
 }
 
-/// One row per pair of levels and reader datacenter; no rows until there are measurements.
+/// For each reader datacenter the defaults, and then one row per pair of levels at any owner; no
+/// rows until there are measurements.
 fn rows(sites: &[Site<'_>]) -> Vec<PredictedLevels> {
     let owners: usize = sites.iter().map(|site| site.copies).sum();
     let one = |at| ("local_one", Quorum { within: Some(at), answers: 1 });
@@ -79,12 +125,13 @@ fn rows(sites: &[Site<'_>]) -> Vec<PredictedLevels> {
     let pairs = readers.flat_map(|reader| {
         let own = Datacenter(0);
         [
-            (reader, one(reader), one(own)),
-            (reader, one(reader), local(own)),
-            (reader, local(reader), local(own)),
-            (reader, one(reader), quorum),
-            (reader, quorum, quorum),
-            (reader, one(reader), all),
+            ((reader, true), one(reader), local(own)),
+            ((reader, false), one(reader), one(own)),
+            ((reader, false), one(reader), local(own)),
+            ((reader, false), local(reader), local(own)),
+            ((reader, false), one(reader), quorum),
+            ((reader, false), quorum, quorum),
+            ((reader, false), one(reader), all),
         ]
     });
     // With one datacenter, `quorum` equals `local_quorum`.
@@ -96,7 +143,7 @@ fn rows(sites: &[Site<'_>]) -> Vec<PredictedLevels> {
 
 fn row(
     sites: &[Site<'_>],
-    reader: Datacenter,
+    (reader, is_at_primary): (Datacenter, bool),
     (read_level, read): (&'static str, Quorum),
     (write_level, write): (&'static str, Quorum),
 ) -> Option<PredictedLevels> {
@@ -108,13 +155,14 @@ fn row(
             std::iter::repeat_n(Peer { datacenter: Datacenter(at), trips: &site.trips }, others)
         })
         .collect();
-    let scenario = Scenario { peers: &peers, write, reader, read };
+    let scenario = Scenario { peers: &peers, write, reader, read, is_at_primary };
     // The same measurements give the same prediction.
     let prediction = predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(1))?;
     Some(PredictedLevels {
         reader: sites[reader.0].name.to_owned(),
         read: read_level,
         write: write_level,
+        order: if is_at_primary { "primary" } else { "near" },
         owners: peers.len() + 1,
         fresh_at_once: prediction.seen_after(0),
         fresh_after_10_ms: prediction.seen_after(10_000),
@@ -153,7 +201,9 @@ mod tests {
 
     #[test]
     fn higher_levels_wait_longer_and_see_more() {
-        let rows = rows(&[site("here", 3, (1..100).map(|step| step * 1000))]);
+        let mut rows = rows(&[site("here", 3, (1..100).map(|step| step * 1000))]);
+        let usual = rows.remove(0);
+        assert_eq!((&usual["order"], &usual["fresh_at_once"]), (&json!("primary"), &json!(1.0)));
         let levels: Vec<_> = rows.iter().map(|row| (&row["read"], &row["write"])).collect();
         assert_eq!(levels[1], (&json!("local_one"), &json!("local_quorum")));
         let (fresh, waits) = (column(&rows, "fresh_at_once"), column(&rows, "write_p50_ms"));
@@ -166,7 +216,7 @@ mod tests {
     #[test]
     fn each_datacenter_has_its_readers() {
         let rows = rows(&[site("a", 2, [1_000]), site("b", 2, [160_000])]);
-        assert_eq!(rows.len(), 12);
+        assert_eq!(rows.len(), 14);
         let remote: Vec<Value> = rows.into_iter().filter(|row| row["reader"] == "b").collect();
         assert!(column(&remote, "fresh_at_once")[1] < 0.01, "{remote:?}");
         assert!(column(&remote, "fresh_after_100_ms")[1] > 0.99);

@@ -34,6 +34,7 @@ impl Shared {
     pub(crate) fn answer_query(&self, query: &Value) -> Value {
         match query["what"].as_str() {
             Some("report") => json!(self.report()),
+            Some("measurements") => json!(self.measurements()),
             Some("records") => {
                 self.metadata.request_reload();
                 Value::Bool(true)
@@ -114,6 +115,7 @@ impl Shared {
             clock: describe_clock(node.clock_status()),
             coverage: describe_coverage(&node.coverage()),
             fetching: self.fetching(),
+            causal_order: status.causal_order.name(),
             disk: json!({
                 "free_bytes": usage.disk_free_bytes,
                 "used_bytes": usage.log_bytes + usage.table_bytes,

@@ -13,7 +13,7 @@ use node::Reply;
 
 use super::access::ClientIdentity;
 use super::{Http, background_tasks, health, metrics, repairs};
-use crate::admin::{prediction, trace};
+use crate::admin::trace;
 use crate::platform::Platform;
 use crate::turns::caller::Caller;
 
@@ -110,15 +110,7 @@ impl Http {
                     None => Problem::busy("no owner of the key answered").response(),
                 }
             }
-            Query::Predict => {
-                let seen = self.shared.introspect();
-                let members = self.shared.active_members();
-                let copies = self.shared.node.borrow().settings().now.copies();
-                Response::json(
-                    200,
-                    &prediction::describe(&self.shared.config, &members, &seen, copies),
-                )
-            }
+            Query::Predict => Response::json(200, &self.shared.predict().await),
             Query::Keys(scan) => self.scan(scan, user).await,
             Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),
             Query::BeginRepair { shards } => repairs::begin(&self.shared, shards.as_ref()),

@@ -110,6 +110,9 @@ families! { |it|
             ("stale", it.status.repairs.behind),
             ("repaired", it.status.repairs.moved),
         ]);
+    Gauge "starling_causal_order_suspended"
+        "1 while a repair lets this node show half a transaction, or an effect before its cause."
+        => count((it.status.causal_order == node::CausalOrder::Suspended).into());
     Counter "starling_late_requests" "Requests of peers dropped because they had already timed out."
         => count(it.status.late_count);
     Counter "starling_incarnations_begun"
@@ -203,9 +206,9 @@ families! { |it|
     Counter "starling_overwritten"
         "Values that lost to a concurrent one and were removed by a later write."
         => count(it.seen.losers_removed);
-    Counter "starling_reads_compared" "Reads that asked other owners."
+    Counter "starling_reads_compared" "Sampled reads that were compared with the other owners."
         => count(it.seen.ledger.reads.compared);
-    Counter "starling_stale_reads" "Compared reads whose key lacked a write here."
+    Counter "starling_stale_reads" "Compared reads that missed a write made before them."
         => count(it.seen.ledger.reads.stale);
 }
 

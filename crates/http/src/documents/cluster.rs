@@ -40,6 +40,9 @@ pub struct Basics {
     pub disk: Value,
     /// How far it has got with fetching shards, or what it waits for; null if it has all.
     pub fetching: Option<String>,
+    /// Across which keys it shows whole transactions and causes first; a repair may suspend that.
+    #[cfg_attr(test, schemars(extend("enum" = ["cluster", "shard", "suspended"])))]
+    pub causal_order: &'static str,
 }
 
 #[derive(Debug, Serialize)]

@@ -191,11 +191,13 @@ pub struct ConflictingVersion {
     pub time_ms: u64,
 }
 
-/// By probabilistically bounded staleness, from this node's measured round trips.
+/// By probabilistically bounded staleness, from the round trips that all nodes have measured.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Prediction {
     pub node: u32,
+    /// The datacenter of the write: the node's own, unless that has made none.
+    pub writer: String,
     /// Empty before anything was measured.
     pub rows: Vec<PredictedLevels>,
     pub measured: Measured,
@@ -208,6 +210,8 @@ pub struct PredictedLevels {
     pub reader: String,
     pub read: &'static str,
     pub write: &'static str,
+    /// Where the read runs: `primary`, the default, or `near`.
+    pub order: &'static str,
     pub owners: usize,
     /// How likely a read right after the answer to a write sees it.
     pub fresh_at_once: f64,

@@ -13,7 +13,7 @@ mod offers;
 mod pairs;
 mod unlinked;
 
-use causality::{HybridTime, Millis, NodeId};
+use causality::{Counters, HybridTime, Millis, NodeId};
 use wire::shard::{OpsRequest, OpsResponse, SealedPart};
 use wire::{ClockHash, Message, RootHash, ShardHash, ShardId};
 
@@ -32,6 +32,9 @@ use unlinked::probe_unlinked;
 
 /// The most shards asked for after one round; the rest follow with the next.
 const SHARDS_PER_ROUND_MAX: usize = 256;
+
+/// How many times `ops_given_max` a peer must lack in all shards together to be far behind.
+const FAR_BEHIND_FACTOR: u64 = 1_024;
 
 /// Statistics of the exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -116,7 +119,9 @@ impl Exchange {
             return rpc.send_ops(cx, OpsResponse::SnapshotNeeded);
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
-        let response = if request == UNAWAITED {
+        let response = if query.budget == OpsRequest::DOTS_ONLY {
+            replica.serve_dots(&mut cx.store, query, (request == UNAWAITED).then_some(moment))
+        } else if request == UNAWAITED {
             replica.serve_settled_groups(&mut cx.store, query, moment)
         } else {
             replica.serve_groups(&mut cx.store, query)
@@ -140,13 +145,32 @@ impl Exchange {
         let missing_count = replica.clock().count_beyond(&query.applied);
         let is_smaller = missing_count > cx.config.coordination.ops_given_max
             && missing_count > replica.summary().element_count;
+        let keeps_order = query.budget == OpsRequest::DOTS_ONLY && cx.topology.is_one_scope();
         // After a long partition only the side that lacks more syncs.
         is_smaller
+            && (!keeps_order || is_far_behind(cx, peer))
             && cx.is_writable(shard)
             && !replica.has_losses()
             && missing_count > query.applied.count_beyond(replica.clock())
             && self.offers.begin(cx.now, peer, shard)
     }
+}
+
+/// Whether a peer lacks so much of all shards that snapshots are worth their price: one shard is
+/// then ahead of the others, and causal order is suspended.
+fn is_far_behind(cx: &Context, peer: NodeId) -> bool {
+    let (mut missing_count, mut element_count) = (0, 0);
+    for replica in cx.replicas.values() {
+        let unconfirmed = |(actor, counters): (_, &Counters)| {
+            counters.highest().saturating_sub(replica.confirmed_through(actor))
+        };
+        missing_count += match replica.reported_by(peer) {
+            Some(theirs) => replica.clock().count_beyond(theirs),
+            None => replica.clock().iter().map(unconfirmed).sum(),
+        };
+        element_count += replica.summary().element_count;
+    }
+    missing_count > element_count.max(FAR_BEHIND_FACTOR * cx.config.coordination.ops_given_max)
 }
 
 /// Compares clocks with every linked peer.

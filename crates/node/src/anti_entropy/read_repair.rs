@@ -1,17 +1,18 @@
 //! Read repair: an owner that a read finds stale fetches what it lacks of the keys read.
 //!
 //! A key request carries the requester's clock and its hash sums around the keys. From these the
-//! receiver sees whether it may be stale itself, and if so requests the keys in turn. Operations
-//! with evidence travel both ways; merged state never does. Repairing before responding makes
+//! receiver sees whether it may be stale itself, and if so requests the keys in turn. What either
+//! lacks comes with its causes, in the order of the other's log. Repairing before responding makes
 //! quorum reads monotonic: a quorum has what one read returned, so the next read finds it through
 //! any owner.
 //!
-//! A sample of single-owner reads also triggers a repair, in the background.
+//! A sample of single-owner reads also triggers a repair, in the background. It measures how
+//! many of them are stale: those whose keys lacked a write that some owner had by then.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use causality::{Instant, NodeId};
-use cells::{KeyAddress, OwnedOp};
+use causality::{HybridTime, Instant, Millis, NodeId};
+use cells::KeyAddress;
 use wire::shard::{KeySum, OpsRequest, OpsResponse};
 use wire::{Repair, RequestId};
 
@@ -61,6 +62,17 @@ struct OpenRepair {
     deadline: Instant,
     /// The answer to a peer that waits for this repair.
     owed: Option<(Rpc, OpsResponse)>,
+    sample: Option<Sample>,
+}
+
+/// A read whose staleness is being measured.
+#[derive(Debug)]
+struct Sample {
+    read_at: Millis,
+    /// The owners that have not said yet what it has missed.
+    silent: Vec<NodeId>,
+    /// When the oldest write was made that it has missed.
+    missed: Option<Millis>,
 }
 
 /// A peer's request for some keys.
@@ -75,6 +87,11 @@ pub(crate) struct KeyRequest<'a> {
 impl ReadRepairs {
     pub(crate) fn is_open(&self, request: RequestId) -> bool {
         self.open.contains_key(&request)
+    }
+
+    /// Whether a request belongs to a repair for which no read waits.
+    pub(super) fn is_in_background(&self, request: RequestId) -> bool {
+        self.open.get(&request).is_some_and(|open| open.owed.is_none())
     }
 
     /// Drops the repairs that have timed out.
@@ -105,7 +122,7 @@ impl ReadRepairs {
         }
         let Some(replica) = cx.replicas.get_mut(shard.0) else { return };
         let Ok(response) = replica.serve_key_groups(&mut cx.store, query, keys) else { return };
-        let has_ops = matches!(response, OpsResponse::Groups { .. });
+        let has_ops = matches!(response, OpsResponse::Groups { .. } | OpsResponse::Dots { .. });
         let is_behind = has_ops && asked.repair != Repair::No && replica.is_behind(query, keys);
         let is_first = asked.repair == Repair::First && !cx.is_mutated(Mutation::RepairedLater);
         if !is_behind || !is_first && self.open.len() >= REPAIRS_MAX {
@@ -123,26 +140,8 @@ impl ReadRepairs {
         };
         let deadline = cx.now.plus(timeout_ms.min(cx.config.request_timeout_ms));
         let keys = keys.iter().map(|key| (key.keyspace, key.key.to_vec())).collect();
-        let open = OpenRepair { keys, repair: Repair::No, left: 1, deadline, owed };
+        let open = OpenRepair { keys, repair: Repair::No, left: 1, deadline, owed, sample: None };
         self.open_repair(cx, shard.0, &[from], open);
-    }
-
-    /// Asks a peer for all that is missing on the keys of some operations.
-    pub(crate) fn fetch_dependencies(
-        &mut self,
-        cx: &mut Context,
-        peer: NodeId,
-        shard: u16,
-        ops: &[OwnedOp],
-    ) {
-        if self.open.len() >= REPAIRS_MAX {
-            return;
-        }
-        let keys: BTreeSet<KeyOf> =
-            ops.iter().map(|op| (op.cell.keyspace, op.cell.key.to_vec())).collect();
-        let (keys, deadline) = (keys.into_iter().collect(), cx.deadline());
-        let open = OpenRepair { keys, repair: Repair::No, left: 1, deadline, owed: None };
-        self.open_repair(cx, shard, &[peer], open);
     }
 
     /// Retries the failed fetches of blocking repairs, except in shards with a snapshot sync.
@@ -167,6 +166,34 @@ impl ReadRepairs {
         let keys = open.keys.iter().map(|(keyspace, key)| KeyAddress { keyspace: *keyspace, key });
         let keys = replica.key_sums(keys);
         fetch_keys(cx, fetch, keys, open.repair, open.deadline);
+    }
+
+    /// Notes what an owner says that a sampled read has missed. It counts when all have answered.
+    pub(crate) fn note_answer(
+        &mut self,
+        cx: &mut Context,
+        (peer, request): (NodeId, RequestId),
+        response: &OpsResponse,
+    ) {
+        let Some(OpenRepair { sample: open @ Some(_), .. }) = self.open.get_mut(&request) else {
+            return;
+        };
+        let oldest = match response {
+            OpsResponse::Dots { dots, oldest, .. } if dots.is_empty() || oldest.is_some() => {
+                *oldest
+            }
+            OpsResponse::Groups { groups, .. } if groups.is_empty() => None,
+            OpsResponse::SealedNeeded => return,
+            _ => return *open = None,
+        };
+        let Some(sample) = open else { return };
+        // Later writes were made while the question was on its way.
+        let missed = oldest.map(HybridTime::millis).filter(|time| *time <= sample.read_at);
+        sample.missed = sample.missed.into_iter().chain(missed).min();
+        sample.silent.retain(|owner| *owner != peer);
+        if let Some(Sample { read_at, missed, .. }) = open.take_if(|it| it.silent.is_empty()) {
+            cx.ledger.reads.compared(read_at, missed);
+        }
     }
 
     /// Resumes a repair when a peer's answer has brought `count` operations.
@@ -206,7 +233,8 @@ impl ReadRepairs {
         }
         self.counts.sampled += 1;
         let (deadline, left) = (cx.deadline(), others.len());
-        let open = OpenRepair { keys, repair: Repair::Later, left, deadline, owed: None };
+        let sample = Some(Sample { read_at: cx.time(), silent: others.clone(), missed: None });
+        let open = OpenRepair { keys, repair: Repair::Later, left, deadline, owed: None, sample };
         self.open_repair(cx, shard, &others, open);
     }
 }

@@ -264,6 +264,8 @@ impl SnapshotSyncs {
                     cx.counts.delivered.snapshot_syncs += 1;
                     cx.transfers.end_sync(shard, replica.summary().element_count);
                     cx.unstable.insert(shard);
+                    cx.note_unordered();
+                    cx.renew_causes();
                     cx.emit(Effect::Applied { shard });
                     self.close(cx, shard);
                 }

@@ -38,6 +38,8 @@ fn remint_uncounted(cx: &mut Context, from: NodeId, shard: u16, sealed: &Sealed)
     cx.unstable.insert(shard);
     let reminted = replica.remint_uncounted(&mut cx.store, time, &uncounted, late_dot);
     let Ok(Reminted { count, minted }) = reminted else { return };
+    cx.note_unordered();
+    cx.renew_causes();
     cx.out.notices.push(Notice::Reminted { shard, peer: from, count });
     // Stop waiting for the old dots; every owner has all other operations of their actors.
     let mut over = uncounted.clone();

@@ -39,6 +39,7 @@ pub(crate) struct Topology {
     history: History,
     rows: Vec<Row>,
     has_same_candidates: bool,
+    is_one_scope: bool,
     /// The empty row for invalid shard numbers, which peers may send.
     nowhere: Row,
 }
@@ -79,6 +80,7 @@ impl Topology {
             history: History::Shared,
             rows: Vec::new(),
             has_same_candidates: false,
+            is_one_scope: false,
             nowhere: Row::default(),
         };
         topology.fill(view);
@@ -270,6 +272,11 @@ impl Topology {
         self.has_same_candidates
     }
 
+    /// Whether all shards have the same owners, and in each datacenter the same primary.
+    pub(crate) const fn is_one_scope(&self) -> bool {
+        self.is_one_scope
+    }
+
     /// The owners once the current membership change is complete.
     pub(crate) fn final_owners(&self, shard: u16) -> Vec<NodeId> {
         nodes(&self.present.new, shard)
@@ -350,6 +357,8 @@ impl Topology {
         }
         self.has_same_candidates =
             self.rows.windows(2).all(|two| two[0].candidates == two[1].candidates);
+        self.is_one_scope = primaries == PrimaryMode::One
+            && self.rows.windows(2).all(|two| two[0].everyone == two[1].everyone);
     }
 
     /// Computes the owners of a shard, and notes which earlier views still matter.

@@ -60,6 +60,11 @@ impl Transfers {
         self.bootstrapping.contains_key(&shard)
     }
 
+    /// Whether a snapshot sync of a shard is running or queued.
+    pub(crate) fn is_syncing(&self, shard: u16) -> bool {
+        self.syncing.contains(&shard)
+    }
+
     /// Ends the startup check: all shards may be used, except those still bootstrapping.
     pub(crate) const fn confirm(&mut self) {
         self.is_unconfirmed = false;

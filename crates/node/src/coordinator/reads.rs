@@ -6,11 +6,9 @@
 
 use api::{Call, CallError, Level, Operation};
 use causality::NodeId;
-use wire::shard::OpsResponse;
 
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
-use super::calls::Reading;
 use super::gathering::needs_gathering;
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::sessions::Needs;
@@ -178,20 +176,6 @@ impl Coordinator {
             }
             Fetched::Failed => self.calls.request_from_reserve(cx, request),
             Fetched::SnapshotNeeded => self.read_elsewhere(cx, request),
-        }
-    }
-
-    /// Notes whether a read of this replica alone would have been stale.
-    pub(crate) fn measure_staleness(
-        &self,
-        cx: &mut Context,
-        request: wire::RequestId,
-        response: &OpsResponse,
-    ) {
-        if let Some(Reading { call, is_exact: false, .. }) = self.calls.reading(request)
-            && let OpsResponse::Groups { groups, .. } = response
-        {
-            cx.ledger.reads.compared(cx.time(), &call.key, groups);
         }
     }
 }

@@ -11,19 +11,28 @@ use crate::effect::Effect;
 const THOUSAND: u32 = 1_000;
 
 /// Chooses the single-owner reads that are compared with the other owners in the background.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Sampler {
-    /// The credit towards the next sample, in thousandths.
-    sample: u32,
+    /// The credit towards the next sample, and how much that takes, in thousandths.
+    credit: u32,
+    price: u32,
+    /// Varies the price: every hundredth read could always be the same step of a client's loop.
+    rng: fastrand::Rng,
+}
+
+impl Default for Sampler {
+    fn default() -> Self {
+        Self { credit: 0, price: THOUSAND, rng: fastrand::Rng::with_seed(1) }
+    }
 }
 
 impl Sampler {
     /// Returns whether a read is due for sampling, and counts it only if it is not.
     fn count(&mut self, part: u32) -> bool {
-        let counted = self.sample + part.min(THOUSAND);
-        let is_next = counted >= THOUSAND;
+        let counted = self.credit + part.min(THOUSAND);
+        let is_next = counted >= self.price;
         if !is_next {
-            self.sample = counted;
+            self.credit = counted;
         }
         is_next
     }
@@ -32,7 +41,9 @@ impl Sampler {
     fn is_sampled(&mut self, part: u32) -> bool {
         let is_sampled = self.count(part);
         if is_sampled {
-            self.sample = self.sample + part.min(THOUSAND) - THOUSAND;
+            self.credit = self.credit + part.min(THOUSAND) - self.price;
+            let spread = THOUSAND.saturating_sub(part) / 2;
+            self.price = self.rng.u32(THOUSAND - spread..=THOUSAND + spread);
         }
         is_sampled
     }
@@ -69,11 +80,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sampler_matches_the_requested_rate() {
-        for (part, expected) in [(0, 0), (1, 10), (100, 1_000), (THOUSAND, 10_000)] {
-            let mut sampler = Sampler::default();
-            let sampled = (0..10_000).filter(|_| sampler.is_sampled(part)).count();
-            assert_eq!(sampled, expected);
+    fn the_sampler_matches_the_requested_rate_in_every_step_of_a_loop() {
+        for (part, expected) in [(0, 0), (10, 2_500), (100, 25_000), (THOUSAND, 250_000_usize)] {
+            let (mut sampler, mut by_step) = (Sampler::default(), [0_usize; 4]);
+            (0..1_000_000).for_each(|at| by_step[at % 4] += usize::from(sampler.is_sampled(part)));
+            let is_near = |count: &usize| count.abs_diff(expected) <= expected / 20;
+            assert!(by_step.iter().all(is_near), "{part}: {by_step:?}");
         }
     }
 }

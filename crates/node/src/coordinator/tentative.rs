@@ -16,7 +16,7 @@ use api::{Call, CallError, Level, Operation, Outcome};
 use causality::{Dot, Instant, NodeId};
 use cells::{KeyAddress, OwnedOp};
 use wire::shard::OpsResponse;
-use wire::{Batch, Message, Ops, ShardOps};
+use wire::{After, Batch, LogPage, Message, Ops, ShardOps, Unit};
 
 use super::Coordinator;
 use super::fallback_nodes::fallback_nodes;
@@ -56,6 +56,7 @@ pub(crate) struct Tentative {
 pub(super) struct Part {
     pub(super) batch: Batch,
     pub(super) ops: Ops,
+    after: After,
     requester: Requester,
     since: Instant,
     size: usize,
@@ -75,15 +76,8 @@ impl Part {
 impl Tentative {
     /// Lists a write that is being replicated, if it is tentative.
     #[inline]
-    pub(super) fn list(
-        &mut self,
-        cx: &Context,
-        by: Requester,
-        batch: Batch,
-        ops: &Ops,
-        size: usize,
-    ) {
-        let shard = batch.shard.0;
+    pub(super) fn list(&mut self, cx: &Context, by: Requester, part: &ShardOps, size: usize) {
+        let (batch, ops, shard) = (part.batch(), &part.ops, part.shard.0);
         if !ops.last().is_some_and(|op| is_tentative(cx, shard, op.dot)) {
             return;
         }
@@ -95,9 +89,18 @@ impl Tentative {
             self.lists.resize_with(index + 1, VecDeque::new);
         }
         let (ops, since, size) = (ops.clone(), cx.now, size + size_of::<Part>());
-        let (held, replies) = (Vec::new(), Vec::new());
+        let (after, held, replies) = (part.after.clone(), Vec::new(), Vec::new());
         self.size += size;
-        self.lists[index].push_back(Part { batch, ops, requester: by, since, size, held, replies });
+        self.lists[index].push_back(Part {
+            batch,
+            ops,
+            after,
+            requester: by,
+            since,
+            size,
+            held,
+            replies,
+        });
     }
 
     /// The shards that have tentative writes, with repetitions.
@@ -216,18 +219,16 @@ impl Coordinator {
         }
     }
 
-    /// Sends the tentative writes again on a new link. Otherwise the owner would fetch those that
-    /// the old link has lost shard by shard, and might end up with half of a transaction.
+    /// Sends the tentative writes again on a new link, so that they settle without a fetch.
     pub(crate) fn resend_tentative(&self, cx: &mut Context, peer: NodeId) {
         for list in &self.tentative.lists {
             let is_its = |part: &&Part| is_local_owner(cx, part.batch.shard.0, peer);
             let parts: Vec<&Part> = list.iter().filter(is_its).collect();
             for write in parts.chunk_by(|one, next| one.is_with(next)) {
-                let parts = write.iter().map(|Part { batch, ops, .. }| {
-                    let Batch { shard, request } = *batch;
-                    ShardOps { shard, request, term: 0, ops: ops.clone() }
-                });
-                cx.send(peer, Message::Transaction { parts: parts.collect() });
+                let parts = write.iter();
+                let parts =
+                    parts.map(|it| ShardOps::new(it.batch, it.after.clone(), it.ops.clone()));
+                cx.send(peer, Message::Unit(Unit::direct(parts.collect())));
             }
         }
     }
@@ -337,10 +338,11 @@ pub(super) fn settle_under(cx: &mut Context, shard: u16, call: &Call) {
 pub(super) fn find_op(message: &Message, holds: impl Fn(u16, Dot) -> bool) -> Option<u16> {
     let among = |shard: u16, ops: &Ops| ops.iter().any(|op| holds(shard, op.dot)).then_some(shard);
     match message {
-        Message::Replicate { shard, ops, .. }
-        | Message::Relay { shard, ops, .. }
-        | Message::Hints { shard, ops, .. } => among(shard.0, ops),
-        Message::Transaction { parts } => parts.iter().find_map(|it| among(it.shard.0, &it.ops)),
+        Message::Hints { shard, ops, .. } => among(shard.0, ops),
+        Message::Unit(Unit { parts, .. })
+        | Message::LogResponse { page: LogPage { parts, .. }, .. } => {
+            parts.iter().find_map(|it| among(it.shard.0, &it.ops))
+        }
         Message::OpsResponse { shard, response: OpsResponse::Groups { groups, .. }, .. } => {
             let mut members = groups.iter().flat_map(|group| &group.members);
             members.any(|member| holds(shard.0, member.dot)).then_some(shard.0)
@@ -354,10 +356,9 @@ pub(super) fn find_op(message: &Message, holds: impl Fn(u16, Dot) -> bool) -> Op
 fn stamp(primaries: &Primaries, message: &mut Message) -> bool {
     let term_of = |shard: wire::ShardId| primaries.own_term(shard.0).unwrap_or(0);
     match message {
-        Message::Replicate { shard, term, .. } | Message::OpsResponse { shard, term, .. } => {
-            *term = term_of(*shard);
-        }
-        Message::Transaction { parts } => {
+        Message::OpsResponse { shard, term, .. } => *term = term_of(*shard),
+        Message::Unit(Unit { parts, .. })
+        | Message::LogResponse { page: LogPage { parts, .. }, .. } => {
             parts.iter_mut().for_each(|part| part.term = term_of(part.shard));
         }
         _ => return false,

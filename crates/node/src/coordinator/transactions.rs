@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use api::{Call, CallError, Level, Operation, Outcome};
 use cells::{Keyspace, OwnedOp};
-use wire::{Message, ShardOps};
 
 use super::Coordinator;
 use super::replies::Queued;
@@ -20,7 +19,8 @@ use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_un
 use super::writes::{admit_call, lack_of_space, writes_account};
 use crate::cluster::levels::{AckPolicy, implies_local_quorum};
 use crate::context::Context;
-use crate::event::{AtomicCommand, Outbox, ReplyTo, Requester, TransactionId};
+use crate::effect::MESSAGE_SIZE_MAX;
+use crate::event::{AtomicCommand, ReplyTo, Requester, TransactionId};
 use crate::execute::execute;
 use crate::fallbacks::ReplicaKind;
 use crate::mutation::Mutation;
@@ -29,9 +29,6 @@ use crate::primaries::has_one_primary;
 /// The most bytes that a transaction may write, buffered until commit. Removals may take four times
 /// as much.
 const WRITTEN_SIZE_MAX: usize = 256 << 20;
-
-/// The largest transaction that is replicated as one message; larger ones go in pieces.
-const MESSAGE_SIZE_MAX: usize = 16 << 20;
 
 /// The transactions that are to run, and those that wait for acknowledgements.
 #[derive(Debug, Default)]
@@ -178,14 +175,6 @@ impl Admitted {
                 .any(|((_, shard), ops)| !ops.iter().all(|op| is_tentative(cx, *shard, op.dot)))
     }
 
-    fn packing(&self) -> Packing {
-        match self.written.len() {
-            0 | 1 => Packing::AsSent,
-            _ if self.written_size <= MESSAGE_SIZE_MAX => Packing::OneMessage,
-            _ => Packing::Pieces,
-        }
-    }
-
     fn keep(&mut self, shard: u16, call: &Call, ops: Vec<OwnedOp>) {
         if call.keyspace != Keyspace::OWN {
             self.level = Some(call.write);
@@ -260,6 +249,9 @@ impl Coordinator {
         if running.written.is_empty() && is_write && !cx.is_mutated(Mutation::UnfinishedReplayed) {
             cx.store.begin_transaction();
         }
+        if running.written.is_empty() && is_write {
+            cx.order.transaction_time = Some(cx.unit_time(cx.scope(shard)));
+        }
         let is_tentative = is_write
             && match running.finality {
                 Finality::Final => false,
@@ -270,6 +262,7 @@ impl Coordinator {
         let executed = if is_tentative { tentatively(cx, shard, run) } else { run(cx) };
         if running.written.is_empty() && !executed.as_ref().is_ok_and(|(_, ops)| !ops.is_empty()) {
             cx.store.end_transaction();
+            cx.order.transaction_time = None;
         }
         match executed {
             Ok((outcome, ops)) => {
@@ -301,15 +294,16 @@ impl Coordinator {
         }
     }
 
-    /// Replicates a transaction's writes; returns how they are to travel.
+    /// Replicates a transaction's writes.
     pub(crate) fn commit(
         &mut self,
         cx: &mut Context,
         AtomicCommand { id, reply_to, session, .. }: AtomicCommand,
         reply: Vec<u8>,
-    ) -> Packing {
+    ) {
         cx.store.end_transaction();
         cx.unfinished.clear();
+        cx.order.transaction_time = None;
         if self.is_in_transaction() {
             self.transactions.run_time = RunTime::Short;
             self.primaries.schedule_now();
@@ -321,7 +315,6 @@ impl Coordinator {
         if running.finality != Finality::Final && running.is_irrevocable(cx) {
             running.written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
         }
-        let packing = running.packing();
         let Admitted { at: (own, kind), written, level, is_deposed, finality, rests_on, .. } =
             running;
         // Scripts and libraries are stored at this level.
@@ -372,43 +365,6 @@ impl Coordinator {
                 let level = if is_low { Level::LocalQuorum } else { level };
                 self.replicate(cx, reply_to, shard, level, (Outcome::Done, ops));
             }
-        }
-        packing
-    }
-}
-
-/// How a transaction's writes travel, so that if the primary dies, each owner has all or none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Packing {
-    /// They are one message already.
-    AsSent,
-    OneMessage,
-    Pieces,
-}
-
-impl Packing {
-    /// Replaces the `Replicate` messages from index `first` on.
-    pub(crate) fn pack(self, first: usize, out: &mut Outbox) {
-        if self == Self::AsSent {
-            return;
-        }
-        let mut by_owner: BTreeMap<_, Vec<ShardOps>> = BTreeMap::new();
-        for (to, message) in out.sends.split_off(first) {
-            match message {
-                Message::Replicate { shard, request, term, ops } => {
-                    by_owner.entry(to).or_default().push(ShardOps { shard, request, term, ops });
-                }
-                other => out.sends.push((to, other)),
-            }
-        }
-        for (to, parts) in by_owner {
-            if self == Self::OneMessage {
-                out.sends.push((to, Message::Transaction { parts }));
-                continue;
-            }
-            let (transaction, count) = (parts[0].request, parts.len() as u64);
-            let pieces = parts.into_iter().map(|part| Message::Piece { transaction, count, part });
-            out.sends.extend(pieces.map(|piece| (to, piece)));
         }
     }
 }

@@ -7,7 +7,7 @@ use api::{Call, CallError, Level, Operation, Outcome, PARAMETERS_KEY};
 use causality::Instant;
 use cells::{Family, Keyspace, OwnedOp};
 use storage::StoreError;
-use wire::{Batch, Message, Ops, ShardId};
+use wire::{After, Batch, Message, Ops, ShardId, ShardOps};
 
 use super::Coordinator;
 use super::call::{PendingCall, Phase};
@@ -138,15 +138,21 @@ impl Coordinator {
         }
         waiting.size = ops.iter().map(|op| OpRef::of(op, shard, kind).size as usize).sum();
         let batch = Batch { shard: ShardId(shard), request };
-        self.tentative.list(cx, waiting.reply_to.requester, batch, &ops, waiting.size);
+        let after = match ops.last().filter(|_| kind == ReplicaKind::Owned) {
+            Some(last) => cx.take_causes(shard, last.dot),
+            None => After::new(),
+        };
+        let part = ShardOps::new(batch, after, ops);
+        self.tentative.list(cx, waiting.reply_to.requester, &part, waiting.size);
         let (fallback_nodes, deadline) =
             (waiting.fallback_nodes.clone(), waiting.reply_to.deadline);
-        cx.emit(Effect::Replicate(Write { batch, kind, ops, fallback_nodes, deadline }));
+        cx.emit(Effect::Replicate(Write { part, kind, fallback_nodes, deadline }));
         self.wait(cx, request, waiting);
     }
 
-    /// Returns whether a message holds only what this node has written as primary. It need not wait
-    /// for the disk: no later process uses these dots, and no reply leaves before the flush.
+    /// Returns whether a message holds only what this node has written as primary, or relays. It
+    /// need not wait for the disk: no later process uses these dots, and no reply leaves before
+    /// the flush.
     pub(crate) fn is_written_as_primary(
         &self,
         cx: &Context,
@@ -158,8 +164,10 @@ impl Coordinator {
             self.primaries.leads(now, shard) && ops.iter().all(|op| Some(op.dot.actor) == actor)
         };
         match message {
-            Message::Replicate { shard, ops, .. } => is_own(*shard, ops),
-            Message::Transaction { parts } => parts.iter().all(|one| is_own(one.shard, &one.ops)),
+            // What a relay passes on must not be overtaken by its own writes, which may rest on it.
+            Message::Unit(unit) => {
+                unit.origin.is_some() || unit.parts.iter().all(|one| is_own(one.shard, &one.ops))
+            }
             Message::Piece { part, .. } => is_own(part.shard, &part.ops),
             Message::Receipts(_) => true,
             _ => false,

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use causality::{Millis, NodeId};
-use wire::shard::Group;
 
 use super::Ledger;
 use super::histogram::{Histogram, Micros};
@@ -55,26 +54,24 @@ pub struct PeerLag {
     pub heard: Histogram,
 }
 
-/// What reads found when they compared owners.
+/// What a sample of the reads at one owner has missed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reads {
-    /// How often a read compared the local replica with another owner.
+    /// How many reads were compared with the other owners.
     pub compared: u64,
-    /// How often the key lacked a write here: a read of this replica alone would have been stale.
+    /// How many of them missed a write that another owner had made by then.
     pub stale: u64,
     /// The age of the missing write; off by the clocks' skew.
     pub age: Histogram,
 }
 
 impl Reads {
-    /// Records whether a peer's response to a read has operations on the key that were missing.
-    pub(crate) fn compared(&mut self, now: Millis, key: &[u8], missing: &[Group]) {
+    /// Records a sampled read, and when the oldest write was made that it has missed.
+    pub(crate) fn compared(&mut self, read_at: Millis, missed: Option<Millis>) {
         self.compared += 1;
-        let of_key = missing.iter().filter(|group| &group.cell.key[..] == key);
-        let times = of_key.flat_map(|group| group.members.iter().map(|member| member.time));
-        if let Some(oldest) = times.min() {
+        if let Some(missed) = missed {
             self.stale += 1;
-            self.age.record(now.0.saturating_sub(oldest.millis().0) * 1_000);
+            self.age.record(read_at.0.saturating_sub(missed.0) * 1_000);
         }
     }
 }

@@ -315,10 +315,10 @@ pub(super) fn mint_unawaited(
     cx.unstable.insert(shard);
     let request = cx.new_request();
     track(cx, shard, request, &ops);
-    cx.emit(Effect::Broadcast {
-        batch: wire::Batch { shard: ShardId(shard), request },
-        ops: ops.into(),
-    });
+    let Some(last) = ops.last() else { return 0 };
+    let after = cx.take_causes(shard, last.dot);
+    let batch = wire::Batch { shard: ShardId(shard), request };
+    cx.emit(Effect::Broadcast(wire::ShardOps::new(batch, after, ops.into())));
     count
 }
 

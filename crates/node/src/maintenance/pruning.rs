@@ -1,8 +1,8 @@
 //! Drops expired versions, log entries that no owner needs, and obsolete clears.
 //!
 //! The log keeps an operation until every owner has it. An owner that stays down would so fill the
-//! disks of the others. When the log is too large it is therefore no longer kept for a minority of
-//! owners that are down; they catch up by snapshot sync.
+//! disks of the others. When the log is too large it is therefore no longer kept for owners that
+//! are down, be they a whole datacenter; they catch up by snapshot sync.
 
 use std::collections::BTreeSet;
 
@@ -58,8 +58,10 @@ impl Pruning {
             .filter(|owner| *owner != cx.config.me)
             .partition(|owner| cx.liveness(*owner) == Liveness::Down);
         // A damaged replica, or a minority that the others may remove, needs its log to hand its
-        // writes over. And if both sides of a partition truncated, all would sync at once.
-        let is_majority = up.len() + 1 > down.len();
+        // writes over. A majority of a datacenter is no such minority: it goes on writing.
+        let near_count =
+            |nodes: &Nodes| nodes.iter().filter(|it| cx.topology.is_near(**it)).count();
+        let is_majority = up.len() + 1 > down.len() || near_count(&up) + 1 > near_count(&down);
         if !is_majority || !cx.serves(shard) {
             return Nodes::from_slice(owners);
         }

@@ -12,7 +12,7 @@
 //! So the rounds wait until no member holds operations of past incarnations; each member gossips
 //! that, and accepts no more of them from then on.
 
-use causality::Actor;
+use causality::{Actor, Counters, NodeId};
 
 use super::sealing::SealingRounds;
 use crate::anti_entropy::snapshot_sync::SnapshotSyncs;
@@ -77,7 +77,18 @@ fn actor_to_retire(cx: &Context, snapshot_syncs: &SnapshotSyncs, shard: u16) -> 
         return None;
     }
     let replica = cx.replicas.get(shard)?;
-    replica.clock().iter().map(|(actor, _)| actor).find(|actor| cx.is_over(*actor))
+    // An owner refuses what it lacks of a frozen actor, and would have to take the rest unordered.
+    let is_everywhere = |(actor, counters): &(Actor, &Counters)| {
+        let is_reported = |node: &NodeId| {
+            let theirs = replica.reported_by(*node).and_then(|clock| clock.get(*actor));
+            theirs.is_some_and(|theirs| theirs.covers(counters))
+        };
+        counters.highest() <= replica.confirmed_through(*actor)
+            || cx.topology.other_owners(shard).iter().all(is_reported)
+            || cx.is_mutated(Mutation::RefusalForgotten)
+    };
+    let mut over = replica.clock().iter().filter(|(actor, _)| cx.is_over(*actor));
+    over.find(is_everywhere).map(|(actor, _)| actor)
 }
 
 /// Whether no member holds operations of past incarnations for other owners.

@@ -69,6 +69,17 @@ pub(crate) fn taken_groups(
     groups.into_iter().filter(|group| !is_removal(group)).collect()
 }
 
+/// Returns the parts of a page of a peer's log that are applied.
+pub(crate) fn taken_parts(cx: &Context, mut parts: wire::Parts) -> wire::Parts {
+    if cx.is_mutated(Mutation::FetchedRemovalDropped) {
+        for part in &mut parts {
+            let kept = part.ops.iter().filter(|op| !matches!(op.body, OwnedBody::Remove));
+            part.ops = kept.cloned().collect();
+        }
+    }
+    parts
+}
+
 /// Returns the call to execute.
 pub(crate) fn mutated_call<'a>(cx: &Context, call: &'a Call) -> Cow<'a, Call> {
     let condition = SetCondition::Always;

@@ -17,10 +17,55 @@ use crate::cluster::liveness::Liveness;
 use crate::cluster::progress::{Progress, progress};
 use crate::context::shard_state::ReplicaHealth;
 use crate::maintenance::tasks::BackgroundTask;
+use crate::order::CausalOrder;
 use crate::primaries::PrimaryCounts;
 use crate::primaries::has_one_primary;
 
 impl Node<dyn Store> {
+    /// Returns how far causal order holds at this node.
+    #[must_use]
+    pub const fn causal_order(&self) -> CausalOrder {
+        match self.cx.order.unordered_at() {
+            Some(_) => CausalOrder::Suspended,
+            None if self.orders_all_shards() => CausalOrder::Cluster,
+            None => CausalOrder::Shard,
+        }
+    }
+
+    /// Whether that is [`CausalOrder::Suspended`].
+    #[must_use]
+    pub const fn is_unordered(&self) -> bool {
+        self.cx.order.unordered_at().is_some()
+    }
+
+    /// Whether causal order holds across all shards, and not only within each.
+    #[must_use]
+    pub const fn orders_all_shards(&self) -> bool {
+        self.cx.topology.is_one_scope()
+    }
+
+    /// The clock of each replica, without retired actors.
+    pub fn clocks(&self) -> impl Iterator<Item = (u16, &causality::Clock)> {
+        self.cx.replicas.iter().map(|(shard, replica)| (shard, replica.clock()))
+    }
+
+    /// Whether an actor is the one that mints here now.
+    #[must_use]
+    pub fn mints_as(&self, actor: causality::Actor) -> bool {
+        self.cx.config.actor() == actor
+    }
+
+    /// Whether a transaction that has written is suspended.
+    #[must_use]
+    pub fn has_unfinished_writes(&self) -> bool {
+        self.cx.has_unfinished_writes()
+    }
+
+    /// Notes that the previous process was unordered when it ended.
+    pub fn resume_unordered(&mut self) {
+        self.cx.note_unordered();
+    }
+
     /// Returns cluster time.
     #[must_use]
     pub fn time(&self, now: Instant) -> Millis {

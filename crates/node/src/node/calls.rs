@@ -20,11 +20,11 @@ impl Node<dyn Store> {
         out: &mut Outbox,
     ) {
         self.cx.now = now;
-        let first_send = out.sends.len();
         self.with_outbox(out, |node| {
-            let packing = node.coordinator.commit(&mut node.cx, command, reply);
+            node.replication.begin_unit();
+            node.coordinator.commit(&mut node.cx, command, reply);
             node.run_effects();
-            packing.pack(first_send, &mut node.cx.out);
+            node.replication.end_unit(&mut node.cx);
             node.coordinator.withdraw_if_due(&mut node.cx);
             node.run_effects();
             node.run_deferred();

@@ -3,6 +3,8 @@
 //! Invariant: from its first write to its commit nothing else changes a replica, and nothing reads
 //! one for a peer. So a crash can take back all that follows the log's last mark, and no peer
 //! has seen any of it. Heartbeats, votes, acknowledgements and forwarded calls go on.
+//!
+//! Before its first write, too, no other node's write is applied: it would read a part of that.
 
 use causality::{Instant, NodeId};
 use storage::Store;
@@ -51,7 +53,10 @@ impl Node<dyn Store> {
     pub(super) fn defer(&mut self, from: NodeId, message: Message) -> Option<Message> {
         let must_wait = match self.cx.has_unfinished_writes() {
             true => !leaves_replicas_alone(&message),
-            false => self.holds_view() && may_change_view(&message),
+            false => {
+                self.holds_view() && may_change_view(&message)
+                    || self.coordinator.is_in_transaction() && brings_operations(&message)
+            }
         };
         let Self { deferred, cx, .. } = self;
         if !must_wait || cx.is_mutated(Mutation::ServedInTransaction) {
@@ -104,6 +109,16 @@ pub(super) fn leaves_replicas_alone(message: &Message) -> bool {
         ),
         _ => false,
     }
+}
+
+const fn brings_operations(message: &Message) -> bool {
+    matches!(
+        message,
+        Message::Unit(_)
+            | Message::Piece { .. }
+            | Message::LogResponse { .. }
+            | Message::Hints { .. }
+    )
 }
 
 fn may_change_view(message: &Message) -> bool {

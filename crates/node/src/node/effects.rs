@@ -6,6 +6,7 @@ use super::Node;
 use crate::effect::Effect;
 use crate::maintenance::orphans::remove_orphans;
 use crate::replication::apply::acknowledge;
+use crate::replication::pass_on;
 use crate::withdrawn::revive;
 
 impl Node<dyn Store> {
@@ -25,11 +26,13 @@ impl Node<dyn Store> {
     fn deliver(&mut self, effect: Effect) {
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
         match effect {
-            Effect::Replicate(write) => replication.send_write(cx, &write),
-            Effect::Broadcast { batch, ops } => replication.broadcast(cx, batch, &ops),
+            Effect::Replicate(write) => replication.send_write(cx, write),
+            Effect::Broadcast(part) => replication.broadcast(cx, part),
+            Effect::PassOn(parts) => pass_on(cx, &parts),
             Effect::Applied { shard } => {
-                replication.waiting_ops.apply_ready(cx, &mut coordinator.primaries, shard);
+                replication.waiting.apply_ready(cx, &mut coordinator.primaries);
                 revive(cx, shard);
+                anti_entropy.log_fetches.on_applied(cx, shard);
                 remove_orphans(cx, shard);
                 self.say_applied(shard);
                 self.coordinator.on_applied(&mut self.cx, shard);
@@ -39,13 +42,12 @@ impl Node<dyn Store> {
                 cx.emit(Effect::Applied { shard });
             }
             Effect::Acknowledge { origin, batch, outcome } => {
-                acknowledge(cx, origin, batch, outcome);
+                acknowledge(cx, &coordinator.primaries, origin, batch, outcome);
             }
-            Effect::DependenciesMissing { origin, shard, ops } => {
-                if !anti_entropy.is_catching_up(shard) {
-                    anti_entropy.repairs.fetch_dependencies(cx, origin, shard, &ops);
-                }
+            Effect::CausesMissing { sender, shard } => {
+                anti_entropy.log_fetches.fetch_causes(cx, &coordinator.primaries, sender, shard);
             }
+            Effect::Fetched { fetch, fetched, count } => self.on_fetched(fetch, fetched, count),
             Effect::ReadSampled { shard, keys } => {
                 anti_entropy.repairs.compare_keys(cx, shard, keys);
             }
@@ -59,11 +61,13 @@ impl Node<dyn Store> {
             }
             Effect::MemberRemoved(node) => replication.hints.forget(node),
             Effect::IncarnationBegan => {
+                cx.renew_causes();
                 coordinator.primaries.resync_followers(cx);
                 maintenance.walk.forget_orphans();
             }
             Effect::OwnersChanged => {
                 coordinator.settle_all(cx);
+                cx.renew_causes();
                 replication.hints.retarget_hints(cx);
             }
             Effect::ViewChanged => {

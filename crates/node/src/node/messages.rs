@@ -4,7 +4,7 @@ use causality::{Instant, NodeId};
 use replica::SealedDetail;
 use storage::{LogPosition, Store};
 use wire::shard::OpsResponse;
-use wire::{Batch, ControlMessage, Message, Outcome, ShardId};
+use wire::{Batch, ControlMessage, Message, Outcome, ShardId, Unit};
 
 use super::Node;
 use crate::anti_entropy::exchange::send_digest;
@@ -17,7 +17,6 @@ use crate::coordinator::waits::on_applied_request;
 use crate::fetch::{Fetch, Fetched, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_delay_ms;
-use crate::replication::relays::relay_to;
 use crate::startup::on_history_request;
 
 impl Node<dyn Store> {
@@ -34,29 +33,27 @@ impl Node<dyn Store> {
         let Self { coordinator, replication, anti_entropy, maintenance, cx, .. } = self;
         let primaries = &mut coordinator.primaries;
         match message {
-            Message::Replicate { shard, request, term, ops } => {
-                let batch = Batch { shard, request };
-                replication.on_replicate(cx, primaries, (from, term), batch, &ops);
-            }
-            Message::Transaction { parts } => {
-                parts.into_iter().for_each(|part| self.receive(from, part.into()));
+            Message::Unit(unit) => {
+                if unit.origin.is_none() && is_passed_on(from, &unit) {
+                    anti_entropy.log_fetches.note_fed(cx.now);
+                }
+                replication.waiting.receive(cx, primaries, from, unit);
             }
             Message::Piece { transaction, count, part } => {
                 let parts = replication.pieces.collect(cx.now, from, (transaction, count), part);
-                parts.into_iter().flatten().for_each(|part| self.receive(from, part.into()));
+                let units = parts.map(Unit::direct).into_iter();
+                units.for_each(|unit| replication.waiting.receive(cx, primaries, from, unit));
             }
-            Message::Relay { shard, request, targets, ops } => {
-                relay_to(cx, &targets, from, Batch { shard, request }, &ops);
-                replication.on_replicate(cx, primaries, (from, 0), Batch { shard, request }, &ops);
-            }
-            Message::Relayed { shard, request, origin, ops } => {
-                let batch = Batch { shard, request };
-                replication.on_replicate(cx, primaries, (origin, 0), batch, &ops);
+            Message::LogResponse { request, page } => {
+                anti_entropy.on_log_page(cx, primaries, (from, request), page);
             }
             Message::Hints { shard, request, target, ops } => {
                 replication.on_hints(cx, from, Batch { shard, request }, target, &ops);
             }
-            Message::Acknowledged { shard, request, outcome, .. } => {
+            Message::Acknowledged { shard, request, outcome, is_primary } => {
+                if !cx.topology.is_near(from) {
+                    replication.relays.note_role(cx.scope(shard.0).start, from, is_primary);
+                }
                 self.on_acknowledged(from, Batch { shard, request }, outcome);
             }
             Message::Sealing { shard, sealing, .. } => {
@@ -99,10 +96,13 @@ impl Node<dyn Store> {
             coordinator.primaries.is_stale(cx, shard.0, from, term)
         };
         let is_stale = match message {
-            Message::Replicate { shard, term, .. } | Message::OpsResponse { shard, term, .. } => {
-                is_stale(*shard, *term)
+            Message::OpsResponse { shard, term, .. } => is_stale(*shard, *term),
+            Message::Unit(unit) => unit.parts.iter().any(|it| is_stale(it.shard, it.term)),
+            // Its fetch drops it, with the pages before it.
+            Message::LogResponse { page, .. } => {
+                page.parts.iter().for_each(|it| _ = is_stale(it.shard, it.term));
+                false
             }
-            Message::Transaction { parts } => parts.iter().any(|it| is_stale(it.shard, it.term)),
             _ => return false,
         };
         if is_stale && let Message::OpsResponse { shard, request: UNAWAITED, .. } = message {
@@ -143,7 +143,7 @@ impl Node<dyn Store> {
         response: OpsResponse,
     ) {
         let fetch = Fetch { peer: from, shard: shard.0, request, sealed: SealedDetail::Whole };
-        self.coordinator.measure_staleness(&mut self.cx, request, &response);
+        self.anti_entropy.repairs.note_answer(&mut self.cx, (from, request), &response);
         let Some((fetched, count)) = self.anti_entropy.apply_ops_response(
             &mut self.cx,
             &mut self.coordinator.primaries,
@@ -152,7 +152,13 @@ impl Node<dyn Store> {
         ) else {
             return;
         };
-        self.coordinator.primaries.note_fetched(&self.cx, from, fetched, count);
+        self.on_fetched(fetch, fetched, count);
+    }
+
+    /// Tells the component that sent a fetch how far it got.
+    pub(super) fn on_fetched(&mut self, fetch: Fetch, fetched: Fetched, count: u64) {
+        let Fetch { peer, request, .. } = fetch;
+        self.coordinator.primaries.note_fetched(&self.cx, peer, fetched, count);
         self.run_effects();
         if request == UNAWAITED {
             self.anti_entropy.exchange.on_fetched(&mut self.cx, fetch, fetched);
@@ -198,7 +204,7 @@ impl Node<dyn Store> {
                 on_time_response(cx, from, reported);
             }
             ControlMessage::HistoryRequest { incarnation } => {
-                on_history_request(cx, &replication.waiting_ops, from, incarnation);
+                on_history_request(cx, &replication.waiting, from, incarnation);
             }
             ControlMessage::HistoryResponse { incarnation, minted } => {
                 startup.on_history_response(cx, from, incarnation, &minted);
@@ -253,10 +259,8 @@ impl Node<dyn Store> {
 
     /// Finds out what a peer with a new link has, and tells it what is here.
     pub(super) fn compare_with(&mut self, peer: NodeId) {
-        let Self { coordinator, cx, .. } = self;
-        coordinator.primaries.reconcile(cx, peer);
-        send_digest(cx, peer);
-        request_reports_from(cx, peer);
+        send_digest(&mut self.cx, peer);
+        request_reports_from(&mut self.cx, peer);
     }
 
     pub(super) fn link_down(&mut self, peer: NodeId) {
@@ -271,6 +275,7 @@ impl Node<dyn Store> {
         cx.clock.forget(peer);
         coordinator.primaries.forget_follower(cx.now, peer);
         anti_entropy.exchange.fetches.forget(peer);
+        anti_entropy.log_fetches.forget(peer);
         cx.transfers.doubt(peer);
         replication.relays.replace_relay(cx, &replication.hints, peer);
         coordinator.calls.retry_reads_without(cx, peer);
@@ -278,4 +283,11 @@ impl Node<dyn Store> {
         coordinator.waits.link_down(peer);
         anti_entropy.snapshot_syncs.link_down(cx, peer);
     }
+}
+
+/// Whether a unit holds what its sender has fetched, and not written itself.
+#[inline]
+fn is_passed_on(sender: NodeId, unit: &Unit) -> bool {
+    let first = unit.parts.first().and_then(|part| part.ops.first());
+    first.is_some_and(|op| op.dot.actor.node() != sender)
 }

@@ -29,6 +29,7 @@ use crate::ledger::Ledger;
 use crate::ledger::tracking::track_after_restart;
 use crate::maintenance::Maintenance;
 use crate::mutation::Mutation;
+use crate::order::Order;
 use crate::replication::Replication;
 use crate::startup::Startup;
 use crate::time::Clocks;
@@ -87,6 +88,7 @@ impl<S: Store + 'static> Node<S> {
             transfers: Transfers::default(),
             unstable,
             unfinished: BTreeMap::new(),
+            order: Order::default(),
             ledger: Ledger::default(),
             withdrawn: Withdrawn::default(),
             changes: Changes::default(),
@@ -96,12 +98,13 @@ impl<S: Store + 'static> Node<S> {
             store,
         };
         let mut node = Self::around(cx);
-        let cx = &mut node.cx;
+        let cx: &mut Context = &mut node.cx;
         resume_transfers(cx, saved.map(|saved| saved.bootstrapping));
         for (owner, op_ref) in left_over {
             node.replication.hints.hint(cx, owner, op_ref);
         }
         track_after_restart(cx);
+        cx.renew_causes();
         node.anti_entropy.verification.scrub_quarantined(cx);
         node.coordinator.primaries.on_view_changed(cx);
         Ok(node)

@@ -62,16 +62,11 @@ impl Node<dyn Store> {
                 operation.map_or((Item::String, true), |one| (one.item(), one.is_write()));
             (self.cx.topology.shard_of(key.key), Prefetch::Item { key, item, is_write })
         });
-        let (shard, ops) = match event {
-            Event::Received {
-                message:
-                    Message::Replicate { shard, ops, .. }
-                    | Message::Relay { shard, ops, .. }
-                    | Message::Relayed { shard, ops, .. },
-                ..
-            } => (shard.0, &ops[..]),
-            _ => (0, &[][..]),
+        let first = match event {
+            Event::Received { message: Message::Unit(unit), .. } => unit.parts.first(),
+            _ => None,
         };
+        let (shard, ops) = first.map_or((0, &[][..]), |part| (part.shard.0, &part.ops[..]));
         let written = ops.iter().map(move |op| (shard, Prefetch::Cell(op.cell.borrow())));
         called.into_iter().chain(written)
     }

@@ -29,6 +29,7 @@ const EACH_ROUND: &[Task] = &[
     },
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { cx, .. }| forget_withdrawn(cx),
+    |Node { cx, .. }| cx.restore_order(),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { maintenance, cx, .. }| maintenance.pruning.expire_and_prune(cx),
     Node::update_task_progress,
@@ -56,7 +57,12 @@ const BY_DEADLINE: &[Task] = &[
     |Node { anti_entropy, coordinator, cx, .. }| {
         anti_entropy.verification.verify(cx, &anti_entropy.snapshot_syncs, coordinator.calls.len());
     },
-    |Node { replication, cx, .. }| replication.waiting_ops.time_out(cx),
+    |Node { replication, coordinator, cx, .. }| {
+        replication.waiting.time_out(cx, &mut coordinator.primaries);
+    },
+    |Node { anti_entropy, coordinator, cx, .. }| {
+        anti_entropy.log_fetches.time_out(cx, &coordinator.primaries);
+    },
     |Node { coordinator, cx, .. }| coordinator.tick_primaries(cx),
     |Node { coordinator, cx, .. }| coordinator.release_held(cx),
     |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
@@ -102,6 +108,7 @@ impl Node<dyn Store> {
             self.coordinator.next_deadline(&self.cx),
             self.replication.next_deadline(),
             self.anti_entropy.snapshot_syncs.next_deadline(),
+            self.anti_entropy.log_fetches.next_deadline(),
             self.cold_messages.next_deadline(),
             self.expiries_deadline(),
             self.is_starting().then(|| self.startup.deadline()),

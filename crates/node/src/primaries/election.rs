@@ -139,7 +139,6 @@ impl Primaries {
                 .covering
                 .get(shard)
                 .is_some_and(|covering| now < covering.asked_at.plus(follow_timeout_ms)),
-            Purpose::Reconcile => now < self.reconciling_until,
         });
     }
 

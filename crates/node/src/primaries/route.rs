@@ -65,7 +65,6 @@ impl Primaries {
             return match cx.serves(shard) {
                 // Shards are handed over one by one, and a transaction needs all of them.
                 true if is_atomic && !self.leads_all(cx.now) && may_unite(cx) => Route::Later,
-                true if is_atomic && self.is_reconciling(cx.now) => Route::Later,
                 true => Route::Here,
                 false if self.has_successor(cx, shard) => Route::Later,
                 false => without_primary(cx, shard, call),

@@ -29,6 +29,12 @@ impl Primaries {
             && !cx.is_mutated(Mutation::TermsIgnored)
     }
 
+    /// Whether some part has such a stamp.
+    #[inline]
+    pub(crate) fn has_stale(&self, cx: &Context, node: NodeId, parts: &[wire::ShardOps]) -> bool {
+        parts.iter().any(|part| self.is_stale(cx, part.shard.0, node, part.term))
+    }
+
     /// Steps down if a stamp shows that another node has replaced this one.
     #[inline]
     pub(crate) fn note_stamp(&mut self, cx: &mut Context, shard: u16, node: NodeId, count: u64) {

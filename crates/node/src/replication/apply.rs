@@ -3,55 +3,100 @@
 use causality::NodeId;
 use cells::OwnedOp;
 use replica::{Applied, ReplicaError};
-use wire::{Batch, Message, Outcome};
+use wire::{Batch, Message, Outcome, ShardOps};
 
+use super::waiting::is_within;
 use crate::context::Context;
+use crate::effect::Effect;
+use crate::fallbacks::actor::is_fallback_actor;
 use crate::fallbacks::late::apply_late;
 use crate::mutation::Mutation;
+use crate::order::Cause;
 use crate::primaries::Primaries;
 
-/// Applies operations that a coordinator sends, and returns whether they came in the order of the
-/// shard's primary.
-pub(super) fn apply_in_order(
+/// Applies all parts of a unit or none, and acknowledges each. Only a replica that is damaged or
+/// absent is left out.
+#[inline]
+pub(super) fn apply_unit(
     cx: &mut Context,
     primaries: &mut Primaries,
     origin: NodeId,
-    shard: u16,
-    ops: &[OwnedOp],
-) -> Outcome {
-    primaries.others_have_written(cx, shard, ops.iter().map(|op| op.dot));
-    match apply_ops(cx, shard, ops) {
-        Outcome::Applied if !primaries.is_in_order(cx, origin, shard, ops) => Outcome::Unordered,
-        outcome => outcome,
+    parts: &[ShardOps],
+) {
+    let is_refused = parts.iter().any(|part| !has_room_for(cx, &part.ops))
+        || parts.len() > 1 && parts.iter().any(|part| is_being_retired(cx, part));
+    let mut has_causes = true;
+    for (at, part) in parts.iter().enumerate() {
+        let is_here =
+            |cause: &_| cx.find_cause(*cause) == Cause::Here || is_within(&parts[..at], *cause);
+        let shard = part.shard.0;
+        has_causes &= part.after.iter().all(is_here);
+        // A hint asks whether its dots are here.
+        let outcome = if is_refused || part.ops.is_empty() && !has_causes {
+            Outcome::Busy
+        } else {
+            primaries.others_have_written(cx, shard, part.ops.iter().map(|op| op.dot));
+            let outcome = apply_ops(cx, origin, part, has_causes);
+            if outcome != Outcome::Applied && parts.len() > 1 {
+                cx.note_unordered();
+            }
+            match outcome {
+                Outcome::Applied if !primaries.is_in_order(cx, origin, shard, &part.ops) => {
+                    Outcome::Unordered
+                }
+                outcome => outcome,
+            }
+        };
+        cx.emit(Effect::Applied { shard });
+        cx.emit(Effect::Acknowledge { origin, batch: part.batch(), outcome });
     }
 }
 
-/// Applies operations that a coordinator sends.
-fn apply_ops(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
+/// Whether a replica would refuse a part because its actor is frozen or retired.
+fn is_being_retired(cx: &Context, part: &ShardOps) -> bool {
+    let last = part.ops.last().zip(cx.replicas.get(part.shard.0));
+    last.is_some_and(|(op, replica)| !replica.is_applied(op.dot) && !replica.may_arrive(op.dot))
+}
+
+#[inline]
+fn apply_ops(cx: &mut Context, origin: NodeId, part: &ShardOps, has_causes: bool) -> Outcome {
     if cx.is_mutated(Mutation::AcknowledgedUnapplied) {
         return Outcome::Applied;
     }
-    if !has_room_for(cx, ops) {
-        return Outcome::Busy;
-    }
-    let time = cx.time();
+    let (shard, time) = (part.shard.0, cx.time());
     let Some(replica) = cx.replicas.get_mut(shard) else { return Outcome::Refused };
     cx.unstable.insert(shard);
-    let mut outcome = Outcome::Applied;
-    for op in ops {
-        cx.ledger.arrived(time, op.dot.actor.node(), op.time);
+    let (mut outcome, mut is_unordered, mut is_changed) = (Outcome::Applied, false, false);
+    for op in part.ops.iter() {
+        // Otherwise a primary passes on what it has fetched.
+        let is_live = op.dot.actor.node() == origin;
+        if is_live {
+            cx.ledger.arrived(time, origin, op.time);
+        }
         match replica.apply(&mut cx.store, time, &op.borrow()) {
-            Ok(Applied::Now) => cx.counts.delivered.by_write += 1,
+            Ok(Applied::Now) => {
+                let delivered = &mut cx.counts.delivered;
+                *if is_live { &mut delivered.by_write } else { &mut delivered.by_exchange } += 1;
+                cx.order.note(shard, op.dot);
+                is_changed = true;
+                is_unordered |= !has_causes || is_fallback_actor(op.dot.actor);
+            }
             Ok(Applied::Before) => {}
             Err(ReplicaError::Frozen { .. }) => outcome = Outcome::Busy,
             Err(_) => outcome = Outcome::Refused,
         }
     }
+    if is_unordered && !cx.is_mutated(Mutation::DependenciesIgnored)
+        || is_changed && outcome != Outcome::Applied
+    {
+        cx.note_unordered();
+    }
     outcome
 }
 
-/// Applies hinted operations. One whose actor was retired without it is given its late dot: no
-/// replica has it, or its actor could not have been retired.
+/// Applies the operations that a fallback node has kept, which name no causes. One whose actor was
+/// retired without it is given its late dot: no replica has it, or its actor could not have been
+/// retired.
 pub(super) fn apply_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outcome {
     let time = cx.time();
     if cx.transfers.is_bootstrapping(shard) || !has_room_for(cx, ops) {
@@ -60,6 +105,7 @@ pub(super) fn apply_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outc
     }
     let Some(replica) = cx.replicas.get_mut(shard) else { return Outcome::Refused };
     cx.unstable.insert(shard);
+    let (mut outcome, known_count) = (Outcome::Applied, cx.counts.delivered.by_hint);
     for op in ops {
         let op = op.borrow();
         let applied = match replica.apply(&mut cx.store, time, &op) {
@@ -69,10 +115,17 @@ pub(super) fn apply_hints(cx: &mut Context, shard: u16, ops: &[OwnedOp]) -> Outc
         match applied {
             Ok(Applied::Now) => cx.counts.delivered.by_hint += 1,
             Ok(Applied::Before) => {}
-            Err(_) => return Outcome::Busy,
+            Err(_) => {
+                outcome = Outcome::Busy;
+                break;
+            }
         }
     }
-    Outcome::Applied
+    if cx.counts.delivered.by_hint > known_count {
+        cx.note_unordered();
+        cx.renew_causes();
+    }
+    outcome
 }
 
 /// Whether the store has room for remote operations. Removals fit even on a nearly full disk.
@@ -83,9 +136,11 @@ pub(super) fn has_room_for(cx: &Context, ops: &[OwnedOp]) -> bool {
 
 pub(crate) fn acknowledge(
     cx: &mut Context,
+    primaries: &Primaries,
     origin: NodeId,
     Batch { shard, request }: Batch,
     outcome: Outcome,
 ) {
-    cx.send(origin, Message::Acknowledged { shard, request, outcome, clock: None });
+    let is_primary = primaries.own_term(shard.0).is_some();
+    cx.send(origin, Message::Acknowledged { shard, request, outcome, is_primary });
 }

@@ -2,7 +2,8 @@
 //!
 //! A hint holds only a dot. The operation is in the log of an owned or a [fallback
 //! replica](crate::fallbacks), and survives a restart there. The hints of fallback replicas are
-//! then rebuilt; for owned shards the exchange finds the same operations.
+//! then rebuilt; for owned shards the exchange finds the same operations. A hint of an owned shard
+//! only tells the owner what to fetch, which it does in the order of this node's log.
 //!
 //! Invariants: each owner's queue is bounded, and the excess is counted and left to the exchange;
 //! an operation that no owner is known to hold is never dropped and never expires; one batch at a
@@ -200,10 +201,9 @@ impl Hints {
         self.unacked.get(request).is_some()
     }
 
-    /// A batch's operations, and the owners that have not acknowledged it; `None` if all have.
-    pub(crate) fn lacking(&self, request: RequestId) -> Option<(OpRefs, &[NodeId])> {
-        let unacked = self.unacked.get(request)?;
-        Some((unacked.op_refs.clone(), &unacked.owners))
+    /// The owners that have not acknowledged a batch; `None` if all have.
+    pub(crate) fn lacking(&self, request: RequestId) -> Option<&[NodeId]> {
+        Some(&self.unacked.get(request)?.owners)
     }
 
     /// Notes that an owner has applied a batch; returns its operations.

@@ -1,8 +1,8 @@
 //! Transactions that are too large for one message: their pieces are collected, and applied
 //! together.
 //!
-//! Invariant: no piece is applied unless all have arrived. A transaction of which one is lost comes
-//! later, by hint or exchange, from a log that has all of it.
+//! Invariant: no piece is applied unless all have arrived. A transaction of which one is lost is
+//! fetched later, from a log that has all of it.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl Pieces {
         from: NodeId,
         (transaction, count): (RequestId, u64),
         part: ShardOps,
-    ) -> Option<Vec<ShardOps>> {
+    ) -> Option<wire::Parts> {
         let earlier = self.by_peer.remove(&from).filter(|one| one.transaction == transaction);
         let mut parts = earlier.map(|one| one.parts).unwrap_or_default();
         parts.insert(part.request, part);

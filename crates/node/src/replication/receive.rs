@@ -1,35 +1,17 @@
-//! Receives writes: from their coordinator, through a relay, or as hints.
+//! Receives the hints of fallback nodes, as an owner or as a fallback node.
 
 use causality::NodeId;
 use cells::OwnedOp;
-use wire::{Batch, Ops, Outcome};
+use wire::{After, Batch, Ops, Outcome, ShardOps};
 
 use super::Replication;
-use super::apply::{apply_hints, apply_in_order, has_room_for};
+use super::apply::{apply_hints, has_room_for};
+use super::waiting::note_dependencies;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::{OpRef, ReplicaKind};
-use crate::primaries::Primaries;
 
 impl Replication {
-    /// Applies a coordinator's operations, sent directly or by a relay, and acknowledges them.
-    /// `sender` is the coordinator, and the term of its stamp.
-    pub(crate) fn on_replicate(
-        &mut self,
-        cx: &mut Context,
-        primaries: &mut Primaries,
-        sender @ (origin, _): (NodeId, u64),
-        batch: Batch,
-        ops: &Ops,
-    ) {
-        if self.waiting_ops.wait_for_dependencies(cx, sender, batch, ops) {
-            return;
-        }
-        let outcome = apply_in_order(cx, primaries, origin, batch.shard.0, ops);
-        cx.emit(Effect::Applied { shard: batch.shard.0 });
-        cx.emit(Effect::Acknowledge { origin, batch, outcome });
-    }
-
     /// Applies hints that are for this node, or stores operations for `target` as a fallback node.
     pub(crate) fn on_hints(
         &mut self,
@@ -41,10 +23,8 @@ impl Replication {
     ) {
         let shard = batch.shard;
         let outcome = if target == cx.config.me {
-            // An owner can supply missing dependencies; a fallback node may have no more than this.
-            let is_of_owner = cx.topology.is_reader(shard.0, from);
-            if is_of_owner && self.waiting_ops.wait_for_dependencies(cx, (from, 0), batch, ops) {
-                return;
+            if cx.topology.is_reader(shard.0, from) {
+                note_dependencies(cx, &ShardOps::new(batch, After::new(), ops.clone()));
             }
             let outcome = apply_hints(cx, shard.0, ops);
             cx.emit(Effect::Applied { shard: shard.0 });

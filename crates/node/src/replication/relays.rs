@@ -3,24 +3,24 @@
 //! The coordinator sends a write once over the WAN, to one owner in each remote datacenter, and
 //! lists the other owners there as its targets. Every owner answers the coordinator itself: an
 //! acknowledgement covers only its sender, so levels count as they do without relays, whichever
-//! view each owner uses.
+//! view each owner uses. The relay is that datacenter's primary, and passes a write on when it has
+//! applied it: so its followers get everything in its order, and never wait for the WAN.
 //!
 //! Invariants: if a relay times out or its link is lost, the coordinator sends the write directly
 //! to the targets that have not acknowledged it, under the same request; if that fails too, it is
 //! hinted like any write. An owner may get a write twice and applies it once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
-use wire::{Batch, Message, Ops, RequestId, ShardId};
+use wire::{Message, Parts, RequestId, ShardOps, Unit};
 
 use super::hints::Hints;
-use super::hints::replay::logged_op;
 use crate::cluster::levels::Owner;
 use crate::cluster::liveness::Liveness;
 use crate::context::Context;
+use crate::effect::MESSAGE_SIZE_MAX;
 use crate::mutation::Mutation;
-use crate::mutation::calls::sent_ops;
 use crate::requests::Deadlines;
 
 /// A relay times out after the request timeout divided by this.
@@ -39,7 +39,10 @@ pub struct RelayCounts {
 #[derive(Debug, Default)]
 pub(crate) struct Relays {
     due: Deadlines,
+    /// By the request of their last part.
     open: BTreeMap<RequestId, Relayed>,
+    /// The remote owners whose last acknowledgement in a scope said that they are primary.
+    primaries: BTreeSet<(u16, NodeId)>,
     pub(crate) counts: RelayCounts,
 }
 
@@ -48,6 +51,7 @@ struct Relayed {
     due: Instant,
     /// Each relay, with its targets.
     groups: Vec<RelayGroup>,
+    parts: Parts,
 }
 
 /// A relay, and the other owners in its datacenter.
@@ -58,10 +62,18 @@ struct RelayGroup {
 }
 
 impl Relays {
-    fn remove(&mut self, request: RequestId) -> Vec<RelayGroup> {
-        let Some(relayed) = self.open.remove(&request) else { return Vec::new() };
+    fn remove(&mut self, request: RequestId) -> Option<Relayed> {
+        let relayed = self.open.remove(&request)?;
         self.due.remove(relayed.due, request);
-        relayed.groups
+        Some(relayed)
+    }
+
+    /// Notes whether a remote owner has acknowledged as the primary of a scope.
+    pub(crate) fn note_role(&mut self, scope: u16, owner: NodeId, is_primary: bool) {
+        match is_primary {
+            true => self.primaries.insert((scope, owner)),
+            false => self.primaries.remove(&(scope, owner)),
+        };
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
@@ -86,37 +98,44 @@ impl Relays {
         &mut self,
         cx: &mut Context,
         hints: &Hints,
-        batch: Batch,
         owners: &[Owner],
-        ops: &Ops,
+        parts: Parts,
     ) {
-        let Batch { shard, request } = batch;
         let mut by_datacenter: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
-        for owner in owners {
-            if owner.is_local || !hints.has_room() {
-                replicate_to(cx, owner.node, batch, ops);
+        for (at, owner) in owners.iter().enumerate() {
+            if owner.is_local && at + 1 == owners.len() && by_datacenter.is_empty() {
+                // The last owner needs no copy.
+                return send_directly(cx, owner.node, parts);
+            } else if owner.is_local || !hints.has_room() || is_in_pieces(&parts) {
+                send_directly(cx, owner.node, parts.clone());
             } else {
                 by_datacenter.entry(owner.datacenter).or_default().push(owner.node);
             }
         }
+        let Some(&ShardOps { shard, request, .. }) = parts.last() else { return };
         let mut groups = Vec::new();
-        for nodes in by_datacenter.into_values() {
-            let relay = relay_of(cx, &nodes, request);
-            let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != relay).collect();
-            if others.is_empty() {
-                replicate_to(cx, relay, batch, ops);
-                continue;
-            }
+        for mut others in by_datacenter.into_values() {
+            let relay = self.relay_of(cx, shard.0, &others);
+            others.retain(|node| *node != relay);
             self.counts.saved += others.len() as u64;
-            let (targets, ops) = (others.clone(), sent_ops(cx, ops));
-            cx.send(relay, Message::Relay { shard, request, targets, ops });
-            groups.push(RelayGroup { relay, others });
+            let unit = Unit { origin: None, targets: others.clone(), parts: parts.clone() };
+            cx.send(relay, Message::Unit(unit));
+            groups.extend((!others.is_empty()).then_some(RelayGroup { relay, others }));
         }
         if !groups.is_empty() {
             let due = cx.now.plus(cx.config.request_timeout_ms / TIMEOUT_PART);
             self.due.insert(due, request);
-            self.open.insert(request, Relayed { due, groups });
+            self.open.insert(request, Relayed { due, groups, parts });
         }
+    }
+
+    /// Chooses the relay of a remote datacenter: its primary, or else its first healthy owner.
+    fn relay_of(&self, cx: &Context, shard: u16, nodes: &[NodeId]) -> NodeId {
+        let scope = cx.scope(shard).start;
+        let rank = |node: &NodeId| {
+            (cx.liveness(*node) != Liveness::Up, !self.primaries.contains(&(scope, *node)))
+        };
+        nodes.iter().copied().min_by_key(rank).expect("the datacenter has an owner")
     }
 
     /// Sends writes directly to the targets that relays have not reached in time.
@@ -137,47 +156,46 @@ impl Relays {
     }
 
     fn replace_relays(&mut self, cx: &mut Context, hints: &Hints, request: RequestId) {
-        let groups = self.remove(request);
-        if cx.is_mutated(Mutation::LostRelayNotReplaced) {
-            return;
-        }
-        let Some((op_refs, lacking)) = hints.lacking(request) else { return };
-        let Some(shard) = op_refs.first().map(|op_ref| ShardId(op_ref.shard)) else { return };
-        let others: Vec<NodeId> = groups.into_iter().flat_map(|group| group.others).collect();
-        let is_due = |to: &NodeId| lacking.contains(to) && cx.is_reachable(*to);
-        let others: Vec<NodeId> = others.into_iter().filter(is_due).collect();
-        let ops: Ops = op_refs.into_iter().filter_map(|of| logged_op(cx, of)).collect();
-        for owner in others.into_iter().filter(|_| !ops.is_empty()) {
-            self.counts.resent += 1;
-            replicate_to(cx, owner, Batch { shard, request }, &ops);
+        let Some(Relayed { groups, parts, .. }) = self.remove(request) else { return };
+        let Some(lacking) = hints.lacking(request) else { return };
+        for RelayGroup { relay, others } in groups {
+            // Until it acknowledges again, a relay that has failed is not known to be primary.
+            if lacking.contains(&relay) {
+                self.note_role(cx.scope(parts[0].shard.0).start, relay, false);
+            }
+            for owner in others.into_iter().filter(|to| lacking.contains(to)) {
+                if cx.is_reachable(owner) && !cx.is_mutated(Mutation::LostRelayNotReplaced) {
+                    self.counts.resent += 1;
+                    send_directly(cx, owner, parts.clone());
+                }
+            }
         }
     }
 }
 
-/// Passes a write on to its targets, as their relay.
-pub(crate) fn relay_to(
-    cx: &mut Context,
-    targets: &[NodeId],
-    origin: NodeId,
-    batch: Batch,
-    ops: &Ops,
-) {
-    let Batch { shard, request } = batch;
+/// Passes a unit on to its targets, as their relay.
+pub(super) fn relay(cx: &mut Context, origin: NodeId, unit: &Unit) {
     let is_mutated = cx.is_mutated(Mutation::RelayDoesNotForward);
-    for target in targets.iter().filter(|to| **to != origin && !is_mutated) {
-        cx.send(*target, Message::Relayed { shard, request, origin, ops: ops.clone() });
+    for target in unit.targets.iter().filter(|to| **to != origin && !is_mutated) {
+        let unit = Unit { origin: Some(origin), ..Unit::direct(unit.parts.clone()) };
+        cx.send(*target, Message::Unit(unit));
     }
 }
 
-/// Chooses the relay of a remote datacenter: the healthy owners take turns.
-fn relay_of(cx: &Context, nodes: &[NodeId], request: RequestId) -> NodeId {
-    let up: Vec<NodeId> =
-        nodes.iter().copied().filter(|node| cx.liveness(*node) == Liveness::Up).collect();
-    let candidates = if up.is_empty() { nodes } else { &up };
-    candidates[usize::try_from(request.0 % candidates.len() as u64).expect("less than a length")]
+/// Sends a unit to one owner: as one message, or in pieces.
+#[inline]
+pub(super) fn send_directly(cx: &mut Context, owner: NodeId, parts: Parts) {
+    if is_in_pieces(&parts) {
+        let (transaction, count) = (parts[0].request, parts.len() as u64);
+        parts
+            .into_iter()
+            .for_each(|part| cx.send(owner, Message::Piece { transaction, count, part }));
+    } else if !parts.is_empty() {
+        cx.send(owner, Message::Unit(Unit::direct(parts)));
+    }
 }
 
-fn replicate_to(cx: &mut Context, owner: NodeId, Batch { shard, request }: Batch, ops: &Ops) {
-    let ops = sent_ops(cx, ops);
-    cx.send(owner, Message::Replicate { shard, request, term: 0, ops });
+fn is_in_pieces(parts: &Parts) -> bool {
+    let ops = parts.iter().flat_map(|part| part.ops.iter());
+    parts.len() > 1 && ops.map(cells::OwnedOp::size).sum::<usize>() > MESSAGE_SIZE_MAX
 }

@@ -11,6 +11,7 @@ use crate::cluster::liveness::Liveness;
 use crate::context::{Delivered, LeftoverCounts};
 use crate::coordinator::forwards::HedgeCounts;
 use crate::node::Node;
+use crate::order::CausalOrder;
 use crate::primaries::PrimaryCounts;
 use crate::replication::hints::HintCounts;
 use crate::replication::relays::RelayCounts;
@@ -43,6 +44,8 @@ pub struct Status {
     pub element_count: u64,
     /// How many calls wait for other owners.
     pub waiting_count: usize,
+    /// How far causal order holds here.
+    pub causal_order: CausalOrder,
     /// How the operations of other nodes have arrived.
     pub delivered: Delivered,
     /// Statistics of the exchange.
@@ -108,6 +111,7 @@ impl Node<dyn Store> {
             shard_count: self.cx.replicas.values().count(),
             element_count: elements.sum(),
             waiting_count: self.coordinator.calls.len(),
+            causal_order: self.causal_order(),
             delivered: self.cx.counts.delivered,
             exchange: self.anti_entropy.exchange.counts,
             handoff: self.handoff(),

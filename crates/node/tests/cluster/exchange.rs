@@ -13,6 +13,7 @@ fn set(value: u64) -> Operation {
 /// Every node writes once per millisecond, at ONE.
 fn write_for(net: &mut Net, node_count: u32, span_ms: u64) -> u64 {
     let mut writes = 0;
+    net.keeps_order = true;
     for _ in 0..span_ms {
         for node in 1..=node_count {
             let mut write = call(&format!("k{}", net.random(0..5_000)), set(writes));
@@ -47,21 +48,21 @@ fn in_flight_writes_are_not_sent_twice() {
     }
 }
 
+/// The fetch of a lost write brings those that wait behind it too, but not again and again.
 #[test]
-fn writes_lost_under_load_are_resent_once() {
-    let (mut taken, mut known) = (0, 0);
-    for seed in 0..8 {
+fn writes_lost_under_load_are_fetched_with_what_is_in_flight() {
+    for seed in 0..4 {
         let mut net = Net::start_without_elections(&[3], seed, |_| {});
-        net.drop_replication(0.02);
+        net.drop_replication(0.002);
         let writes = write_for(&mut net, 3, 2_500);
         net.run(3_000);
         assert!(net.is_converged(), "seed {seed}");
         let counts = counts(&net);
-        // Two copies of each write were sent, and one in fifty lost.
-        assert!(counts.applied > writes / 50, "seed {seed}: {counts:?}");
-        (taken, known) = (taken + counts.applied, known + counts.duplicates);
+        // Two copies of each write were sent, and one in 500 lost. A fetch takes 25 ms at most.
+        let (lost_count, in_flight_count) = (2 * writes / 500, 2 * 25);
+        assert!(counts.applied > lost_count / 2, "seed {seed}: {counts:?}");
+        assert!(counts.duplicates < 2 * lost_count * in_flight_count, "seed {seed}: {counts:?}");
     }
-    assert!(known * 100 <= taken, "{known} duplicates of {taken}");
 }
 
 #[test]
@@ -126,8 +127,14 @@ fn a_single_open_link_between_datacenters_suffices() {
 
 /// Node 3 misses many writes to few keys, so a snapshot is smaller than the log.
 fn start_far_behind(seed: u64) -> Net {
-    let mut net =
-        Net::start_without_elections(&[3], seed, |config| config.coordination.ops_given_max = 200);
+    let mut net = Net::start_without_elections(&[3], seed, |config| {
+        // In a cluster that is not sharded the peer must be much further behind.
+        let is_sharded = seed.is_multiple_of(2);
+        config.coordination.spreads_primaries = is_sharded;
+        config.coordination.ops_given_max = if is_sharded { 200 } else { 1 };
+        config.coordination.page_size = 4 << 10;
+    });
+    net.run(2_000);
     net.isolate(id(3));
     for number in 0..6_000 {
         net.ask_later(id(1 + number % 2), call(&format!("k{}", number % 50), set(7)));

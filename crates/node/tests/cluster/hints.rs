@@ -67,7 +67,7 @@ fn hints_are_replayed_with_backoff() {
         net.unmute_all();
         net.run(2 * MINUTE_MS);
         assert_eq!(hints(&net, id(1)).replayed, 50, "seed {seed}");
-        assert_eq!(net.nodes[&id(3)].status().delivered.by_hint, 50);
+        assert_eq!(net.nodes[&id(3)].status().delivered.by_exchange, 50);
         assert_eq!(handoff(&net, id(1)).hint_count, 0);
         assert!(net.is_converged(), "seed {seed}");
     }

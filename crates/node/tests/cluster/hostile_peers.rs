@@ -6,7 +6,7 @@
 use api::{Call, CallOrder, Level, Operation, SessionId};
 use fastrand::Rng;
 use node::Event;
-use wire::{Message, Outcome, RequestId, ShardId};
+use wire::{LogPage, Message, Outcome, PageEnd, RequestId, ShardId};
 
 use crate::net::{Net, call, id};
 
@@ -49,8 +49,21 @@ fn forge(message: &Message, rng: &mut Rng) -> Option<Message> {
             shard: if rng.bool() { *shard } else { ShardId(rng.u16(0..20)) },
             request: near(request),
             outcome: if rng.bool() { Outcome::Applied } else { Outcome::Unordered },
-            clock: None,
+            is_primary: false,
         },
+        Message::Unit(unit) => {
+            let mut unit = unit.clone();
+            unit.parts.truncate(rng.usize(0..3));
+            for cause in unit.parts.iter_mut().flat_map(|part| &mut part.after) {
+                cause.shard.0 += rng.u16(0..6);
+                cause.dot.counter += shift;
+            }
+            Message::Unit(unit)
+        }
+        Message::LogResponse { request, page } => {
+            let end = PageEnd::ALL[rng.usize(..PageEnd::ALL.len())];
+            Message::LogResponse { request: near(request), page: LogPage { end, ..page.clone() } }
+        }
         _ => return None,
     })
 }

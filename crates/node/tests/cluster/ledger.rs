@@ -191,24 +191,27 @@ fn only_concurrent_writes_count_as_conflicts() {
 }
 
 #[test]
-fn reads_of_several_owners_report_stale_replicas_and_their_age() {
-    let mut net = Net::start(&[3], 7);
-    let mut read = call("k", Operation::Get);
-    read.read = Level::All;
-    write(&mut net, 1, "k");
+fn sampled_reads_are_as_often_stale_as_a_client_finds() {
+    let mut net = Net::start_with(&[1, 1], 7, |config| {
+        config.coordination.read_repair_per_mille = 1_000;
+    });
+    [id(1), id(2)].into_iter().for_each(|node| net.slow_down(node, 30));
+    let mut stale_count = 0;
+    for round in 0..40 {
+        net.ask(id(1), call("k", Operation::Increment { by: 1 }));
+        for _ in 0..5 {
+            net.run(20);
+            let seen = net.ask(id(2), call("k", Operation::Get));
+            stale_count += u64::from(seen != Outcome::Value((round + 1).to_string().into()));
+        }
+        // The next write is made while the last question is on its way.
+        net.run(5);
+    }
     net.run(500);
-    net.ask(id(2), read.clone());
-    net.run(50);
     let reads = introspect(&net, 2).ledger.reads;
-    assert_eq!((reads.compared, reads.stale), (2, 0));
-    // Replication is dropped, so the read finds a stale replica.
-    net.drop_replication(1.0);
-    write(&mut net, 1, "k");
-    net.run(40);
-    assert!(matches!(net.ask(id(2), read), Outcome::Value(_)));
-    let reads = introspect(&net, 2).ledger.reads;
-    assert_eq!((reads.compared, reads.stale), (4, 1));
-    assert!((40_000..=60_000).contains(&reads.age.max()), "{reads:?}");
+    assert!((30..100).contains(&stale_count), "{stale_count}");
+    assert_eq!((reads.compared, reads.stale), (200, stale_count));
+    assert!((20_000..=40_000).contains(&reads.age.max()), "{reads:?}");
 }
 
 #[test]
@@ -265,4 +268,20 @@ fn writes_truncated_from_the_log_stay_open_until_every_owner_has_them() {
 #[test]
 fn a_minority_keeps_a_log_that_is_too_large() {
     assert_eq!(logged_count(&mut with_logs_too_large(&[2, 3], None)), 5);
+}
+
+#[test]
+fn a_log_that_is_too_large_is_not_kept_for_a_lost_datacenter() {
+    let mut net = Net::start(&[2, 2], 1);
+    net.nodes.values_mut().for_each(|node| node.store_mut().limit_log());
+    [(1, 3), (1, 4), (2, 3), (2, 4)].into_iter().for_each(|(a, b)| net.cut(id(a), id(b)));
+    for node in [1, 3, 1, 3] {
+        net.ask(id(node), call("k", Operation::Increment { by: 1 }));
+    }
+    net.run(10_000);
+    assert_eq!(logged_count(&mut net), 0);
+    net.heal();
+    net.run(10_000);
+    assert!(net.is_converged() && net.nodes.values().all(|node| !node.is_unordered()));
+    assert_eq!(net.ask(id(4), call("k", Operation::Get)), Outcome::Value("4".into()));
 }

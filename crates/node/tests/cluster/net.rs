@@ -35,6 +35,8 @@ pub struct Net {
     batches_sent_to: BTreeMap<NodeId, u64>,
     /// Replication messages sent between datacenters.
     pub cross_datacenter_batches: u64,
+    /// Operations sent between datacenters in pages of a log.
+    pub fetched_from_afar: usize,
     /// Nodes whose inbound messages are dropped while their links stay up.
     muted: BTreeSet<NodeId>,
     /// Nodes whose inbound messages are dropped if they carry operations.
@@ -45,7 +47,9 @@ pub struct Net {
     walls_ahead_ms: BTreeMap<NodeId, u64>,
     /// The fraction of messages that are duplicated.
     repeats: f64,
-    /// When the latest forwarded call on each link arrives.
+    /// Whether writes keep their order on a link, as on a connection.
+    pub keeps_order: bool,
+    /// When the latest message that keeps its order arrives, on each link.
     last_forward: BTreeMap<(NodeId, NodeId), Millis>,
     mutation: Option<Mutation>,
     sent: u64,
@@ -95,8 +99,8 @@ pub fn call(key: &str, operation: Operation) -> Call {
 }
 
 /// Whether a message carries a write, directly or through a relay.
-const fn is_batch(message: &Message) -> bool {
-    matches!(message, Message::Replicate { .. } | Message::Relay { .. } | Message::Relayed { .. })
+fn is_batch(message: &Message) -> bool {
+    matches!(message, Message::Unit(_)) && message.ops().next().is_some()
 }
 
 impl Net {
@@ -178,12 +182,14 @@ impl Net {
             configs,
             batches_sent_to: BTreeMap::new(),
             cross_datacenter_batches: 0,
+            fetched_from_afar: 0,
             muted: BTreeSet::new(),
             loses_elections: false,
             starved: BTreeSet::new(),
             snapshot_requests: BTreeSet::new(),
             walls_ahead_ms: BTreeMap::new(),
             repeats: 0.0,
+            keeps_order: false,
             last_forward: BTreeMap::new(),
             mutation: None,
             sent: 0,
@@ -289,7 +295,9 @@ impl Net {
     /// The relay of the last write, if that is still in flight.
     pub fn relay_of_last_write(&self) -> Option<NodeId> {
         let mut flights = self.flights.values().rev();
-        let relay = flights.find(|(_, _, message)| matches!(message, Message::Relay { .. }));
+        let relay = flights.find(
+            |(_, _, message)| matches!(message, Message::Unit(unit) if !unit.targets.is_empty()),
+        );
         relay.map(|(_, to, _)| *to)
     }
 
@@ -546,7 +554,7 @@ impl Net {
     fn record_size(&mut self, message: &Message) {
         let kind = message.kind();
         let kinds = [Kind::RootDigest, Kind::ShardDigests, Kind::OpsRequest, Kind::KeyOpsRequest];
-        if kinds.contains(&kind) {
+        if kinds.contains(&kind) || kind == Kind::LogRequest {
             let mut bytes = Vec::new();
             let mut encoder = Encoder::new(ProtocolVersion::CURRENT, FrameLimit::default());
             encoder.message(message, &mut bytes).unwrap();
@@ -556,12 +564,8 @@ impl Net {
 
     /// Records each operation's dot, to detect reuse.
     fn record_dots(&mut self, message: &Message) {
-        let (Message::Replicate { shard, ops, .. } | Message::Relay { shard, ops, .. }) = message
-        else {
-            return;
-        };
-        for op in ops.iter() {
-            let name = (*shard, op.dot);
+        for (shard, op) in message.ops().filter(|_| is_batch(message)) {
+            let name = (shard, op.dot);
             if self.ops_by_dot.entry(name).or_insert_with(|| op.clone()) != op {
                 self.reused_dots.insert(name);
             }
@@ -577,7 +581,12 @@ impl Net {
 
     /// Acts on what a node has put into its outbox.
     pub fn take_outbox(&mut self, to: NodeId, mut out: Outbox) {
-        self.nodes.get_mut(&to).into_iter().for_each(|node| node.send_receipts(&mut out));
+        if let Some(node) = self.nodes.get_mut(&to) {
+            node.send_receipts(&mut out);
+            if !node.has_unfinished_writes() {
+                node.store_mut().mark();
+            }
+        }
         let size = out.replies.iter().map(|reply| reply.outcome.size()).sum();
         self.answers_size_max = self.answers_size_max.max(size);
         for node::Reply { request, outcome, is_sloppy } in out.replies {
@@ -603,12 +612,17 @@ impl Net {
             if is_batch(&message) && self.datacenter_of(to) != self.datacenter_of(peer) {
                 self.cross_datacenter_batches += 1;
             }
+            if message.kind() == Kind::LogResponse
+                && self.datacenter_of(to) != self.datacenter_of(peer)
+            {
+                self.fetched_from_afar += message.ops().count();
+            }
             self.record_dots(&message);
             self.record_size(&message);
             if matches!(message.kind(), Kind::Summary | Kind::TreeRequest | Kind::CellsRequest) {
                 self.verifying.push((self.now, to));
             }
-            if is_batch(&message) || matches!(message, Message::Hints { .. }) {
+            if matches!(message.kind(), Kind::Unit | Kind::Hints) {
                 *self.batches_sent_to.entry(peer).or_default() += 1;
             }
             if matches!(message, Message::SnapshotRequest { .. }) {
@@ -617,9 +631,9 @@ impl Net {
             if matches!(message, Message::Forward { .. }) {
                 *self.forwards_sent_to.entry(peer).or_default() += 1;
             }
-            let is_bringing = is_batch(&message)
-                || matches!(message, Message::Hints { .. } | Message::OpsResponse { .. });
-            if self.withheld == Some(to) && matches!(message, Message::OpsResponse { .. }) {
+            let is_answer = matches!(message.kind(), Kind::OpsResponse | Kind::LogResponse);
+            let is_bringing = is_answer || matches!(message.kind(), Kind::Unit | Kind::Hints);
+            if self.withheld == Some(to) && is_answer {
                 continue;
             }
             if let Message::OpsResponse { shard, .. } | Message::SnapshotOpened { shard, .. } =
@@ -650,7 +664,7 @@ impl Net {
         self.sent += 1;
         let delay = self.rng.u64(1..8) + self.slow.get(&from).copied().unwrap_or(0);
         let mut arrives = self.now.plus(delay);
-        if matches!(message, Message::Forward { .. }) {
+        if matches!(message, Message::Forward { .. }) || self.keeps_order && is_batch(&message) {
             // Pipelines rely on link order; other messages may be reordered.
             let last = self.last_forward.entry((from, to)).or_default();
             arrives = arrives.max(*last);

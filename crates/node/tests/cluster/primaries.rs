@@ -293,7 +293,7 @@ fn seeds() -> u64 {
 #[test]
 fn every_primary_mutation_is_caught() {
     let rules: [(Mutation, &[Fault], f64, u64); 3] = [
-        (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.1, 2),
+        (Mutation::PrimaryNotCaughtUp, &[Fault::Frozen, Fault::CutOff], 0.4, 2),
         (Mutation::VotesForgotten, &[Fault::Forgotten], 0.0, 0),
         (Mutation::LeaseTooLong, &[Fault::Mute], 0.0, 0),
     ];
@@ -328,7 +328,7 @@ fn ids_around_a_restart(mutation: Option<Mutation>) -> [Outcome; 2] {
 fn an_acknowledgement_counts_only_if_the_owner_has_all_earlier_writes() {
     let [first, next] = ids_around_a_restart(None);
     assert!(matches!(first, Outcome::Failed(_)), "{first:?}");
-    assert_eq!(next, Outcome::Integer(2));
+    assert_eq!(next, Outcome::Integer(1), "no follower has applied it without its cause");
     let [first, next] = ids_around_a_restart(Some(Mutation::GapsCount));
     assert_eq!(first, next, "the mutation duplicates an id");
 }

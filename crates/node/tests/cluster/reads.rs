@@ -1,4 +1,4 @@
-//! Reads of several owners fetch only the data they need and leave the rest to the exchange.
+//! Reads of several owners fetch nothing unless their keys differ, and then the causes too.
 
 use api::{Level, Lifetime, Operation, Outcome, SessionId, SetCondition};
 use node::Mutation;
@@ -39,19 +39,18 @@ fn write_without_node_3(net: &mut Net, count: usize) {
 }
 
 #[test]
-fn a_read_fetches_only_its_key() {
+fn a_read_fetches_only_if_its_key_differs_and_then_in_order() {
     for count in [100, 6_000] {
         let mut net = without_exchange(count, None);
         write_without_node_3(&mut net, usize::try_from(count).unwrap());
-        for (index, key) in ["{shard}7", "{shard}99", "{shard}42"].into_iter().enumerate() {
-            let value = net.ask(id(3), at(Level::Quorum, key, Operation::Get));
-            assert_eq!(value, Outcome::Value(vec![7; 512]));
-            assert_eq!(taken(&net, 3), index as u64 + 1, "one operation for each read");
-        }
         let nothing = net.ask(id(3), at(Level::Quorum, "{shard}none", Operation::Get));
-        assert_eq!(nothing, Outcome::Nothing);
-        net.ask(id(3), at(Level::All, "{shard}7", Operation::Get));
-        assert_eq!(taken(&net, 3), 3, "nothing is fetched twice");
+        assert_eq!((nothing, taken(&net, 3)), (Outcome::Nothing, 0));
+        let value = net.ask(id(3), at(Level::Quorum, "{shard}99", Operation::Get));
+        assert_eq!(value, Outcome::Value(vec![7; 512]));
+        let earlier = net.ask(id(3), at(Level::One, "{shard}42", Operation::Get));
+        assert_eq!(earlier, Outcome::Value(vec![7; 512]));
+        net.run(1_000);
+        assert_eq!(taken(&net, 3), count);
     }
 }
 
@@ -68,12 +67,11 @@ fn the_exchange_repairs_keys_that_a_read_skipped() {
 }
 
 #[test]
-fn a_delete_fetches_only_its_key() {
+fn a_delete_fetches_its_key() {
     let mut net = without_exchange(3, None);
     write_without_node_3(&mut net, 200);
     let removed = net.ask(id(3), at(Level::Quorum, "{shard}7", Operation::Delete));
     assert_eq!(removed, Outcome::Integer(1));
-    assert_eq!(taken(&net, 3), 1);
 }
 
 #[test]
@@ -108,6 +106,11 @@ pub fn a_moved_session_reads_all_its_writes(
     net.unmute_all();
     let token = net.nodes[&id(1)].session_token(session);
     net.nodes.get_mut(&id(3)).unwrap().adopt_token(session, &token).unwrap();
+    let mut unchanged = at(Level::One, "{shard}0", Operation::Get);
+    unchanged.session = Some(session);
+    if net.ask(id(3), unchanged) != Outcome::Nothing {
+        return Err("a key that it has not written cannot be read".into());
+    }
     for key in ["{shard}1", "{shard}2"] {
         let mut read = at(Level::One, key, Operation::Get);
         read.session = Some(session);

@@ -51,7 +51,8 @@ fn stale_owners_are_repaired_according_to_the_mode() {
             if mode == ReadRepair::Blocking {
                 assert!(repaired(&mut net) >= 1, "seed {seed}: before the answer");
             }
-            net.run(40);
+            // A repair in the background leaves the write some time to come by itself.
+            net.run(300);
             let counts = net.nodes.values().map(|node| node.status().repairs);
             let moved: u64 = counts.map(|counts| counts.moved).sum();
             // A second owner is asked when the first is not fast enough.
@@ -67,6 +68,7 @@ fn an_owner_that_needs_a_snapshot_counts_for_a_read_once_it_has_it() {
     let mut net = Net::start_with(&[3], 1, |config| {
         config.exchange_interval_ms = 10_000_000;
         config.coordination.ops_given_max = 2;
+        config.coordination.spreads_primaries = true;
     });
     net.run(100);
     net.isolate(id(3));
@@ -88,13 +90,13 @@ fn a_sample_of_reads_at_one_triggers_repair() {
         assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing);
     }
     assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing, "sampled read");
-    net.run(40);
+    net.run(300);
     assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), value("new"));
     let counts = net.nodes[&id(3)].status().repairs;
     assert_eq!((counts.sampled, counts.moved), (1, 1));
     let mut net = ahead(2, ReadRepair::Off, 1_000);
     net.ask(id(3), at(Level::One, Operation::Get));
-    net.run(40);
+    net.run(300);
     assert_eq!(net.ask(id(3), at(Level::One, Operation::Get)), Outcome::Nothing, "repair is off");
 }
 

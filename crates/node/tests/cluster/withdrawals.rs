@@ -193,10 +193,12 @@ fn a_transaction_of_which_an_owner_has_a_part_is_revived_with_what_came_before()
         let mut net = start(&[3], mutation);
         silence(&mut net);
         net.ask_later(id(1), add("before", 1));
-        let Message::Transaction { mut parts } = transfer(&mut net) else { panic!("two shards") };
+        let Message::Unit(mut unit) = transfer(&mut net) else { panic!("two shards") };
         net.ask_later(id(1), add("after", 1));
-        parts.retain(|part| part.shard.0 == net.shard_of("b"));
-        receive(&mut net, id(2), Message::Transaction { parts });
+        unit.parts.retain(|part| part.shard.0 == net.shard_of("b"));
+        // As if a repair had brought it out of order.
+        unit.parts[0].after.clear();
+        receive(&mut net, id(2), Message::Unit(unit));
         fail_over(&mut net);
         heal(&mut net, &["before", "a", "b", "after"])
     };
@@ -228,7 +230,7 @@ fn a_new_link_brings_the_tentative_writes_whole() {
     net.cut(id(1), id(2));
     net.heal();
     let is_whole = |(.., message): &(_, _, Message)| match message {
-        Message::Transaction { parts } => parts.len() == 2,
+        Message::Unit(unit) => unit.parts.len() == 2,
         _ => false,
     };
     assert!(net.in_flight().any(is_whole));

@@ -88,7 +88,7 @@ const SECTIONS: [Section; 11] = [
     // A node accepts clients only after recovery.
     ("Persistence", |_| vec!["loading:0".into()]),
     ("Stats", statistics_lines),
-    ("Replication", |_| vec!["role:master".into(), "connected_slaves:0".into()]),
+    ("Replication", replication_lines),
     ("CPU", cpu_lines),
     ("Commandstats", command_lines),
     ("Errorstats", error_lines),
@@ -110,6 +110,11 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
         format!("uptime_in_seconds:{uptime_seconds}"),
         format!("uptime_in_days:{}", uptime_seconds / 86_400),
     ]
+}
+
+fn replication_lines(request: &Request<'_, '_>) -> Lines {
+    let order = format!("causal_order:{}", request.session.hub.causal_order.get());
+    vec!["role:master".into(), "connected_slaves:0".into(), order]
 }
 
 fn client_lines(request: &Request<'_, '_>) -> Lines {

@@ -303,7 +303,8 @@ fn info_returns_the_requested_sections() {
     let rest = "\r\n# Clients\r\nconnected_clients:1\r\nmaxclients:10000\r\n\
                 blocked_clients:0\r\ntracking_clients:0\r\n\r\n# Persistence\r\nloading:0\r\n\r\n\
                 # Replication\r\nrole:master\r\n\
-                connected_slaves:0\r\n\r\n# Cluster\r\ncluster_enabled:1\r\n";
+                connected_slaves:0\r\ncausal_order:cluster\r\n\r\n\
+                # Cluster\r\ncluster_enabled:1\r\n";
     let most = "INFO server clients persistence replication cluster";
     check_text(most, &format!("{server}{rest}"));
     for all in ["INFO", "INFO everything"] {

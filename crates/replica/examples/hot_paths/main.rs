@@ -300,7 +300,9 @@ fn replicate(step: u64) -> Message {
     let (dot, time) = (dot(step + KEY_COUNT), time(step));
     let op = Op { dot, time, cell, removed: &removed, body: insert(&PAYLOAD) };
     let ops = std::iter::once(cells::OwnedOp::from(&op)).collect();
-    Message::Replicate { shard: ShardId(SHARD), request: RequestId(200_000_000), term: 0, ops }
+    let batch = wire::Batch { shard: ShardId(SHARD), request: RequestId(200_000_000) };
+    let after = [wire::ShardDot { shard: batch.shard, dot: removed[0] }].into();
+    Message::Unit(wire::ShardOps::new(batch, after, ops).into())
 }
 
 fn encode(encoder: &mut Encoder, message: &Message, out: &mut Vec<u8>) {

@@ -200,7 +200,7 @@ impl Replica {
                 Err(ReplicaError::Sealed { .. }) => continue,
                 other => other?,
             }
-            if self.has_evidence(store, &group.cell, member)? {
+            if self.has_evidence(store, &group.cell, member.dot, &member.body)? {
                 let op = OwnedOp {
                     dot: member.dot,
                     time: member.time,
@@ -219,20 +219,21 @@ impl Replica {
     }
 
     /// Returns false for a dead version that nothing here has superseded, cleared or expired.
-    fn has_evidence(
+    pub(super) fn has_evidence(
         &mut self,
         store: &mut dyn Store,
         cell: &OwnedCellAddress,
-        member: &Member,
+        dot: Dot,
+        body: &OwnedBody,
     ) -> Result<bool, ReplicaError> {
-        let OwnedBody::Dead { expiry } = member.body else { return Ok(true) };
+        let OwnedBody::Dead { expiry } = *body else { return Ok(true) };
         if self.is_mutated(Mutation::DeadNeedsNoEvidence) {
             return Ok(true);
         }
         if expiry.is_some_and(|expiry| expiry <= self.state.horizon) {
             return Ok(true);
         }
-        self.is_superseded(store, cell.borrow(), member.dot)
+        self.is_superseded(store, cell.borrow(), dot)
     }
 
     /// Returns whether an applied operation removed a version that has not arrived yet.
@@ -351,7 +352,7 @@ fn sealed_hash(sealed: &Sealed) -> u64 {
 }
 
 /// The first dot of each actor.
-fn first_dots(clock: &Clock) -> impl Iterator<Item = Dot> {
+pub(super) fn first_dots(clock: &Clock) -> impl Iterator<Item = Dot> {
     clock.iter().filter_map(|(actor, counters)| Some(Dot::new(actor, counters.iter().next()?)))
 }
 

@@ -16,13 +16,16 @@ use merkle::Depth;
 use storage::Store;
 use wire::shard::{KeySum, OpsRequest, OpsResponse, Remaining};
 
-use crate::anti_entropy::exchange::{Missed, Missing};
+use crate::anti_entropy::exchange::{Missed, Missing, first_dots};
 use crate::error::ReplicaError;
 use crate::mutation::Mutation;
 use crate::replica::Replica;
 
 /// After how many rounds without a request the index is dropped.
 const IDLE_ROUNDS_MAX: u8 = 10;
+
+/// The longest backlog that is indexed for a requester that takes operations in order.
+const INDEXED_COUNT_MAX: u64 = 32_768;
 
 /// An invalid depth, so that the leaf comparison always fails.
 const NO_DEPTH: u8 = 0;
@@ -133,9 +136,19 @@ impl Replica {
             Missed::Unknown => return Ok(OpsResponse::SealedNeeded),
             Missed::These { dots, sealed } => (dots, sealed),
         };
+        // A requester that keeps the order will need most of a long backlog anyway.
+        let is_ordered = query.budget == OpsRequest::DOTS_ONLY;
+        if is_ordered && missing.dot_count() > INDEXED_COUNT_MAX {
+            return self.serve_dots(store, query, None);
+        }
         let Some(found) = self.group_by_key(store, &missing, &differing)? else {
             return Ok(OpsResponse::SnapshotNeeded);
         };
+        if is_ordered {
+            let dots: Clock = found.into_values().flatten().collect();
+            let times = first_dots(&dots).filter_map(|dot| self.time_of(store, dot).ok()?);
+            return Ok(OpsResponse::Dots { oldest: times.min(), dots, horizon, sealed });
+        }
         let (groups, rest) = self.build_groups(store, found, query.budget)?;
         Ok(OpsResponse::Groups { groups, rest, horizon, sealed })
     }

@@ -1,6 +1,7 @@
 //! Minting: giving changes a dot and a time, and applying them here first.
 //!
-//! This replica's own dots have no gaps, and their timestamps increase with their counters.
+//! This replica's own dots have no gaps, and their timestamps never fall as their counters
+//! rise. The operations of a unit share one, so of two units the same wins in every cell.
 
 use std::borrow::Cow;
 
@@ -27,6 +28,11 @@ impl Replica {
     /// Makes all future operations get a time after `moment`.
     pub fn write_after(&mut self, moment: Millis) {
         self.time.resume(HybridTime::at(moment));
+    }
+
+    /// Gives the operations that are minted from now on one time, or with `None` each its own.
+    pub const fn set_unit_time(&mut self, time: Option<HybridTime>) {
+        self.unit_time = time;
     }
 
     /// Mints an operation from a change and applies it here.
@@ -146,7 +152,11 @@ impl Replica {
         let dot = self.next_dot();
         self.check_actor(dot)?;
         // A new version must be newer than every version in the cell.
-        let time = self.time.mint(now, before.newest());
+        // A text finds the order in which its characters were typed by their times.
+        let time = match self.unit_time.filter(|_| cell.family() != Some(Family::Text)) {
+            Some(unit) => self.time.mint_in_unit(now, unit, before.newest()),
+            None => self.time.mint(now, before.newest()),
+        };
         let op = Op { dot, time, cell, removed, body };
         self.check_form(&op)?;
         self.apply_over(store, now, &op, Some(before))?;

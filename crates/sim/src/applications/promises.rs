@@ -14,7 +14,7 @@ use super::jobs::Job;
 use super::large::Large;
 use super::sessions::Sessions;
 use super::stock::Stock;
-use crate::setup::{Goal, Setup, Workload};
+use crate::setup::{Setup, Workload};
 
 /// The replies that clients have received.
 #[derive(Debug, Default)]
@@ -28,6 +28,8 @@ pub(super) struct Promises {
     /// Whether any disk has lost data, and whether so many that acknowledged writes may be gone.
     pub(super) has_lost_disks: bool,
     pub(super) has_lost_writes: bool,
+    /// Whether some node has said, while the job ran, that causal order is suspended.
+    pub(super) was_unordered: bool,
     /// Whether keys that are used together need a hash tag.
     pub(super) has_tags: bool,
     pub(super) jobs: Jobs,
@@ -71,7 +73,6 @@ impl Promises {
         client: u32,
         job: Job,
         replies: &[Vec<String>],
-        setup: &Setup,
     ) -> Result<(), String> {
         self.done_count += 1;
         let reply = replies.last().expect("a job has commands");
@@ -85,7 +86,7 @@ impl Promises {
         }
         let Some(last) = reply.last() else { return Ok(()) };
         match job {
-            Job::Audit if self.are_transfers_whole(setup) && sum(reply) != 0 => {
+            Job::Audit if self.are_transfers_whole() && sum(reply) != 0 => {
                 Err(format!("the accounts hold {reply:?}"))
             }
             Job::Append(number) => {
@@ -150,9 +151,8 @@ impl Promises {
         self.unacknowledged.get(&client).map_or("0", String::as_str)
     }
 
-    fn are_transfers_whole(&self, setup: &Setup) -> bool {
-        setup.goal == Some(Goal::WholeInEveryDatacenter)
-            || self.is_over && self.ends_with_whole_calls()
+    const fn are_transfers_whole(&self) -> bool {
+        !self.was_unordered || self.is_over && self.ends_with_whole_calls()
     }
 
     /// Whether a call with an unknown end has all its writes or none, once the nodes are equal. A

@@ -16,7 +16,7 @@ use causality::{Actor, Dot};
 use cells::{KeyAddress, OwnedOp};
 use histories::Call;
 use wire::shard::OpsResponse;
-use wire::{Message, RequestId};
+use wire::{Message, RequestId, ShardOps, Unit};
 
 use super::{Observed, since_start};
 use crate::world::World;
@@ -113,6 +113,9 @@ impl LateWrites {
     }
 
     fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) {
+        if matches!(message, Message::LogResponse { .. }) {
+            return;
+        }
         let Some((id, stamp)) = stamp_of(message) else {
             let ops = message.ops().filter(|(_, op)| op.dot.actor.node() == world.machines[at].id);
             return ops.for_each(|(_, op)| self.written(world, at, op.cell.borrow().key, op.dot));
@@ -143,6 +146,17 @@ impl LateWrites {
                             self.written(world, at, group.cell.borrow().key, member.dot);
                         } else if is_current((shard.0, *term)) {
                             self.keep_with(shard.0, member.dot);
+                        }
+                    }
+                }
+            }
+            (Message::LogResponse { page, .. }, _) => {
+                for ShardOps { shard, term, ops, .. } in &page.parts {
+                    for op in ops.iter() {
+                        if *term == 0 {
+                            self.written(world, at, op.cell.borrow().key, op.dot);
+                        } else if is_current((shard.0, *term)) {
+                            self.keep_with(shard.0, op.dot);
                         }
                     }
                 }
@@ -230,12 +244,7 @@ impl Write {
 
 /// The write that a message carries, and its stamp, if it is tentative.
 fn stamp_of(message: &Message) -> Option<(WriteId, (u16, u64))> {
-    let (shard, term, request, ops) = match message {
-        Message::Replicate { shard, request, term, ops } => (shard, term, request, ops),
-        Message::Transaction { parts } => {
-            (&parts.first()?.shard, &parts.first()?.term, &parts.last()?.request, &parts[0].ops)
-        }
-        _ => return None,
-    };
+    let Message::Unit(Unit { parts, .. }) = message else { return None };
+    let (ShardOps { shard, term, ops, .. }, request) = (parts.first()?, &parts.last()?.request);
     (*term > 0).then_some(((ops.first()?.dot.actor, *request), (shard.0, *term)))
 }

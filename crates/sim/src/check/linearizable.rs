@@ -35,6 +35,8 @@ pub(crate) struct Order {
     unordered: BTreeMap<usize, (u64, Vec<Duration>)>,
     /// The machines that have lost data since all owners were last equal.
     emptied: BTreeSet<usize>,
+    /// When a node was last seen with causal order suspended.
+    suspended_at: Option<Millis>,
 }
 
 /// The time of a history.
@@ -50,6 +52,9 @@ impl World<'_> {
         match observed {
             Observed::Turned { at } => {
                 let Some(node) = self.machines[at].node() else { return };
+                if node.is_unordered() {
+                    self.order.suspended_at = Some(self.now);
+                }
                 let count = node.primary_counts().unordered;
                 let (known, times) = self.order.unordered.entry(at).or_default();
                 if std::mem::replace(known, count) != count && count > 0 {
@@ -75,6 +80,11 @@ impl World<'_> {
         let (begun, now) = (since_start(begun), since_start(self.now));
         let mut last = self.order.unordered.values().filter_map(|(_, times)| times.last());
         last.any(|time| *time >= begun) || now >= begun + PRIMARY_TIMEOUT
+    }
+
+    /// Whether some node has had causal order suspended at some time since then.
+    pub(crate) fn was_unordered_since(&self, begun: Millis) -> bool {
+        self.order.suspended_at >= Some(begun)
     }
 
     /// Judges the history of the run.

@@ -3,7 +3,6 @@
 #![expect(clippy::print_stdout, reason = "a test reports")]
 
 mod aims;
-mod expected;
 mod mutations;
 mod seeds;
 mod transactions;

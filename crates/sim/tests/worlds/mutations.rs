@@ -102,6 +102,32 @@ fn the_search_for_an_order_catches_wrong_rules_of_primaries() {
     }
 }
 
+/// All these rules converge, so only the named check counts.
+#[test]
+fn wrong_rules_of_causal_order_are_caught() {
+    use node::Mutation as M;
+    for (mutation, name, says, known) in [
+        (M::AfterPerShard, "mixed", "causal order", 4),
+        (M::OwnOrderOnly, "mixed", "causal order", 0),
+        (M::DependenciesIgnored, "mixed", "causal order", 0),
+        (M::FetchedByCell, "mixed", "causal order", 8),
+        (M::KeyFetchedEarly, "mixed", "causal order", 11),
+        (M::PageByShard, "mixed", "causal order", 8),
+        (M::PageCutAnywhere, "applications", "causal order", 1),
+        (M::DisorderUnsaid, "truncated", "causal order", 0),
+        (M::PartsSentAlone, "applications", "the accounts hold", 117),
+    ] {
+        let draw = |seed| Plan::draw(seed, profile(name).variant(seed));
+        let is_caught = |seed: &u64| {
+            how_caught(draw(*seed), Mutation::Node(mutation)).is_some_and(|how| how.contains(says))
+        };
+        let seed = std::iter::once(known).chain(0..300).find(is_caught);
+        let seed = seed.unwrap_or_else(|| panic!("{mutation:?} survived all seeds"));
+        println!("{mutation:?}: caught by seed {seed} ({name})");
+        assert_eq!(run_plan(&draw(seed)).err(), None, "seed {seed} fails without the mutation");
+    }
+}
+
 #[test]
 fn application_level_mutations_are_caught() {
     use node::Mutation::{FencedLocally, PrimaryBypassed, WatermarkIgnored};

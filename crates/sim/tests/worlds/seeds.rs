@@ -548,6 +548,18 @@ fn a_rejected_primary_answers_no_stale_read() {
     pass("connections", 47_000_008);
 }
 
+/// Checker bug: the search tried every subset of sixteen failed writes to one key, and gave up.
+#[test]
+fn many_failed_writes_to_one_key_are_searched() {
+    pass("ordered", 66_010_087);
+}
+
+/// Pages of a few operations, each a round trip over a slow link that lost some, never caught up.
+#[test]
+fn a_backlog_is_fetched_in_pages_that_grow() {
+    pass("sessions", 5);
+}
+
 /// Thirty days without one node, while the others restart: nothing is resurrected, nothing is lost.
 #[test]
 fn a_node_comes_back_after_thirty_days() {

@@ -3,9 +3,9 @@
 //! ```text
 //! request  = sealed form 1 B (0 hash, 1 whole) | hash 8 B or sealed | horizon | budget | clock
 //! key      = keyspace | key length | key | depth 1 B | digest 16 B
-//! response = form 1 B (bits 0-1: 0 groups, 1 snapshot needed, 2 sealed needed; with groups:
-//!            bit 2 more to come, bit 3 sealed present)
-//!            | groups: horizon, [sealed], count, groups
+//! response = form 1 B (bits 0-1: 0 groups, 1 snapshot needed, 2 sealed needed, 3 dots;
+//!            bit 2 more groups to come; bit 3 sealed present)
+//!            | groups: horizon, [sealed], count, groups | dots: horizon, [sealed], oldest, clock
 //! ```
 
 use cells::Keyspace;
@@ -20,6 +20,7 @@ const SEALED_WHOLE: u8 = 1;
 const GROUPS: u8 = 0;
 const SNAPSHOT_NEEDED: u8 = 1;
 const SEALED_NEEDED: u8 = 2;
+const DOTS: u8 = 3;
 const HAS_MORE: u8 = 1 << 2;
 const HAS_SEALED: u8 = 1 << 3;
 
@@ -87,6 +88,13 @@ impl Layout for OpsResponse {
                 writer.items(sealed.as_slice());
                 writer.list(groups);
             }
+            Self::Dots { dots, oldest, horizon, sealed } => {
+                writer.byte(DOTS | if sealed.is_some() { HAS_SEALED } else { 0 });
+                horizon.write(writer);
+                writer.items(sealed.as_slice());
+                oldest.write(writer);
+                dots.write(writer);
+            }
             Self::SnapshotNeeded => writer.byte(SNAPSHOT_NEEDED),
             Self::SealedNeeded => writer.byte(SEALED_NEEDED),
         }
@@ -97,12 +105,16 @@ impl Layout for OpsResponse {
         match form {
             SNAPSHOT_NEEDED => return Ok(Self::SnapshotNeeded),
             SEALED_NEEDED => return Ok(Self::SealedNeeded),
-            _ if form & !(HAS_MORE | HAS_SEALED) == GROUPS => {}
+            _ if form & !(HAS_MORE | HAS_SEALED) == GROUPS || form & !HAS_SEALED == DOTS => {}
             _ => return Err(DecodeError::Unknown("form of an ops response")),
         }
         let horizon = Layout::read(reader)?;
         let has_sealed = form & HAS_SEALED != 0;
         let sealed = has_sealed.then(|| Layout::read(reader)).transpose()?;
+        if form & DOTS == DOTS {
+            let oldest = Layout::read(reader)?;
+            return Ok(Self::Dots { dots: Layout::read(reader)?, oldest, horizon, sealed });
+        }
         let groups = Layout::read(reader)?;
         let rest = if form & HAS_MORE == 0 { Remaining::Nothing } else { Remaining::More };
         Ok(Self::Groups { groups, rest, horizon, sealed })

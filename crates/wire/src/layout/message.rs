@@ -7,7 +7,8 @@ use codec::{Coded, DecodeError};
 
 use super::{BodyReader, BodyWriter, Layout, fields};
 use crate::clients::ClientMessage;
-use crate::message::{Message, ShardOps};
+use crate::message::Message;
+use crate::unit::{LogPage, ShardDot, ShardOps, ShardQuery, Unit};
 
 /// Defines [`Kind`], and lays each message out as the listed fields.
 macro_rules! messages {
@@ -59,8 +60,7 @@ messages! {
     3 => Gossip(bytes),
     4 => Forward { request, user, bytes },
     5 => Forwarded { request, bytes },
-    6 => Replicate { shard, request, term, ops },
-    7 => Acknowledged { shard, request, outcome, clock },
+    7 => Acknowledged { shard, request, outcome, is_primary },
     8 => RootDigest { now, handed_over, root },
     9 => ShardDigests { now, shards },
     10 => OpsRequest { shard, request, query },
@@ -82,10 +82,7 @@ messages! {
     26 => VersionList { shard, request, list },
     27 => ReinstateRequest { shard, request, versions },
     28 => KeyOpsRequest { shard, request, repair, timeout_ms, keys, query },
-    29 => Relay { shard, request, targets, ops },
-    30 => Relayed { shard, request, origin, ops },
     31 => Primaries(bytes),
-    32 => Transaction { parts },
     33 => Clients(message),
     34 => Taken { request },
     36 => Piece { transaction, count, part },
@@ -95,9 +92,16 @@ messages! {
     40 => Busy,
     41 => PageRequest { shard, session, number },
     42 => SnapshotRefused { shard, session },
+    43 => Unit(unit),
+    44 => LogRequest { request, shards },
+    45 => LogResponse { request, page },
 }
 
-fields!(ShardOps { shard, request, term, ops } at least 4);
+fields!(Unit { origin, targets, parts });
+fields!(ShardOps { shard, request, term, after, ops } at least 5);
+fields!(ShardDot { shard, dot } at least 3);
+fields!(ShardQuery { shard, query } at least 6);
+fields!(LogPage { end, incarnation, unordered_at, skipped, parts });
 
 impl Layout for ClientMessage {
     fn write(&self, writer: &mut BodyWriter<'_>) {

@@ -3,12 +3,14 @@
 use causality::{HybridTime, Incarnation, Millis, NodeId};
 use cells::OwnedOp;
 use codec::DecodeError;
+use smallvec::SmallVec;
 
 use super::{BodyReader, BodyWriter, Layout};
 use crate::ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};
 use crate::message::{Hello, Outcome, Reason, ShardHash, TEXT_SIZE_MAX};
 use crate::ops::Ops;
 use crate::shard::{Repair, SnapshotId};
+use crate::unit::PageEnd;
 use crate::version::{ProtocolRange, ProtocolVersion};
 
 const LOGICAL_MAX: u64 = (1 << 16) - 1;
@@ -30,7 +32,7 @@ macro_rules! as_coded {
 }
 
 as_coded!(bool, u32, u64, Millis, NodeId, ShardId, RequestId, SnapshotId, RootHash);
-as_coded!(Outcome, Reason, Repair, api::UserTag);
+as_coded!(Outcome, PageEnd, Reason, Repair, api::UserTag);
 
 /// Fixed width, since digests are effectively random and a varint would not be shorter.
 impl Layout for u128 {
@@ -92,6 +94,21 @@ impl<T: Layout> Layout for Vec<T> {
     fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
         let count = reader.bytes.count("count", usize::MAX)?;
         reader.items(count)
+    }
+}
+
+/// A count, then the items. One alone takes no allocation.
+impl<T: Layout> Layout for SmallVec<[T; 1]> {
+    fn write(&self, writer: &mut BodyWriter<'_>) {
+        writer.list(self);
+    }
+
+    #[inline]
+    fn read(reader: &mut BodyReader<'_, '_>) -> Result<Self, DecodeError> {
+        match reader.bytes.count("count", usize::MAX)? {
+            1 => T::read(reader).map(|only| Self::from_buf([only])),
+            count => reader.items(count).map(Self::from_vec),
+        }
     }
 }
 

@@ -70,25 +70,31 @@ impl Generator {
             Kind::Forwarded => Message::Forwarded { request, bytes: self.bytes(300) },
             Kind::StatusRequest => Message::StatusRequest { request, bytes: self.bytes(300) },
             Kind::StatusResponse => Message::StatusResponse { request, bytes: self.bytes(300) },
-            Kind::Transaction => {
-                let ops: wire::Ops = (0..self.small()).map(|_| self.op()).collect();
-                Message::Transaction {
-                    parts: vec![wire::ShardOps { shard, request, term: 3, ops }; 2],
-                }
-            }
+            Kind::Unit => Message::Unit(wire::Unit {
+                origin: self.rng.bool().then(|| NodeId(self.rng.u32(..))),
+                targets: (0..self.small()).map(|_| NodeId(self.rng.u32(..))).collect(),
+                parts: (0..self.rng.u8(1..3)).map(|_| self.part(shard, request)).collect(),
+            }),
             Kind::Piece => {
-                let ops = (0..self.small()).map(|_| self.op()).collect();
-                let part = wire::ShardOps { shard, request, term: 0, ops };
-                Message::Piece { transaction: request, count: 2, part }
+                Message::Piece { transaction: request, count: 2, part: self.part(shard, request) }
             }
-            Kind::Replicate => {
-                let ops = (0..self.small()).map(|_| self.op()).collect();
-                Message::Replicate { shard, request, term: 3, ops }
+            Kind::LogRequest => {
+                let query = |_| wire::ShardQuery { shard, query: self.ops_request() };
+                Message::LogRequest { request, shards: (0..2).map(query).collect() }
+            }
+            Kind::LogResponse => {
+                let page = wire::LogPage {
+                    end: wire::PageEnd::ALL[self.rng.usize(..wire::PageEnd::ALL.len())],
+                    incarnation: self.rng.u32(..),
+                    unordered_at: self.millis(),
+                    skipped: self.after(shard),
+                    parts: (0..self.rng.u8(..3)).map(|_| self.part(shard, request)).collect(),
+                };
+                Message::LogResponse { request, page }
             }
             Kind::Acknowledged => {
                 let outcome = Outcome::ALL[self.rng.usize(..Outcome::ALL.len())];
-                let clock = self.rng.bool().then(|| self.clock());
-                Message::Acknowledged { shard, request, outcome, clock }
+                Message::Acknowledged { shard, request, outcome, is_primary: self.rng.bool() }
             }
             Kind::RootDigest => {
                 let root = RootHash(self.rng.u64(..));
@@ -147,15 +153,6 @@ impl Generator {
             Kind::Hints => {
                 let ops = (0..self.small()).map(|_| self.op()).collect();
                 Message::Hints { shard, request, target: NodeId(self.rng.u32(..)), ops }
-            }
-            Kind::Relay => {
-                let ops = (0..self.small()).map(|_| self.op()).collect();
-                let targets = (0..self.small()).map(|_| NodeId(self.rng.u32(..))).collect();
-                Message::Relay { shard, request, targets, ops }
-            }
-            Kind::Relayed => {
-                let ops = (0..self.small()).map(|_| self.op()).collect();
-                Message::Relayed { shard, request, origin: NodeId(self.rng.u32(..)), ops }
             }
             Kind::Sealing => Message::Sealing { shard, request, sealing: self.sealing() },
             Kind::SummaryResponse => {
@@ -224,10 +221,25 @@ impl Generator {
         OpsRequest { applied, sealed, horizon, budget: self.rng.u32(..) }
     }
 
+    fn after(&mut self, shard: ShardId) -> wire::After {
+        (0..self.small()).map(|_| wire::ShardDot { shard, dot: self.dot() }).collect()
+    }
+
+    fn part(&mut self, shard: ShardId, request: RequestId) -> wire::ShardOps {
+        let ops = (0..self.small()).map(|_| self.op()).collect();
+        wire::ShardOps { shard, request, term: self.rng.u64(..4), after: self.after(shard), ops }
+    }
+
     fn ops_response(&mut self) -> OpsResponse {
         match self.rng.u8(..8) {
             0 => OpsResponse::SnapshotNeeded,
             1 => OpsResponse::SealedNeeded,
+            2 | 3 => OpsResponse::Dots {
+                dots: self.clock(),
+                oldest: self.rng.bool().then(|| self.time()),
+                horizon: self.millis(),
+                sealed: self.rng.bool().then(|| self.sealed()),
+            },
             _ => OpsResponse::Groups {
                 groups: (0..self.small()).map(|_| self.group()).collect(),
                 rest: if self.rng.bool() { Remaining::Nothing } else { Remaining::More },

@@ -84,6 +84,11 @@ fn ops() -> Vec<OwnedOp> {
     ]
 }
 
+fn part() -> wire::ShardOps {
+    let after = [wire::ShardDot { shard: ShardId(2), dot: Dot::new(actor(1), 44) }].into();
+    wire::ShardOps { shard: SHARD, request: REQUEST, term: 3, after, ops: ops().into() }
+}
+
 fn groups() -> Vec<Group> {
     let member =
         |op: OwnedOp| Member { dot: op.dot, time: op.time, removed: op.removed, body: op.body };
@@ -130,16 +135,23 @@ fn sample(kind: Kind) -> Message {
         Kind::Forwarded => Message::Forwarded { request, bytes: Box::from(*b"nil") },
         Kind::StatusRequest => Message::StatusRequest { request, bytes: Box::from(*b"you?") },
         Kind::StatusResponse => Message::StatusResponse { request, bytes: Box::from(*b"{}") },
-        Kind::Transaction => Message::Transaction {
-            parts: vec![wire::ShardOps { shard, request, term: 3, ops: ops().into() }],
-        },
-        Kind::Piece => {
-            let part = wire::ShardOps { shard, request, term: 0, ops: ops().into() };
-            Message::Piece { transaction: request, count: 2, part }
+        Kind::Unit => {
+            let (origin, targets) = (Some(NodeId(5)), vec![NodeId(6), NodeId(300)]);
+            Message::Unit(wire::Unit { origin, targets, ..part().into() })
         }
-        Kind::Replicate => Message::Replicate { shard, request, term: 3, ops: ops().into() },
+        Kind::Piece => Message::Piece { transaction: request, count: 2, part: part() },
+        Kind::LogRequest => {
+            let sealed = SealedPart::Hash(0x0102_0304_0506_0708);
+            let query = OpsRequest { applied: clock(), sealed, horizon, budget: 1 << 20 };
+            Message::LogRequest { request, shards: vec![wire::ShardQuery { shard, query }] }
+        }
+        Kind::LogResponse => {
+            let (end, skipped, parts) = (wire::PageEnd::Mark, part().after, [part()].into());
+            let page = wire::LogPage { end, incarnation: 6, unordered_at: NOW, skipped, parts };
+            Message::LogResponse { request, page }
+        }
         Kind::Acknowledged => {
-            Message::Acknowledged { shard, request, outcome: Outcome::Busy, clock: Some(clock()) }
+            Message::Acknowledged { shard, request, outcome: Outcome::Busy, is_primary: true }
         }
         Kind::RootDigest => {
             let now = HybridTime::at(LATER).next();
@@ -226,11 +238,6 @@ fn sample(kind: Kind) -> Message {
                 vec![LostVersion { cell: register(b"key"), dot: Dot::new(actor(1), 44) }];
             Message::ReinstateRequest { shard, request, versions }
         }
-        Kind::Relay => {
-            let targets = vec![NodeId(5), NodeId(300)];
-            Message::Relay { shard, request, targets, ops: ops().into() }
-        }
-        Kind::Relayed => Message::Relayed { shard, request, origin: NodeId(5), ops: ops().into() },
         Kind::Hints => Message::Hints { shard, request, target: NodeId(6), ops: ops().into() },
         Kind::Sealing => {
             let sealing = Sealing::Allow { actor: actor(9), ballot: 12, counters: counters() };
@@ -267,6 +274,11 @@ fn rare_variants_match_their_golden_bytes() {
     let response = |response| Message::OpsResponse { shard, request, term: 0, response };
     check(response(OpsResponse::SnapshotNeeded), "01020001");
     check(response(OpsResponse::SealedNeeded), "01020002");
+    let (dots, horizon) = (Clock::new(), Millis(5));
+    check(
+        response(OpsResponse::Dots { dots, oldest: None, horizon, sealed: None }),
+        "01020003050000",
+    );
     let query = WalkRequest::Open { root: Digest(DIGEST), count: 300 };
     let digest = "000102030405060708090a0b0c0d0e0f";
     check(Message::TreeRequest { shard, request, query }, &format!("010200{digest}ac02"));
@@ -294,5 +306,5 @@ fn rare_variants_match_their_golden_bytes() {
     check(compared(Comparison::Different), "010203");
     check(compared(Comparison::Unable), "010204");
     let outcome = Outcome::Applied;
-    check(Message::Acknowledged { shard, request, outcome, clock: None }, "01020000");
+    check(Message::Acknowledged { shard, request, outcome, is_primary: false }, "01020000");
 }

@@ -14,7 +14,7 @@ use crate::seeds;
 fn warm_link(generator: &mut Generator) -> (Encoder, Decoder) {
     let (mut encoder, mut decoder) = (encoder(), Decoder::new());
     for _ in 0..3 {
-        let message = generator.message_of(Kind::Replicate);
+        let message = generator.message_of(Kind::Unit);
         let bytes = encoded(&mut encoder, &message);
         decoder.message(&frame(&bytes)).unwrap();
     }
@@ -150,10 +150,10 @@ fn invalid_operations_are_refused() {
 
     // One operation: cell (keyspace 0, key "k"), head, actor, counter, time, payload.
     let op = |column: u8, head: u8, counter: &[u8], tail: &[u8]| {
-        join(&[&[0, 0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
+        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 1, column, head], &full_actor, counter, tail])
     };
-    assert!(decode(Kind::Replicate, &op(3, 1, &[10], &[0, 1, b'v'])).is_ok(), "valid baseline");
-    let check = |body: &[u8], expected| check(Kind::Replicate, body, expected);
+    assert!(decode(Kind::Unit, &op(3, 1, &[10], &[0, 1, b'v'])).is_ok(), "valid baseline");
+    let check = |body: &[u8], expected| check(Kind::Unit, body, expected);
     check(&op(3, 1, &[0], &[0, 1, b'v']), Inconsistent("counter"));
     let above = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1];
     check(&op(3, 1, &above, &[0, 1, b'v']), Inconsistent("counter"));
@@ -165,14 +165,17 @@ fn invalid_operations_are_refused() {
     check(&op(3, 4, &[10], &[0, 5]), Inconsistent("expiry"));
     let counted = op(3, 1 | 3 << 3, &[10], &[0, 1, 1, 2, 1, b'v']);
     check(&counted, Inconsistent("count of removed dots"));
-    let no_column = join(&[&[0, 0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let no_column =
+        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 0, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_column, Inconsistent("column"));
-    let no_key_before = join(&[&[0, 0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let no_key_before =
+        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 3, 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&no_key_before, Inconsistent("cell"));
-    let marked = join(&[&[0, 0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
+    let marked =
+        join(&[&[0, 0, 1, 0, 0, 0, 0, 1, 6, 1, b'k', 1, 3, 1], &full_actor, &[10, 0, 1, b'v']]);
     check(&marked, Unknown("mark of a cell"));
-    check(&[0, 0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
-    let no_actor_before = [0, 0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
+    check(&[0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 1, 3, 1, 5, 10, 0, 1, b'v'], Unknown("actor"));
+    let no_actor_before = [0, 0, 1, 0, 0, 0, 0, 1, 2, 1, b'k', 1, 3, 1 | 1 << 6, 10, 0, 1, b'v'];
     check(&no_actor_before, Inconsistent("actor of a stamp"));
     check(&op(3, 1 | 1 << 5, &[10], &[0, 0, 1, b'v']), Inconsistent("time"));
     check(&op(3, 1, &[10], &[1, 1, b'v']), Inconsistent("time"));
@@ -180,11 +183,12 @@ fn invalid_operations_are_refused() {
 
 #[test]
 fn broken_clocks_are_refused() {
-    let clock = |entries: &[u8]| [&[0, 0, 0, 1], entries].concat();
+    let clock = |entries: &[u8]| [&[0, 0, 0, 3, 0, 0], entries].concat();
     let full_actor = |tail: &[u8]| [&[0, 0, 1, 0, 0, 0, 1, 0, 0, 0], tail].concat();
     let one = |tail: &[u8]| clock(&[&[1][..], &full_actor(tail)].concat());
-    assert!(decode(Kind::Acknowledged, &one(&[40])).is_ok(), "valid baseline");
-    let check = |body: &[u8], expected| check(Kind::Acknowledged, body, expected);
+    assert!(decode(Kind::OpsResponse, &one(&[40])).is_ok(), "valid baseline");
+    check(Kind::Acknowledged, &[0, 0, 4, 0], Unknown("Outcome"));
+    let check = |body: &[u8], expected| check(Kind::OpsResponse, body, expected);
     check(&one(&[0]), Inconsistent("clock"));
     check(&clock(&[&[2][..], &full_actor(&[40, 1, 40])].concat()), Inconsistent("clock"));
     check(&one(&[0x83, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 8]), Inconsistent("counter"));
@@ -195,8 +199,7 @@ fn broken_clocks_are_refused() {
         Inconsistent("counter"),
     );
     check(&one(&[7, 2, 0, 0]), Inconsistent("count of runs"));
-    check(&[0, 0, 0, 2], Unknown("presence"));
-    check(&[0, 0, 4, 0], Unknown("Outcome"));
+    check(&[0, 0, 0, 3, 0, 2], Unknown("presence"));
 }
 
 #[test]

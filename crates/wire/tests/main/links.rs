@@ -2,8 +2,8 @@
 
 use causality::{Actor, Clock, Counters, Dot};
 use wire::{
-    Decoder, Encoder, Frame, FrameLimit, Kind, Message, Outcome, ProtocolVersion, Reason,
-    RequestId, Scan, ShardId, TEXT_SIZE_MAX, TooLong, WireError, scan,
+    Decoder, Encoder, Frame, FrameLimit, Kind, Message, ProtocolVersion, Reason, RequestId, Scan,
+    ShardId, TEXT_SIZE_MAX, TooLong, WireError, scan,
 };
 
 use crate::generate::Generator;
@@ -25,6 +25,13 @@ pub(crate) fn frame(bytes: &[u8]) -> Frame<'_> {
         Ok(Scan::Complete { frame, size }) if size == bytes.len() => frame,
         other => panic!("not one frame: {other:?}"),
     }
+}
+
+/// A message that is little more than a clock.
+pub(crate) const fn naming(request: RequestId, dots: Clock) -> Message {
+    let horizon = causality::Millis(0);
+    let response = wire::shard::OpsResponse::Dots { dots, oldest: None, horizon, sealed: None };
+    Message::OpsResponse { shard: ShardId(0), request, term: 0, response }
 }
 
 #[test]
@@ -75,12 +82,7 @@ fn actors_beyond_the_table_limit_are_sent_in_full_each_time() {
     let mut sizes = Vec::new();
     for round in 0..3 {
         let clock: Clock = (0..10_000).map(|bits| Dot::new(Actor::from_bits(bits), 1)).collect();
-        let message = Message::Acknowledged {
-            shard: ShardId(0),
-            request: RequestId(round),
-            outcome: Outcome::Applied,
-            clock: Some(clock),
-        };
+        let message = naming(RequestId(round), clock);
         let bytes = encoded(&mut encoder, &message);
         assert_eq!(decoder.message(&frame(&bytes)), Ok(message));
         sizes.push(bytes.len());
@@ -133,12 +135,8 @@ fn an_unsupported_version_is_named_in_the_error() {
 
 #[test]
 fn a_missed_frame_breaks_the_link_instead_of_confusing_actors() {
-    let of = |bits: u64| Message::Acknowledged {
-        shard: ShardId(0),
-        request: RequestId(0),
-        outcome: Outcome::Applied,
-        clock: Some(Clock::from_iter([Dot::new(Actor::from_bits(bits), 1)])),
-    };
+    let of =
+        |bits: u64| naming(RequestId(0), Clock::from_iter([Dot::new(Actor::from_bits(bits), 1)]));
     let mut encoder = encoder();
     let frames = [of(1), of(2), of(3), of(2)].map(|message| encoded(&mut encoder, &message));
     let mut decoder = Decoder::new();
@@ -179,11 +177,6 @@ fn a_counter_that_peers_would_refuse_is_not_sent() {
         clock.insert_all(Actor::from_bits(1), &Counters::up_to(base));
         clock
     };
-    let message = Message::Acknowledged {
-        shard: ShardId(0),
-        request: RequestId(0),
-        outcome: Outcome::Applied,
-        clock: Some(clock(1 << 48)),
-    };
+    let message = naming(RequestId(0), clock(1 << 48));
     encoded(&mut encoder(), &message);
 }

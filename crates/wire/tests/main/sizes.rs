@@ -6,9 +6,9 @@
 use causality::{Actor, Clock, Counters, Dot, Dots, HybridTime, Incarnation, Millis, NodeId, Run};
 use cells::{CellAddress, Family, Keyspace, OwnedBody, OwnedOp};
 use wire::shard::{Group, Member, OpsRequest, OpsResponse, Remaining, SealedPart};
-use wire::{ClockHash, Encoder, Message, Outcome, RequestId, RootHash, ShardHash, ShardId};
+use wire::{ClockHash, Encoder, Message, RequestId, RootHash, ShardHash, ShardId};
 
-use crate::links::{encoded, encoder};
+use crate::links::{encoded, encoder, naming};
 
 const SHARD: ShardId = ShardId(1000);
 const REQUEST: RequestId = RequestId(200_000_000);
@@ -20,9 +20,9 @@ fn actor(index: usize) -> Actor {
     Actor::new(NodeId(number), Incarnation(180_000_000 + number))
 }
 
-fn acknowledged(clock: Clock) -> Message {
-    let outcome = Outcome::Applied;
-    Message::Acknowledged { shard: SHARD, request: REQUEST, outcome, clock: Some(clock) }
+/// A frame with a clock, and 14 bytes before it.
+const fn carrying(clock: Clock) -> Message {
+    naming(RequestId(1_000_000), clock)
 }
 
 /// An encoder that knows the first `count` actors among three thousand others.
@@ -31,7 +31,7 @@ fn warm_encoder(count: usize) -> Encoder {
     let known = (1000..2500).chain(0..count).chain(2500..4000);
     for index in known {
         let clock = Clock::from_iter([Dot::new(actor(index), 1)]);
-        encoded(&mut encoder, &acknowledged(clock));
+        encoded(&mut encoder, &carrying(clock));
     }
     encoder
 }
@@ -103,7 +103,7 @@ fn clock_size_is_linear_in_actors_and_runs() {
                 clock.insert_all(actor(index), &lossy(&mut rng, base, base + span, chance).0);
             }
             let run_count = clock.run_count();
-            let message = acknowledged(clock);
+            let message = carrying(clock);
             let cold = encoded(&mut encoder(), &message).len();
             let warm = encoded(&mut warm_encoder(actor_count), &message).len();
             let allowed = 16.0 + 6.0 * actor_count as f64 + 3.3 * run_count as f64;
@@ -125,7 +125,7 @@ fn random_losses_encode_near_the_entropy_bound() {
             clock.insert_all(actor(index), &counters);
             missing_count += missing;
         }
-        let size = encoded(&mut warm_encoder(3), &acknowledged(clock)).len();
+        let size = encoded(&mut warm_encoder(3), &carrying(clock)).len();
         let (each, limit) = (size as f64 / missing_count as f64, entropy_bound(chance));
         println!(
             "q = {chance}: {missing_count} missing dots, {each:.2} bytes each, 3.3 allowed, \
@@ -152,7 +152,7 @@ fn an_outage_costs_one_run_per_actor() {
             clock.insert_all(actor(index), &counters);
         }
         // Sixteen bytes are the message's fixed overhead.
-        let size = encoded(&mut warm_encoder(count), &acknowledged(clock)).len() - 16;
+        let size = encoded(&mut warm_encoder(count), &carrying(clock)).len() - 16;
         let each = size as f64 / count as f64;
         println!("{missed} missed, {since} since: {each:.2} bytes per actor, 12 allowed");
         assert!(size <= 12 * count);
@@ -185,9 +185,9 @@ fn an_operation_has_at_most_24_bytes_of_overhead() {
     let mut replicated = |ops: &[OwnedOp]| {
         let mut out = Vec::new();
         let ops = ops.to_vec().into();
-        encoder
-            .message(&Message::Replicate { shard: SHARD, request: REQUEST, term: 0, ops }, &mut out)
-            .unwrap();
+        let batch = wire::Batch { shard: SHARD, request: REQUEST };
+        let part = wire::ShardOps::new(batch, wire::After::new(), ops);
+        encoder.message(&Message::Unit(part.into()), &mut out).unwrap();
         out.len()
     };
     let empty = replicated(&[]);

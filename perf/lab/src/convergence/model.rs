@@ -23,7 +23,13 @@ pub(super) fn predicted(setup: &Setup, nodes: &[Introspection], seed: u64) -> Op
         .collect();
     // Convergence time does not depend on the write or read level.
     let any = Quorum { within: None, answers: 1 };
-    let scenario = Scenario { peers: &peers, write: any, reader: Datacenter(0), read: any };
+    let scenario = Scenario {
+        peers: &peers,
+        write: any,
+        reader: Datacenter(0),
+        read: any,
+        is_at_primary: false,
+    };
     predict(scenario, DRAWS, &mut fastrand::Rng::with_seed(seed))
 }
 

@@ -37,12 +37,16 @@ fn take(
     message: Message,
 ) -> Result<(), ReplicaError> {
     match message {
-        Message::Replicate { ops, .. } => {
-            for op in ops.iter() {
-                let _ = replica.apply(store, NOW, &op.borrow());
-            }
+        Message::Unit(_) => {
+            message.ops().for_each(|(_, op)| _ = replica.apply(store, NOW, &op.borrow()));
         }
-        Message::OpsRequest { query, .. } => drop(replica.serve_groups(store, &query)?),
+        Message::LogResponse { .. } => {
+            message.ops().for_each(|(_, op)| _ = replica.apply_log_entry(store, NOW, op));
+        }
+        Message::OpsRequest { query, .. } => {
+            replica.serve_dots(store, &query, None)?;
+            replica.serve_groups(store, &query)?;
+        }
         Message::KeyOpsRequest { keys, query, .. } => {
             drop(replica.serve_key_groups(store, &query, &keys)?);
         }

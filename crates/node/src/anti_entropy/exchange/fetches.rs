@@ -60,11 +60,6 @@ impl OpenFetches {
         true
     }
 
-    /// Whether a fetch of the shard is running or queued.
-    pub(crate) fn is_asked(&self, shard: u16) -> bool {
-        self.open.contains_key(&shard) || self.waiting.contains_key(&shard)
-    }
-
     /// Extends the deadline, because the peer has more to send.
     pub(crate) fn extend_deadline(&mut self, shard: u16, peer: NodeId, now: Instant) {
         if let Some(fetch) = self.open.get_mut(&shard).filter(|fetch| fetch.peer == peer) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use causality::{Instant, NodeId};
 use cells::OwnedOp;
-use wire::{Message, Outcome, ShardId};
+use wire::{After, Batch, Message, Outcome, ShardDot, ShardId, ShardOps};
 
 use super::{Flight, Hint, Hints, PAUSE_MS};
 use crate::cluster::liveness::Liveness;
@@ -115,14 +115,26 @@ impl Hints {
     fn replay_to(&mut self, cx: &mut Context, owner: NodeId) {
         let (mut count, mut size) = (0, 0);
         let mut by_shard: BTreeMap<u16, Vec<OwnedOp>> = BTreeMap::new();
+        let mut named: BTreeMap<u16, After> = BTreeMap::new();
         while size < BATCH_SIZE_MAX
             && count < BATCH_COUNT_MAX
             && let Some(op_ref) = self.next_wanted(cx, owner, count)
         {
             count += 1;
             size += u64::from(op_ref.size);
-            if let Some(op) = logged_op(cx, op_ref) {
-                by_shard.entry(op_ref.shard).or_default().push(op);
+            let OpRef { shard, dot, kind, .. } = op_ref;
+            if kind == ReplicaKind::Fallback {
+                let op = cx.fallbacks.replica(shard).map(|it| it.logged(&mut cx.store, dot));
+                if let Some(Ok(Some(op))) = op {
+                    by_shard.entry(shard).or_default().push(op);
+                }
+            } else if cx
+                .replicas
+                .get(shard)
+                .and_then(|it| it.log_position(&cx.store, dot))
+                .is_some()
+            {
+                named.entry(shard).or_default().push(ShardDot { shard: ShardId(shard), dot });
             }
         }
         if owner == cx.config.me {
@@ -135,6 +147,11 @@ impl Hints {
             requests.insert(request, shard);
             let (shard, target, ops) = (ShardId(shard), owner, ops.into());
             cx.send(owner, Message::Hints { shard, request, target, ops });
+        }
+        for (shard, after) in named {
+            let batch = Batch { shard: ShardId(shard), request: cx.new_request() };
+            requests.insert(batch.request, shard);
+            cx.send(owner, Message::Unit(ShardOps::new(batch, after, Vec::new().into()).into()));
         }
         let rate = cx.config.coordination.hint_bytes_per_second.max(1);
 
@@ -234,14 +251,6 @@ fn may_expire(cx: &Context, Hint { op_ref, since }: &Hint) -> bool {
     };
     cx.fallbacks.is_held(op_ref.shard, op_ref.dot, is_there)
         || cx.is_mutated(Mutation::LastCopyHintExpires)
-}
-
-pub(crate) fn logged_op(cx: &mut Context, op_ref: OpRef) -> Option<OwnedOp> {
-    let replica = match op_ref.kind {
-        ReplicaKind::Owned => cx.replicas.get(op_ref.shard)?,
-        ReplicaKind::Fallback => cx.fallbacks.replica(op_ref.shard)?,
-    };
-    replica.logged(&mut cx.store, op_ref.dot).ok().flatten()
 }
 
 /// Records that an owner has an operation of a fallback replica.

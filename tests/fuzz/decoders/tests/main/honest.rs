@@ -122,7 +122,14 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
         },
         Message::OpsRequest { shard, request, query },
         Message::OpsResponse { shard, request, term: 0, response },
-        Message::Replicate { shard, request, term: 0, ops: other.minted.into() },
+        Message::Unit(
+            wire::ShardOps::new(
+                wire::Batch { shard, request },
+                wire::After::new(),
+                other.minted.into(),
+            )
+            .into(),
+        ),
         Message::SnapshotRequest { shard, request },
         Message::CellsRequest { shard, request, query: cells_request },
         Message::TreeRequest { shard, request, query: tree_query },
@@ -131,12 +138,7 @@ pub(crate) fn messages(rng: &mut Rng) -> Vec<(Kind, Vec<u8>)> {
         Message::SnapshotOpened { shard, request, session, state },
         Message::Page { shard, session, number, is_last, rows },
         Message::Summary { shard, request, summary: one.replica.summary() },
-        Message::Acknowledged {
-            shard,
-            request,
-            outcome: Outcome::Applied,
-            clock: Some(other.replica.whole_clock()),
-        },
+        Message::Acknowledged { shard, request, outcome: Outcome::Applied, is_primary: true },
         Message::SnapshotClosed { shard, session, is_damaged: false },
     ];
     said.retain(|_| rng.u8(..4) > 0);

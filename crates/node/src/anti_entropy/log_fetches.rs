@@ -1,0 +1,411 @@
+//! Fetches from a peer's log, page by page, until nothing of a scope is missing.
+//!
+//! All repair between healthy replicas goes this way: the exchange, elections, reads of several
+//! owners, hints, and units whose causes are late. They only find out *that* something is missing.
+//!
+//! Invariants: one fetch at a time runs for a scope and a peer. What is applied in a turn ends
+//! between two units of the peer's log, so the node has whole units and all their causes; if
+//! anything has to be left out, it becomes unordered.
+
+use std::collections::BTreeMap;
+
+use causality::{Clock, Instant, Millis, NodeId};
+use replica::{Applied, SealedDetail};
+use wire::{LogPage, Message, PageEnd, Parts, RequestId, ShardDot, ShardId, ShardOps, ShardQuery};
+
+use super::exchange::ExchangeCounts;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::fetch::{Fetch, Fetched};
+use crate::mutation::Mutation;
+use crate::mutation::calls::taken_parts;
+use crate::primaries::Primaries;
+
+/// After how long a request is first repeated; the wait doubles each time.
+const RESEND_MS: u64 = 300;
+
+/// How long a peer may stay silent before its fetch is given up.
+const SILENCE_MS: u64 = 20_000;
+
+/// The budget doubles from page to page, up to these. From afar each costs a long round trip.
+const NEAR_BUDGET_MAX: usize = 256 << 10;
+const FAR_BUDGET_MAX: usize = 2 << 20;
+
+/// For how long a follower that has caught up a little from nearby fetches nothing from afar.
+const FED_MS: u64 = 1_000;
+
+/// The fetches under way, and the answers that wait for them.
+#[derive(Debug, Default)]
+pub(crate) struct LogFetches {
+    open: BTreeMap<(u16, NodeId), LogFetch>,
+    /// By shard.
+    awaited: BTreeMap<u16, Vec<Awaited>>,
+    /// The earliest time at which one of those is due; it may have ended since.
+    due: Option<Instant>,
+    fed_until: Instant,
+}
+
+#[derive(Debug)]
+struct LogFetch {
+    /// The request for the next page, also when it is repeated.
+    request: RequestId,
+    since: Instant,
+    asked_at: Instant,
+    patience_ms: u64,
+    budget: usize,
+    /// Whether some shards of the scope were left out, because they are being rebuilt.
+    is_partial: bool,
+    is_urgent: bool,
+    sealed: SealedDetail,
+    /// The pages of a unit that has not ended yet.
+    collected: Vec<LogPage>,
+    /// Their dots, by shard.
+    collected_dots: BTreeMap<u16, Clock>,
+}
+
+/// A fetch of one shard that is complete when the dots that the peer has named are here.
+#[derive(Debug)]
+struct Awaited {
+    fetch: Fetch,
+    dots: Clock,
+    /// Requests for pages from this one on were made after the peer had those dots.
+    named_at: RequestId,
+    /// When to fetch them, if they are left some time to come by themselves.
+    asks_at: Option<Instant>,
+    deadline: Instant,
+}
+
+impl LogFetches {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let resends = self.open.values().map(|open| open.asked_at.plus(open.patience_ms));
+        resends.chain(self.due).min()
+    }
+
+    /// Notes that a fetch is complete when some dots are here, and fetches them after `delay_ms`.
+    pub(super) fn await_dots(
+        &mut self,
+        cx: &mut Context,
+        fetch: Fetch,
+        dots: Clock,
+        delay_ms: u64,
+    ) {
+        let (named_at, deadline) = (cx.new_request(), cx.deadline());
+        let asks_at = (delay_ms > 0).then(|| cx.now.plus(delay_ms));
+        let due = asks_at.unwrap_or(deadline);
+        self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
+        let awaited = Awaited { fetch, dots, named_at, asks_at, deadline };
+        self.awaited.entry(fetch.shard).or_default().push(awaited);
+        if asks_at.is_none() {
+            self.begin(cx, fetch.peer, fetch.shard, true);
+        }
+    }
+
+    /// Fetches the causes of a unit. A write in this datacenter may be waiting for it.
+    pub(crate) fn fetch_causes(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        sender: NodeId,
+        shard: u16,
+    ) {
+        if cx.topology.is_near(sender) {
+            self.begin(cx, sender, shard, true);
+        } else {
+            self.fetch_unless_busy(cx, primaries, sender, shard);
+        }
+    }
+
+    /// Fetches from a peer, unless the same operations are probably coming from another.
+    pub(super) fn fetch_unless_busy(
+        &mut self,
+        cx: &mut Context,
+        primaries: &Primaries,
+        peer: NodeId,
+        shard: u16,
+    ) {
+        let (scope, is_near) = (cx.scope(shard).start, cx.topology.is_near(peer));
+        let mut others = self.open.range((scope, NodeId(0))..=(scope, NodeId(u32::MAX)));
+        let is_busy = others.any(|((_, other), open)| {
+            cx.topology.is_near(*other) == is_near && open.asked_at == open.since
+        });
+        if !is_busy && !self.is_left_to_primary(cx, primaries, peer, shard) {
+            self.begin(cx, peer, shard, false);
+        }
+    }
+
+    /// Notes that this node's primary has passed a page on.
+    pub(crate) const fn note_fed(&mut self, now: Instant) {
+        self.fed_until = now.plus(FED_MS);
+    }
+
+    /// Whether a follower leaves another datacenter's log to its primary, which passes it on.
+    fn is_left_to_primary(
+        &self,
+        cx: &Context,
+        primaries: &Primaries,
+        peer: NodeId,
+        shard: u16,
+    ) -> bool {
+        cx.now < self.fed_until && !cx.topology.is_near(peer) && primaries.own_term(shard).is_none()
+    }
+
+    fn begin(&mut self, cx: &mut Context, peer: NodeId, shard: u16, is_urgent: bool) {
+        let key = (cx.scope(shard).start, peer);
+        if let Some(open) = self.open.get_mut(&key) {
+            open.is_urgent |= is_urgent;
+            return;
+        }
+        let open = LogFetch {
+            request: RequestId(0),
+            since: cx.now,
+            asked_at: cx.now,
+            patience_ms: RESEND_MS.max(cx.ledger.lag.lag_ms()),
+            budget: cx.config.coordination.page_size,
+            is_partial: false,
+            is_urgent,
+            sealed: SealedDetail::Hash,
+            collected: Vec::new(),
+            collected_dots: BTreeMap::new(),
+        };
+        self.ask_for_page(cx, key, open);
+    }
+
+    fn ask_for_page(&mut self, cx: &mut Context, key: (u16, NodeId), mut open: LogFetch) {
+        (open.request, open.since, open.is_partial) = (cx.new_request(), cx.now, false);
+        if open.ask(cx, key) {
+            self.open.insert(key, open);
+        } else {
+            self.fail_awaited(cx, key, open.request);
+        }
+    }
+
+    /// Takes a page. Returns whether it has brought operations and more follow.
+    pub(crate) fn on_page(
+        &mut self,
+        cx: &mut Context,
+        (primaries, counts): (&mut Primaries, &mut ExchangeCounts),
+        (peer, request): (NodeId, RequestId),
+        page: LogPage,
+    ) -> bool {
+        let is_its =
+            |key: &(u16, NodeId), open: &mut LogFetch| key.1 == peer && open.request == request;
+        let Some((key, mut open)) = self.open.extract_if(.., is_its).next() else { return false };
+        open.patience_ms = RESEND_MS.max(3 * cx.now.since(open.since)).min(SILENCE_MS / 4);
+        let end = page.end;
+        // If what was skipped is here by now, the peer has only truncated it meanwhile.
+        let has = |ShardDot { shard, dot }: &ShardDot| {
+            cx.replicas.get(shard.0).is_some_and(|replica| replica.is_applied(*dot))
+        };
+        let is_outdated = !page.skipped.is_empty() && page.skipped.iter().all(has);
+        let is_other_log = open.collected.iter().any(|it| it.incarnation != page.incarnation);
+        if is_other_log {
+            (open.collected, open.collected_dots) = Default::default();
+        }
+        if end == PageEnd::SealedNeeded || is_outdated || is_other_log {
+            open.sealed = SealedDetail::Whole;
+            self.ask_for_page(cx, key, open);
+            return false;
+        }
+        let budget_max = if cx.topology.is_near(peer) { NEAR_BUDGET_MAX } else { FAR_BUDGET_MAX };
+        open.budget = budget_max.min(2 * open.budget);
+        if end == PageEnd::Unit {
+            for part in &page.parts {
+                let dots = open.collected_dots.entry(part.shard.0).or_default();
+                part.ops.iter().for_each(|op| _ = dots.insert(op.dot));
+            }
+            open.collected.push(page);
+            self.ask_for_page(cx, key, open);
+            return true;
+        }
+        let mut pages = std::mem::take(&mut open.collected);
+        pages.push(page);
+        open.collected_dots.clear();
+        if pages.iter().any(|page| primaries.has_stale(cx, peer, &page.parts)) {
+            self.fail_awaited(cx, key, request);
+            return false;
+        }
+        let known_count = counts.applied + counts.duplicates;
+        let is_new = apply_pages(cx, (primaries, counts), (key, open.is_partial), pages);
+        if is_new && cx.topology.is_near(peer) {
+            self.note_fed(cx.now);
+        }
+        let has_moved = counts.applied + counts.duplicates > known_count;
+        let is_more = end == PageEnd::Mark && !cx.is_mutated(Mutation::TruncationIgnored);
+        let is_left = !open.is_urgent && self.is_left_to_primary(cx, primaries, peer, key.0);
+        if is_more && has_moved && !is_left || self.fail_awaited(cx, key, request) {
+            self.ask_for_page(cx, key, open);
+        }
+        is_more && is_new
+    }
+
+    /// Ends the waits for dots that a peer has named before its last page, and not sent with it.
+    /// Returns whether it has named others since.
+    fn fail_awaited(
+        &mut self,
+        cx: &mut Context,
+        (scope, peer): (u16, NodeId),
+        page: RequestId,
+    ) -> bool {
+        let mut has_later = false;
+        for (shard, awaited) in self.awaited.range_mut(cx.scope(scope)) {
+            let is_its = |one: &Awaited| one.fetch.peer == peer && one.asks_at.is_none();
+            for one in awaited.extract_if(.., |one| is_its(one) && one.named_at < page) {
+                one.end(cx);
+            }
+            has_later |= awaited.iter().any(|one| is_its(one) && !is_here(cx, *shard, &one.dots));
+        }
+        has_later
+    }
+
+    /// Completes the fetches whose dots have arrived, in whatever way.
+    #[inline]
+    pub(crate) fn on_applied(&mut self, cx: &mut Context, shard: u16) {
+        let Some(awaited) = self.awaited.get_mut(&shard) else { return };
+        let done: Vec<Awaited> =
+            awaited.extract_if(.., |it| is_here(cx, shard, &it.dots)).collect();
+        if awaited.is_empty() {
+            self.awaited.remove(&shard);
+        }
+        done.into_iter().for_each(|one| one.end(cx));
+    }
+
+    /// Repeats the requests that were not answered, and does what is due for awaited dots.
+    pub(crate) fn time_out(&mut self, cx: &mut Context, primaries: &Primaries) {
+        self.open.retain(|key, open| {
+            if cx.now < open.asked_at.plus(open.patience_ms) {
+                return true;
+            }
+            open.patience_ms *= 2;
+            // The answer may be among the messages that wait here, or behind large data.
+            let is_late = cx.waited_ms < RESEND_MS && cx.busy_until <= cx.now;
+            cx.now < cx.due(open.since.plus(SILENCE_MS)) && (!is_late || open.ask(cx, *key))
+        });
+        if self.due.take_if(|due| *due <= cx.now).is_none() {
+            return;
+        }
+        let (mut wanted, now) = (Vec::new(), cx.now);
+        for awaited in self.awaited.values_mut() {
+            awaited.iter_mut().for_each(|one| one.deadline = cx.due(one.deadline));
+            awaited.extract_if(.., |one| one.deadline <= now).for_each(|one| one.end(cx));
+            for one in awaited {
+                wanted.extend(one.asks_at.take_if(|at| *at <= now).map(|_| one.fetch));
+            }
+        }
+        self.awaited.retain(|_, awaited| !awaited.is_empty());
+        let left = self.awaited.values().flatten();
+        self.due = left.map(|one| one.asks_at.unwrap_or(one.deadline)).min();
+        for Fetch { peer, shard, .. } in wanted {
+            self.fetch_unless_busy(cx, primaries, peer, shard);
+        }
+    }
+
+    /// Forgets a peer whose link is gone: its next process may have another log.
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        self.open.retain(|(_, of), _| *of != peer);
+    }
+}
+
+impl LogFetch {
+    /// Sends a request for the next page; returns false if there is nothing to ask for.
+    fn ask(&mut self, cx: &mut Context, (scope, peer): (u16, NodeId)) -> bool {
+        let budget = u32::try_from(self.budget).unwrap_or(u32::MAX);
+        let mut shards = Vec::new();
+        for shard in cx.scope(scope) {
+            let Some(replica) = cx.replicas.get(shard).filter(|_| cx.takes_in_order(shard)) else {
+                self.is_partial = true;
+                continue;
+            };
+            let mut query = replica.groups_request(budget, self.sealed);
+            self.collected_dots.get(&shard).inspect(|dots| query.applied.union(dots));
+            shards.push(ShardQuery { shard: ShardId(shard), query });
+        }
+        self.asked_at = cx.now;
+        // A node that starts compares its history with its peers' first, to notice an old copy.
+        let is_asked = !shards.is_empty() && cx.is_reachable(peer) && !cx.is_starting();
+        if is_asked {
+            cx.send(peer, Message::LogRequest { request: self.request, shards });
+        }
+        is_asked
+    }
+}
+
+impl Awaited {
+    fn end(self, cx: &mut Context) {
+        let (fetch, count) = (self.fetch, self.dots.dot_count());
+        let is_here =
+            is_here(cx, fetch.shard, &self.dots) || cx.is_mutated(Mutation::RefusalForgotten);
+        let (fetched, count) = match is_here {
+            true => (Fetched::Completely { was_empty: false }, count),
+            // A snapshot sync has begun meanwhile. The next request is for cells.
+            false if !cx.takes_in_order(fetch.shard) => (Fetched::Partly, 0),
+            false => (Fetched::Failed, 0),
+        };
+        cx.emit(Effect::Fetched { fetch, fetched, count });
+    }
+}
+
+pub(super) fn is_here(cx: &Context, shard: u16, dots: &Clock) -> bool {
+    cx.replicas.get(shard).is_some_and(|replica| replica.covers_except_retired(dots))
+}
+
+/// Applies the pages that end with a unit; returns whether they had anything new.
+fn apply_pages(
+    cx: &mut Context,
+    (primaries, counts): (&mut Primaries, &mut ExchangeCounts),
+    ((scope, peer), is_partial): ((u16, NodeId), bool),
+    pages: Vec<LogPage>,
+) -> bool {
+    if !cx.store.has_room_for_copies() {
+        return false;
+    }
+    let (known_count, mut after) = (counts.applied, cx.order.causes(scope));
+    let mut is_whole = !is_partial && pages.iter().all(|page| page.skipped.is_empty());
+    let unordered_at = pages.iter().map(|page| page.unordered_at).max().unwrap_or_default();
+    let is_single = pages.len() == 1;
+    let mut parts: Parts = taken_parts(cx, pages.into_iter().flat_map(|page| page.parts).collect());
+    for part in &parts {
+        primaries.others_have_written(cx, part.shard.0, part.ops.iter().map(|op| op.dot));
+        is_whole &= apply_part(cx, counts, part);
+    }
+    if counts.applied == known_count {
+        return false;
+    }
+    if !is_whole {
+        cx.note_unordered();
+    } else if unordered_at > Millis(0) {
+        cx.note_unordered_at(unordered_at);
+    } else if is_single
+        && cx.order.unordered_at().is_none()
+        && !cx.topology.is_near(peer)
+        && primaries.own_term(scope).is_some()
+    {
+        for part in &mut parts {
+            (part.request, part.after) = (cx.new_request(), std::mem::take(&mut after));
+        }
+        // Before the units that have waited for the page, and are relayed now.
+        cx.effects.insert(0, Effect::PassOn(parts));
+    }
+    true
+}
+
+/// Applies the operations of a page on one shard; returns whether that left none out.
+fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) -> bool {
+    let (shard, time, mut is_whole) = (part.shard.0, cx.time(), true);
+    let Some(replica) = cx.replicas.get_mut(shard) else { return false };
+    for op in part.ops.iter() {
+        match replica.apply_log_entry(&mut cx.store, time, op) {
+            Ok(Applied::Now) => {
+                counts.applied += 1;
+                cx.counts.delivered.by_exchange += 1;
+                cx.order.note(shard, op.dot);
+            }
+            Ok(Applied::Before) => counts.duplicates += 1,
+            Err(_) => is_whole = false,
+        }
+    }
+    // It is tried again with the next answer.
+    let _ = replica.seal_completed(&mut cx.store);
+    cx.unstable.insert(shard);
+    cx.emit(Effect::Applied { shard });
+    is_whole
+}

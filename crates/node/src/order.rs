@@ -1,0 +1,194 @@
+//! Causal order: a node takes only whole units, and only after their causes.
+//!
+//! Its log is then in causal order too. So one dot stands for all that its minter had, and any node
+//! can repair any other by reading its log in order. That holds within a *scope*: all shards in a
+//! cluster that is not sharded, and otherwise each shard alone.
+//!
+//! Invariant: a node that takes anything otherwise is *unordered*, and says so, until it has been
+//! found equal with every owner as of a later time. Replicas converge either way.
+
+use std::ops::Range;
+
+use causality::{Dot, HybridTime, Millis, SKEW_BOUND_MS};
+use smallvec::SmallVec;
+use wire::{After, ShardDot, ShardId};
+
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// What this node's next unit must come after, and whether its order is intact.
+#[derive(Debug, Default)]
+pub(crate) struct Order {
+    /// By shard, the last dot of each actor that was applied since the last unit, and one of that.
+    news: Vec<SmallVec<[Dot; 2]>>,
+    /// The shards that have news, where all are one scope.
+    with_news: Vec<u16>,
+    was_one_scope: bool,
+    /// The time of the open transaction's operations, from its first write on.
+    pub(crate) transaction_time: Option<HybridTime>,
+    /// When something was last taken out of order.
+    unordered_at: Option<Millis>,
+}
+
+/// How far a node shows whole transactions, and causes before their effects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CausalOrder {
+    /// Across all keys.
+    Cluster,
+    /// Among the keys of each shard.
+    Shard,
+    /// Not at all, until every owner has been compared with: a repair has gone around the logs.
+    Suspended,
+}
+
+impl CausalOrder {
+    /// Its name in `INFO` and in the status.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Shard => "shard",
+            Self::Suspended => "suspended",
+        }
+    }
+}
+
+/// Where a cause is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It is applied, or no owner will ever apply it.
+    Here,
+    Awaited,
+    /// It cannot be waited for: its replica is being rebuilt, or its actor retired.
+    Unreachable,
+}
+
+impl Order {
+    /// Notes an operation that was applied here.
+    #[inline]
+    pub(crate) fn note(&mut self, shard: u16, dot: Dot) {
+        let Some(news) = self.news.get_mut(usize::from(shard)) else { return };
+        if news.is_empty() && self.was_one_scope {
+            self.with_news.push(shard);
+        }
+        match news.iter_mut().find(|known| known.actor == dot.actor) {
+            Some(known) => known.counter = known.counter.max(dot.counter),
+            None => news.push(dot),
+        }
+    }
+
+    /// The causes of whatever this node would send now in a shard's scope.
+    pub(crate) fn causes(&self, shard: u16) -> After {
+        let shards = if self.was_one_scope { &self.with_news[..] } else { &[shard] };
+        let mut after = After::new();
+        for shard in shards {
+            for dot in self.news.get(usize::from(*shard)).into_iter().flatten() {
+                after.push(ShardDot { shard: ShardId(*shard), dot: *dot });
+            }
+        }
+        after
+    }
+
+    pub(crate) const fn unordered_at(&self) -> Option<Millis> {
+        self.unordered_at
+    }
+}
+
+impl Context {
+    /// The shards that are ordered together with one.
+    #[inline]
+    pub(crate) const fn scope(&self, shard: u16) -> Range<u16> {
+        match self.topology.is_one_scope() {
+            true => 0..self.topology.shard_count(),
+            false => shard..shard.saturating_add(1),
+        }
+    }
+
+    /// Returns the causes of what this node has just minted in a shard, up to `last`.
+    #[inline]
+    pub(crate) fn take_causes(&mut self, shard: u16, last: Dot) -> After {
+        let mut after = self.order.causes(shard);
+        for cause in &after {
+            self.order.news[usize::from(cause.shard.0)].clear();
+        }
+        self.order.with_news.clear();
+        self.order.note(shard, last);
+        if self.is_mutated(Mutation::AfterPerShard) {
+            after.retain(|cause| cause.shard.0 == shard);
+        } else if self.is_mutated(Mutation::OwnOrderOnly) {
+            after.retain(|cause| cause.dot.actor == last.actor);
+        }
+        after
+    }
+
+    /// Returns the time for a unit that may write to some shards: later than all that they have.
+    pub(crate) fn unit_time(&self, shards: Range<u16>) -> HybridTime {
+        let latest = shards.filter_map(|shard| Some(self.replicas.get(shard)?.last_time())).max();
+        HybridTime::at(self.time()).max(latest.unwrap_or_default().next())
+    }
+
+    /// Makes the next units come after all that is here: the last one no longer stands for that.
+    pub(crate) fn renew_causes(&mut self) {
+        let (is_one_scope, count) = (self.topology.is_one_scope(), self.topology.shard_count());
+        let is_widened = is_one_scope && !self.order.was_one_scope && !self.order.news.is_empty();
+        if is_widened {
+            self.note_unordered();
+        }
+        let order = &mut self.order;
+        (order.news, order.with_news) = (vec![SmallVec::new(); count.into()], Vec::new());
+        order.was_one_scope = is_one_scope;
+        for (shard, replica) in self.replicas.iter() {
+            for (actor, counters) in replica.clock().iter() {
+                order.note(shard, Dot::new(actor, counters.highest()));
+            }
+        }
+    }
+
+    /// Whether a replica takes operations only in causal order. One that is being rebuilt, or has
+    /// room only for removals, takes what it can get.
+    pub(crate) fn takes_in_order(&self, shard: u16) -> bool {
+        self.will_serve(shard)
+            && self.store.has_room_for_copies()
+            && !(self.topology.is_one_scope() && self.transfers.is_syncing(shard))
+    }
+
+    /// Where one of a unit's causes is.
+    #[inline]
+    pub(crate) fn find_cause(&self, ShardDot { shard, dot }: ShardDot) -> Cause {
+        let Some(replica) = self.replicas.get(shard.0) else { return Cause::Unreachable };
+        if replica.is_applied(dot) || replica.sealed().is_retired(dot.actor) {
+            Cause::Here
+        } else if self.takes_in_order(shard.0) && replica.may_arrive(dot) {
+            Cause::Awaited
+        } else {
+            Cause::Unreachable
+        }
+    }
+
+    /// Notes that something is taken out of order now.
+    pub(crate) fn note_unordered(&mut self) {
+        self.note_unordered_at(self.time());
+    }
+
+    /// Notes that something was taken out of order then, here or by a node whose log is followed.
+    pub(crate) fn note_unordered_at(&mut self, time: Millis) {
+        if !self.is_mutated(Mutation::DisorderUnsaid) {
+            self.order.unordered_at = self.order.unordered_at.max(Some(time));
+        }
+    }
+
+    /// Ends the disorder once every owner has all that was minted by then, and nothing else.
+    pub(crate) fn restore_order(&mut self) {
+        let Some(since) = self.order.unordered_at else { return };
+        let is_equal = |shard| {
+            self.will_serve(shard)
+                && since.plus(SKEW_BOUND_MS) < self.complete_until(self.now, shard)
+        };
+        if self.replicas.shards().all(is_equal) {
+            self.order.unordered_at = None;
+        } else if self.time().plus(SKEW_BOUND_MS) < since {
+            // Cluster time has been set back.
+            self.order.unordered_at = Some(self.time());
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Holds the units that arrive before their causes.
+//!
+//! Such a unit waits, unacknowledged. Usually its causes are in flight on another path. If they do
+//! not come soon, this node fetches from the sender's log, which has them and the unit too.
+//!
+//! Invariants: the queues are bounded, and no unit waits longer than the request timeout. One that
+//! does not fit or times out is refused as busy, never applied, and comes later with a fetch. A
+//! replica that is bootstrapping or damaged holds nothing back; a bootstrap ends only when what its
+//! writes have superseded has arrived.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use causality::{Clock, Dot, Instant, NodeId};
+use wire::{Outcome, RequestId, ShardDot, ShardOps, Unit};
+
+use super::apply::{acknowledge, apply_unit};
+use super::relays::relay;
+use crate::context::Context;
+use crate::effect::Effect;
+use crate::mutation::Mutation;
+use crate::order::Cause;
+use crate::primaries::Primaries;
+
+/// The most units that wait in one queue, and the most bytes in all beyond one unit.
+const COUNT_MAX: usize = 4_096;
+const SIZE_MAX: usize = 64 << 20;
+
+/// How long a cause is waited for that another node of this datacenter has minted.
+const NEAR_MS: u64 = 10;
+
+/// How long one is waited for that should have come first on the same link between datacenters.
+/// Another relay may be passing it on.
+const OVERTAKEN_MS: u64 = 20;
+
+/// After how long a fetch is asked for again.
+const AGAIN_MS: u64 = 100;
+
+/// The waiting units by scope and origin, in the order in which that has sent them. Each is a
+/// cause of the next, so only the first of a queue is looked at.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingUnits {
+    queues: BTreeMap<(u16, NodeId), VecDeque<Waiting>>,
+    size: usize,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    sender: NodeId,
+    unit: Unit,
+    size: usize,
+    arrived: Instant,
+    /// When to fetch from the sender.
+    asks_at: Instant,
+    deadline: Instant,
+}
+
+impl WaitingUnits {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        let first = self.queues.values().filter_map(VecDeque::front);
+        first.map(|one| one.asks_at.min(one.deadline)).min()
+    }
+
+    /// The dots of the waiting operations, by shard.
+    pub(crate) fn clocks(&self) -> impl Iterator<Item = (u16, Clock)> + use<> {
+        let mut clocks: BTreeMap<u16, Clock> = BTreeMap::new();
+        for part in self.queues.values().flatten().flat_map(|one| &one.unit.parts) {
+            let clock = clocks.entry(part.shard.0).or_default();
+            part.ops.iter().for_each(|op| _ = clock.insert(op.dot));
+        }
+        clocks.into_iter()
+    }
+
+    /// Applies a unit, now or when its causes are here.
+    #[inline]
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context,
+        primaries: &mut Primaries,
+        sender: NodeId,
+        unit: Unit,
+    ) {
+        let origin = unit.origin.unwrap_or(sender);
+        unit.parts.iter().for_each(|part| note_dependencies(cx, part));
+        let Some(cause) = awaited_cause(cx, &unit) else {
+            return take(cx, primaries, origin, &unit);
+        };
+        let (shard, request) = (unit.parts[0].shard.0, unit.parts[0].request);
+        let queue = self.queues.entry((cx.scope(shard).start, origin)).or_default();
+        let at = queue.partition_point(|one| one.request() < request);
+        if queue.get(at).is_some_and(|one| one.request() == request) {
+            return;
+        }
+        let size = size_of::<Waiting>() + unit.parts.iter().map(ShardOps::size).sum::<usize>();
+        let (asks_at, deadline) = (cx.now.plus(patience_ms(cx, sender, cause)), cx.deadline());
+        queue.insert(at, Waiting { sender, unit, size, arrived: cx.now, asks_at, deadline });
+        self.size += size;
+        // The oldest go: the fetch that is under way brings them, and may end before the newest.
+        while (queue.len() > COUNT_MAX || self.size > SIZE_MAX && queue.len() > 1)
+            && let Some(oldest) = queue.pop_front()
+        {
+            self.size -= oldest.size;
+            refuse(cx, primaries, origin, &oldest.unit);
+        }
+    }
+
+    /// Applies the units whose causes have arrived.
+    #[inline]
+    pub(crate) fn apply_ready(&mut self, cx: &mut Context, primaries: &mut Primaries) {
+        if self.queues.is_empty() {
+            return;
+        }
+        for ((_, origin), queue) in &mut self.queues {
+            while let Some(first) =
+                queue.pop_front_if(|first| awaited_cause(cx, &first.unit).is_none())
+            {
+                self.size -= first.size;
+                if !primaries.has_stale(cx, *origin, &first.unit.parts) {
+                    take(cx, primaries, *origin, &first.unit);
+                }
+            }
+        }
+        self.queues.retain(|_, queue| !queue.is_empty());
+    }
+
+    /// Fetches overdue causes, and refuses the units that have timed out.
+    pub(crate) fn time_out(&mut self, cx: &mut Context, primaries: &mut Primaries) {
+        if self.next_deadline().is_none_or(|deadline| cx.now < deadline) {
+            return;
+        }
+        for ((_, origin), queue) in &mut self.queues {
+            while let Some(first) = queue.pop_front_if(|first| cx.due(first.deadline) <= cx.now) {
+                self.size -= first.size;
+                refuse(cx, primaries, *origin, &first.unit);
+            }
+        }
+        self.apply_ready(cx, primaries);
+        for first in self.queues.values_mut().filter_map(VecDeque::front_mut) {
+            first.deadline = cx.due(first.deadline);
+            // It may have waited for the unit before it, and now for a cause on another path.
+            if let Some(cause) = awaited_cause(cx, &first.unit) {
+                let due = first.arrived.plus(patience_ms(cx, first.sender, cause));
+                first.asks_at = first.asks_at.max(due);
+            }
+            if first.asks_at <= cx.now {
+                first.asks_at = cx.now.plus(AGAIN_MS);
+                let (sender, shard) = (first.sender, first.unit.parts[0].shard.0);
+                cx.emit(Effect::CausesMissing { sender, shard });
+            }
+        }
+    }
+}
+
+impl Waiting {
+    fn request(&self) -> RequestId {
+        self.unit.parts[0].request
+    }
+}
+
+#[inline]
+fn take(cx: &mut Context, primaries: &mut Primaries, origin: NodeId, unit: &Unit) {
+    if !unit.targets.is_empty() {
+        relay(cx, origin, unit);
+    }
+    apply_unit(cx, primaries, origin, &unit.parts);
+}
+
+fn refuse(cx: &mut Context, primaries: &Primaries, origin: NodeId, unit: &Unit) {
+    for part in &unit.parts {
+        acknowledge(cx, primaries, origin, part.batch(), Outcome::Busy);
+    }
+}
+
+/// How long a cause may take to come by itself.
+fn patience_ms(cx: &Context, sender: NodeId, cause: Dot) -> u64 {
+    let minter = cause.actor.node();
+    let is_on_its_way = minter != sender && cx.is_reachable(minter);
+    match (cx.topology.is_near(sender), is_on_its_way) {
+        (true, true) if cx.topology.is_near(minter) => NEAR_MS,
+        (true, _) => 0,
+        (false, true) => cx.ledger.lag.lag_ms(),
+        (false, false) => OVERTAKEN_MS,
+    }
+}
+
+/// Makes a bootstrap wait for what a part supersedes.
+#[inline]
+pub(super) fn note_dependencies(cx: &mut Context, part: &ShardOps) {
+    let shard = part.shard.0;
+    if cx.transfers.lacks(shard)
+        && let Some(replica) = cx.replicas.get(shard)
+    {
+        let removed = part.ops.iter().flat_map(|op| &op.removed);
+        let missing = removed.filter(|dot| replica.may_arrive(**dot));
+        missing.for_each(|dot| cx.transfers.depend_on(cx.now, shard, *dot));
+    }
+}
+
+/// A dot for which a unit must wait.
+#[inline]
+fn awaited_cause(cx: &Context, unit: &Unit) -> Option<Dot> {
+    let mut is_anchored = true;
+    for (at, part) in unit.parts.iter().enumerate() {
+        is_anchored &= at > 0 || !part.after.is_empty();
+        for cause in part.after.iter().filter(|cause| !is_within(&unit.parts[..at], **cause)) {
+            match cx.find_cause(*cause) {
+                Cause::Here => {}
+                // A fetch may have brought the unit without a cause that was withdrawn.
+                Cause::Awaited if is_applied(cx, unit) => return None,
+                Cause::Awaited if !ignores_causes(cx) => {
+                    return Some(cause.dot);
+                }
+                Cause::Awaited | Cause::Unreachable => is_anchored = false,
+            }
+        }
+    }
+    let is_trusted = is_anchored && cx.order.unordered_at().is_none();
+    if is_trusted { None } else { superseded_dot(cx, &unit.parts) }
+}
+
+/// Waiting would hide the wrong rules about which acknowledgements count.
+fn ignores_causes(cx: &Context) -> bool {
+    let rules = [Mutation::DependenciesIgnored, Mutation::GapsCount, Mutation::TermsIgnored];
+    rules.into_iter().any(|rule| cx.is_mutated(rule))
+}
+
+/// Whether a cause is the last operation of one of some parts.
+#[inline]
+pub(super) fn is_within(parts: &[ShardOps], cause: ShardDot) -> bool {
+    let is_last = |part: &ShardOps| part.ops.last().is_some_and(|op| op.dot == cause.dot);
+    parts.iter().rev().any(|part| part.shard == cause.shard && is_last(part))
+}
+
+fn is_applied(cx: &Context, unit: &Unit) -> bool {
+    unit.parts.iter().rev().all(|ShardOps { shard, ops, .. }| {
+        let replica = cx.replicas.get(shard.0).filter(|_| !ops.is_empty());
+        replica.is_some_and(|replica| ops.iter().rev().all(|op| replica.is_applied(op.dot)))
+    })
+}
+
+/// A dot that an operation supersedes, and that has not arrived and still may. Even out of order a
+/// write waits for that: applied alone, it would be a sibling of what that one has superseded.
+fn superseded_dot(cx: &Context, parts: &[ShardOps]) -> Option<Dot> {
+    let mut with: BTreeSet<(u16, Dot)> = BTreeSet::new();
+    for ShardOps { shard: wire::ShardId(shard), ops, .. } in parts {
+        let is_waiting = cx.will_serve(*shard) && !cx.is_mutated(Mutation::DependenciesIgnored);
+        let Some(replica) = cx.replicas.get(*shard).filter(|_| is_waiting) else { continue };
+        for op in ops.iter().filter(|op| !replica.is_applied(op.dot)) {
+            let is_missing =
+                |dot: &&Dot| !with.contains(&(*shard, **dot)) && replica.may_arrive(**dot);
+            if let Some(dot) = op.removed.iter().find(is_missing) {
+                return Some(*dot);
+            }
+            with.insert((*shard, op.dot));
+        }
+    }
+    None
+}

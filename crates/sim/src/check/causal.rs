@@ -1,0 +1,188 @@
+//! Causal consistency: after every turn, a node has all that the minter of each of its operations
+//! had in the same scope, and the whole unit of each. Only a node that says it is unordered need
+//! not; it is checked for all that has come meanwhile when it stops saying so.
+//!
+//! An operation's past is what its minter had after its turn before. That is read from the node's
+//! clocks, whatever its messages name. A withdrawn write is no cause, nor is one that is lost.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use causality::{Actor, Clock, Dot};
+use wire::{Message, Unit};
+
+use crate::describe;
+use crate::machine::SimStore;
+use crate::world::World;
+
+/// What a node has, by shard.
+type Clocks = BTreeMap<u16, Rc<Clock>>;
+
+/// A shard, and the first and last dot that a unit has there.
+type Part = (u16, Dot, Dot);
+
+#[derive(Default)]
+pub(super) struct Causal {
+    /// By machine, what it had after its last turn, and when it was last checked.
+    held: BTreeMap<usize, Rc<Clocks>>,
+    checked: BTreeMap<usize, Rc<Clocks>>,
+    /// By shard, actor and the last counter that it has minted in a turn.
+    minted: BTreeMap<(u16, Actor, u64), Minted>,
+    /// The parts of each unit, by the last dot of each.
+    units: BTreeMap<(u16, Dot), Rc<[Part]>>,
+    withdrawn: BTreeMap<u16, Clock>,
+}
+
+struct Minted {
+    first: u64,
+    past: Rc<Clocks>,
+    is_one_scope: bool,
+}
+
+impl Causal {
+    /// A start shows what the disk has kept: it has minted none of that just now.
+    pub(super) fn started(&mut self, world: &World<'_>, at: usize) {
+        let Some(node) = world.machines[at].node() else { return };
+        self.held.insert(at, Rc::new(clocks_of(&node, &Clocks::new())));
+        self.checked.remove(&at);
+    }
+
+    pub(super) fn data_lost(&mut self, at: usize) {
+        self.held.remove(&at);
+    }
+
+    /// Notes what a node has written together.
+    pub(super) fn sent(&mut self, world: &World<'_>, at: usize, message: &Message) {
+        let Message::Unit(Unit { origin: None, parts, .. }) = message else { return };
+        let ends = parts
+            .iter()
+            .filter_map(|part| Some((part.shard.0, part.ops.first()?.dot, part.ops.last()?.dot)));
+        let ends: Rc<[_]> = ends.collect();
+        let is_own = |dot: &Dot| dot.actor.node() == world.machines[at].id;
+        let is_one_scope = world.machines[at].node().is_some_and(|node| node.orders_all_shards());
+        if ends.iter().all(|(_, first, last)| is_own(first) && first.actor == last.actor) {
+            for (index, (shard, _, last)) in ends.iter().enumerate() {
+                let unit = if is_one_scope { Rc::clone(&ends) } else { [ends[index]].into() };
+                self.units.entry((*shard, *last)).or_insert(unit);
+            }
+        }
+    }
+
+    pub(super) fn turned(&mut self, world: &World<'_>, at: usize) -> Result<(), String> {
+        let Some(node) = world.machines[at].node() else { return Ok(()) };
+        let before = self.held.get(&at).cloned().unwrap_or_default();
+        if node.has_unfinished_writes() {
+            return Ok(());
+        }
+        let mut now = Rc::clone(&before);
+        if !node.clocks().eq(before.iter().map(|(shard, clock)| (*shard, &**clock))) {
+            now = Rc::new(clocks_of(&node, &before));
+            self.note_minted(&node, &before, &now);
+            self.held.insert(at, Rc::clone(&now));
+        }
+        if node.is_unordered() || self.checked.get(&at).is_some_and(|it| Rc::ptr_eq(it, &now)) {
+            return Ok(());
+        }
+        let checked = self.checked.insert(at, Rc::clone(&now)).unwrap_or_default();
+        for (shard, clock) in changed(&checked, &now) {
+            let new =
+                checked.get(&shard).map_or_else(|| Clock::clone(clock), |it| clock.difference(it));
+            for (actor, counters) in new.iter() {
+                let last = Dot::new(actor, counters.highest());
+                self.check(&node, &now, shard, last).map_err(|lack| {
+                    format!("n{} has {last} of shard {shard} without {lack}", at + 1)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn note_minted(&mut self, node: &node::Node<SimStore>, before: &Rc<Clocks>, now: &Clocks) {
+        for (shard, clock) in changed(before, now) {
+            let Some(old) = before.get(&shard) else { continue };
+            for (actor, counters) in old.difference(clock).iter() {
+                if !node.has_retired(shard, actor) {
+                    self.withdrawn.entry(shard).or_default().insert_all(actor, counters);
+                }
+            }
+            for (actor, counters) in clock.difference(old).iter() {
+                if node.mints_as(actor) {
+                    let first = counters.iter().next().unwrap_or(0);
+                    let (past, is_one_scope) = (Rc::clone(before), node.orders_all_shards());
+                    let minted = Minted { first, past, is_one_scope };
+                    self.minted.entry((shard, actor, counters.highest())).or_insert(minted);
+                }
+            }
+        }
+    }
+
+    /// Checks an actor's last new dot; those before it have less of a past.
+    fn check(
+        &self,
+        node: &node::Node<SimStore>,
+        now: &Clocks,
+        shard: u16,
+        dot: Dot,
+    ) -> Result<(), String> {
+        let is_in_scope = |of: u16| of == shard || node.orders_all_shards();
+        let is_own = |(of, first, _): &Part| *of == shard && *first <= dot;
+        let unit = self.units.range((shard, dot)..).next().map(|(_, unit)| unit);
+        let unit = unit.filter(|unit| unit.iter().any(|part| is_own(part) && dot <= part.2));
+        for (of, first, last) in unit.iter().flat_map(|unit| unit.iter()) {
+            let dots = [*first, *last].into_iter().collect();
+            if let Some(lacking) = self.lacking(node, now, *of, &dots).filter(|_| is_in_scope(*of))
+            {
+                return Err(format!("the rest of its unit: {lacking}"));
+            }
+        }
+        let mut later =
+            self.minted.range((shard, dot.actor, dot.counter)..=(shard, dot.actor, u64::MAX));
+        let Some((_, minted)) = later.next().filter(|(_, it)| it.first <= dot.counter) else {
+            return Ok(());
+        };
+        for (of, past) in minted.past.iter() {
+            let counts = *of == shard || minted.is_one_scope && is_in_scope(*of);
+            if let Some(lacking) = self.lacking(node, now, *of, past).filter(|_| counts) {
+                return Err(format!("its causes: {lacking}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Describes what a node lacks of some dots, and could still get.
+    fn lacking(
+        &self,
+        node: &node::Node<SimStore>,
+        now: &Clocks,
+        shard: u16,
+        dots: &Clock,
+    ) -> Option<String> {
+        let here = now.get(&shard).filter(|here| !here.covers(dots))?;
+        let is_somewhere = |dot: Dot| {
+            self.held.values().any(|held| held.get(&shard).is_some_and(|it| it.contains(dot)))
+        };
+        let counts = |dot: &Dot| {
+            !node.has_retired(shard, dot.actor)
+                && !self.withdrawn.get(&shard).is_some_and(|gone| gone.contains(*dot))
+                && is_somewhere(*dot)
+        };
+        let lacking: Clock = dots.difference(here).dots().filter(counts).collect();
+        (!lacking.is_empty()).then(|| format!("{} of shard {shard}", describe::clock(&lacking)))
+    }
+}
+
+/// A node's clocks. Those that have not changed are shared with `before`.
+fn clocks_of(node: &node::Node<SimStore>, before: &Clocks) -> Clocks {
+    let shared = |(shard, clock): (u16, &Clock)| {
+        let same = before.get(&shard).filter(|old| ***old == *clock);
+        (shard, same.map_or_else(|| Rc::new(clock.clone()), Rc::clone))
+    };
+    node.clocks().map(shared).collect()
+}
+
+fn changed<'a>(before: &'a Clocks, now: &'a Clocks) -> impl Iterator<Item = (u16, &'a Rc<Clock>)> {
+    let is_same = |shard, clock| before.get(shard).is_some_and(|old| Rc::ptr_eq(old, clock));
+    now.iter()
+        .filter(move |(shard, clock)| !is_same(*shard, *clock))
+        .map(|(shard, it)| (*shard, it))
+}
