@@ -3,6 +3,7 @@
 
 mod faults;
 mod history;
+mod order;
 mod verdicts;
 mod visibility;
 mod workload;
@@ -30,7 +31,8 @@ use workload::Plan;
 ///
 /// One session at each endpoint writes a key of its own, reads all keys, and adds to one counter.
 /// Then: how long writes take to be seen everywhere; whether every session reads its own writes and
-/// never sees time go backwards; whether the counter counts exactly. Endpoints may be anything that
+/// never sees time go backwards; whether the counter counts exactly. Other clients test that
+/// transactions are seen whole, and causes before their effects. Endpoints may be anything that
 /// speaks the Redis protocol; a history may come from anyone.
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -118,7 +120,9 @@ impl Check {
 
     fn plan(&self, endpoints: Vec<Endpoint>) -> Plan {
         let name = RandomState::new().hash_one("prefix");
+        let status = status::ask(&endpoints[0]).unwrap_or_default();
         Plan {
+            is_ordered_across_shards: status["causal_order"] == "cluster",
             endpoints,
             duration: Duration::from_millis(self.duration),
             pause: Duration::from_millis(self.pause),

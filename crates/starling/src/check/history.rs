@@ -8,7 +8,8 @@
 //! A process is one session, with one operation at a time. `op` is `write`, `read` (`value` is the
 //! result, or null) or `add` (to a counter). `outcome` is `ok`, `failed` (no effect) or `unknown`.
 //! All times come from one clock. For a `fault`, `key` is its kind, `endpoint` the affected node,
-//! and the times are its start and end.
+//! and the times are its start and end. A `sum` has read accounts that should add up to 0; a `lead`
+//! has read a copy together with the rising number that it was copied from, and is the difference.
 
 use std::io::{BufRead, Write};
 
@@ -21,6 +22,8 @@ pub(crate) enum Op {
     Write,
     Read,
     Add,
+    Sum,
+    Lead,
     Fault,
 }
 

@@ -48,7 +48,19 @@ pub(crate) fn judge(records: &[Record]) -> anyhow::Result<Vec<Verdict>> {
         monotonic_reads(&by_process, records),
         reads_see_written_values(records, &writers),
         counters(records),
+        audits(records, Op::Sum, "whole transactions", |sum| sum == 0),
+        audits(records, Op::Lead, "causes before effects", |lead| lead <= 0),
     ])
+}
+
+/// Checks the reads of several keys at one moment, each by itself.
+fn audits(records: &[Record], op: Op, guarantee: &'static str, holds: fn(i64) -> bool) -> Verdict {
+    let mut verdict = Verdict::new(guarantee);
+    for audit in records.iter().filter(|one| one.op == op && one.outcome == Outcome::Ok) {
+        let (Record { endpoint, key, .. }, value) = (audit, audit.value.unwrap_or_default());
+        verdict.check(holds(value), || format!("{endpoint} shows {key} off by {value}"));
+    }
+    verdict
 }
 
 /// The writes of each key in their order; refuses a history with two writers of one key.
@@ -223,6 +235,11 @@ mod tests {
         assert!(broken(&[add(2, 0), add(3, 2), count(2, 3), count(5, 6)]).is_empty());
         assert_eq!(broken(&[add(2, 0), add(3, 2), count(4, 6)]), ["exact counters"]);
         assert_eq!(broken(&[add(2, 0), add(3, 2), count(6, 6)]), ["exact counters"]);
+
+        let audit = |op, value| [record("a", op, "k", Some(value), 0)];
+        assert!(broken(&audit(Op::Sum, 0)).is_empty() && broken(&audit(Op::Lead, -3)).is_empty());
+        assert_eq!(broken(&audit(Op::Sum, -1)), ["whole transactions"]);
+        assert_eq!(broken(&audit(Op::Lead, 1)), ["causes before effects"]);
     }
 
     #[test]

@@ -17,11 +17,11 @@ use crate::client::Client;
 use crate::clock::{now, sleep};
 
 /// After this timeout, the outcome of an operation is unknown.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the endpoints may take to converge.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a failed operation.
-const REFUSED_PAUSE: Duration = Duration::from_millis(50);
+pub(super) const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
 /// The parameters of the workload.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) pause: Duration,
     /// A key prefix that is unique to this run.
     pub(super) prefix: String,
+    /// Whether the cluster promises causal order across all keys.
+    pub(super) is_ordered_across_shards: bool,
 }
 
 /// The keys that sessions have written, for all to read.
@@ -69,9 +71,11 @@ pub(super) fn run(
     let mut records = Vec::new();
     std::thread::scope(|scope| {
         let keys = &keys;
-        let workers: Vec<_> = (0..plan.endpoints.len())
-            .map(|index| scope.spawn(move || Worker::new(plan, "session", index, begun).run(keys)))
-            .collect();
+        let pair = |index| {
+            let session = scope.spawn(move || Worker::new(plan, "session", index, begun).run(keys));
+            [session, scope.spawn(move || super::order::run(plan, index, begun))]
+        };
+        let workers: Vec<_> = (0..plan.endpoints.len()).flat_map(pair).collect();
         let other = scope.spawn(move || meanwhile(begun));
         for worker in workers {
             records.extend(worker.join().ok().context("a session failed")?);
@@ -128,7 +132,7 @@ fn remove(plan: &Plan, done: &[Record]) {
     let Ok(mut client) = Client::connect(&plan.endpoints[0], TIMEOUT) else { return };
     let keys: BTreeSet<&str> =
         done.iter().filter(|one| one.op != Op::Fault).map(|one| one.key.as_str()).collect();
-    for key in keys {
+    for key in keys.into_iter().chain(plan.ordered_keys().iter().map(String::as_str)) {
         // A leftover key is harmless, since its name is never reused.
         let _ = client.call(&[b"DEL", key.as_bytes()]);
     }
@@ -180,7 +184,7 @@ impl<'a> Worker<'a> {
         let called = match op {
             Op::Write => self.call(&[b"SET", key_bytes, text]),
             Op::Add => self.call(&[b"INCRBY", key_bytes, text]),
-            Op::Read | Op::Fault => self.call(&[b"GET", key_bytes]),
+            Op::Read | Op::Sum | Op::Lead | Op::Fault => self.call(&[b"GET", key_bytes]),
         };
         let (value, outcome) = match called {
             // No request was sent.
@@ -219,7 +223,7 @@ impl<'a> Worker<'a> {
 }
 
 /// The number in a reply to GET, or `None` if the key is not there.
-fn number(reply: &Reply) -> Result<Option<i64>, ()> {
+pub(super) fn number(reply: &Reply) -> Result<Option<i64>, ()> {
     match reply {
         Reply::Null => Ok(None),
         reply => {
