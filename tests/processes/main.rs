@@ -6,6 +6,7 @@ mod addresses;
 mod bounded;
 mod bounds;
 mod caching;
+mod causal;
 mod command_line;
 mod disks;
 mod durability;

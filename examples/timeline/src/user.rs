@@ -102,16 +102,18 @@ impl User {
         Ok(self.connection.get(format!("likes:{id}"))?.map_or(Ok(0), |count| count.parse())?)
     }
 
-    /// This user's timeline, newest first. Skips posts whose text has not replicated here yet.
+    /// This user's timeline, newest first. A post is there before its entries, in every datacenter.
     ///
     /// # Errors
     /// A command failed. A node returns an error rather than data older than this session has seen.
+    ///
+    /// # Panics
+    /// The timeline names a post that is not there.
     pub fn read(&mut self) -> anyhow::Result<Vec<Post>> {
         let mut posts = Vec::new();
         for id in self.connection.zrevrange(format!("timeline:{}", self.name), 0, SHOWN - 1)? {
-            if let Some(text) = self.connection.get(format!("post:{id}"))? {
-                posts.push(Post { id, text });
-            }
+            let text = self.connection.get(format!("post:{id}"))?;
+            posts.push(Post { text: text.expect("causes come before their effects"), id });
         }
         Ok(posts)
     }
