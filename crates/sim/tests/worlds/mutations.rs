@@ -85,11 +85,11 @@ fn the_search_for_an_order_catches_wrong_rules_of_primaries() {
     let draw = |seed| Plan::draw(seed, profile.variant(seed));
     for (mutation, known) in [
         (M::PrimaryBypassed, 0),
-        (M::TermsIgnored, 5),
-        (M::PrimaryNotCaughtUp, 2),
-        (M::LeaseTooLong, 7),
-        (M::VotesForgotten, 14),
-        (M::RefusalEndsLease, 0),
+        (M::TermsIgnored, 179),
+        (M::PrimaryNotCaughtUp, 1),
+        (M::LeaseTooLong, 10),
+        (M::VotesForgotten, 409),
+        (M::RefusalEndsLease, 10),
     ] {
         let has_no_order = |seed: &u64| {
             let how = how_caught(draw(*seed), Mutation::Node(mutation));
