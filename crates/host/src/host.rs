@@ -63,6 +63,7 @@ impl Host {
             inbox,
             caller,
             peer_queries: PeerQueries::default(),
+            peers_convergence: RefCell::new(node::Histogram::new()),
             clients_count: Cell::new(0),
             memory: Rc::new(MemoryBudget::new(config.clients_memory)),
             metadata,

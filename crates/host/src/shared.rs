@@ -36,6 +36,8 @@ pub(crate) struct Shared {
     pub(crate) caller: Rc<Caller>,
     pub(crate) peers: Box<dyn Links>,
     pub(crate) peer_queries: PeerQueries,
+    /// The convergence times that peers have told of their writes.
+    pub(crate) peers_convergence: RefCell<node::Histogram>,
     /// How many Redis clients are connected.
     pub(crate) clients_count: Cell<usize>,
     /// What is held for Redis and HTTP connections.

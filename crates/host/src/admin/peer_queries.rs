@@ -1,8 +1,8 @@
 //! JSON queries between the drivers of nodes, and the status reports gathered with them.
 //!
 //! The dashboard, a terminal and a scraper each ask one node, which queries the others. So a client
-//! needs one address, and an unreachable node is shown as this node sees it. Nothing is sent while
-//! no client watches. Invariants: requests have a timeout; requests in flight are bounded.
+//! needs one address, and an unreachable node is shown as this node sees it. No report is sent
+//! while no client watches. Invariants: requests have a timeout; those in flight are bounded.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -124,6 +124,14 @@ impl Shared {
         let pairs = self.metadata.parameters.set(pairs).await?;
         self.ask_peers(&json!({ "what": "parameters", "pairs": pairs }), REPORT_TIMEOUT).await;
         Ok(())
+    }
+
+    /// Sends a query to every linked peer, and ignores the replies.
+    pub(crate) fn tell_peers(&self, query: &Value) {
+        let (request, bytes) = (RequestId(0), to_bytes(query));
+        let linked = self.peer_reports().into_iter().filter(|peer| peer.link == "up");
+        let message = || Message::StatusRequest { request, bytes: bytes.clone() };
+        self.peers.send(linked.map(|peer| (peer.id, message())).collect::<Vec<_>>());
     }
 
     /// Queries every reachable peer, and returns the replies that arrive in time.

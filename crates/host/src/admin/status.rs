@@ -35,6 +35,13 @@ impl Shared {
         match query["what"].as_str() {
             Some("report") => json!(self.report()),
             Some("measurements") => json!(self.measurements()),
+            Some("convergence") => {
+                let buckets: Vec<(u64, u32)> =
+                    serde_json::from_value(query["buckets"].clone()).unwrap_or_default();
+                let mut told = self.peers_convergence.borrow_mut();
+                buckets.into_iter().for_each(|(end, count)| told.record_many(end, count.into()));
+                Value::Null
+            }
             Some("records") => {
                 self.metadata.request_reload();
                 Value::Bool(true)

@@ -62,7 +62,9 @@ struct Rings {
     waiting: Vec<Sample>,
     /// The counts of minted and delivered operations at the last sample.
     totals: Option<[u64; 2]>,
+    /// The convergence times of all nodes' writes, and of this node's.
     window: Window,
+    own_window: Window,
 }
 
 /// A sliding window over a cumulative histogram: a snapshot of its buckets for each second.
@@ -76,8 +78,8 @@ struct Window {
 struct Recent(BTreeMap<u64, u64>);
 
 impl Window {
-    /// Adds a snapshot, and returns the values recorded within the window.
-    fn advance(&mut self, all: &Histogram) -> Recent {
+    /// Adds a snapshot, and returns the values recorded within the last `seconds_count`.
+    fn advance(&mut self, all: &Histogram, seconds_count: usize) -> Recent {
         let now: BTreeMap<u64, u64> = all.buckets().collect();
         let before = self.seconds.front();
         let added = now.iter().map(|(end, count)| {
@@ -85,7 +87,7 @@ impl Window {
             (*end, count - earlier)
         });
         let recent = Recent(added.filter(|(_, count)| *count > 0).collect());
-        push(&mut self.seconds, WINDOW_COUNT, now);
+        push(&mut self.seconds, seconds_count, now);
         recent
     }
 }
@@ -149,7 +151,14 @@ impl Rings {
         let totals = [seen.ledger.minted, delivered];
         let before = self.totals.replace(totals).unwrap_or(totals);
         let rate = |index: usize| Some(float(totals[index].saturating_sub(before[index])));
-        let recent = self.window.advance(&seen.ledger.everywhere);
+        // Only primaries write, so they tell the others how long that takes.
+        let Recent(own) = self.own_window.advance(&seen.ledger.everywhere, 1);
+        if !own.is_empty() {
+            shared.tell_peers(&json!({ "what": "convergence", "buckets": Vec::from_iter(own) }));
+        }
+        let mut all = shared.peers_convergence.borrow().clone();
+        all.merge(&seen.ledger.everywhere);
+        let recent = self.window.advance(&all, WINDOW_COUNT);
         let behind = reports.iter().filter_map(|peer| peer.behind_ms).max();
         let millis = |part: f64| recent.quantile(part).map(|micros| float(micros) / 1000.0);
         self.push(Sample {
@@ -223,15 +232,15 @@ mod tests {
     #[test]
     fn convergence_covers_the_last_seconds() {
         let (mut window, mut all) = (Window::default(), Histogram::new());
-        assert_eq!(window.advance(&all).quantile(0.5), None);
+        assert_eq!(window.advance(&all, WINDOW_COUNT).quantile(0.5), None);
         all.record_many(100, 99);
         all.record(5000);
-        let recent = window.advance(&all);
+        let recent = window.advance(&all, WINDOW_COUNT);
         assert_eq!((recent.quantile(0.5), recent.quantile(0.99)), (Some(103), Some(103)));
         assert_eq!(recent.quantile(1.0), Some(5119));
         for _ in 0..WINDOW_COUNT {
-            window.advance(&all);
+            window.advance(&all, WINDOW_COUNT);
         }
-        assert_eq!(window.advance(&all).quantile(0.5), None, "it is long ago");
+        assert_eq!(window.advance(&all, WINDOW_COUNT).quantile(0.5), None, "it is long ago");
     }
 }
