@@ -13,8 +13,8 @@ use crate::start;
 
 const ACCOUNTS: [&str; 4] = ["alice", "bob", "carol", "dave"];
 
-/// Under `READONLY` a command reads each shard by itself, so these share one.
-const TAGGED: [&str; 2] = ["{bank}loans", "{bank}deposits"];
+/// What the clients of each node begin with.
+const MODES: [&[&str]; 3] = [&["PING"], &["STARLING", "ORDER", "near"], &["READONLY"]];
 
 /// Returns the id of the newest job, and whether its data is there.
 const PEEK: &str = "local id = redis.call('LINDEX', KEYS[1], 0) \
@@ -29,15 +29,15 @@ struct Load {
 
 impl Load {
     /// Transfers money and queues jobs at one node, and audits both there.
-    fn run(&self, node: usize, address: SocketAddr, is_read_only: bool) {
-        let mut round = 0;
+    fn run(&self, node: usize, address: SocketAddr, mode: &[&str]) {
+        let (mut round, is_read_only) = (0, mode == ["READONLY"]);
         while !self.is_over.load(Ordering::Relaxed) {
             if let Ok(mut client) = Client::connect(address)
-                && (!is_read_only || client.call(&["READONLY"]).is_ok())
+                && client.call(mode).is_ok()
             {
                 while !self.is_over.load(Ordering::Relaxed)
                     && (is_read_only || write(&mut client, node, round).is_some())
-                    && audit(&mut client, node, is_read_only).is_some()
+                    && audit(&mut client, node).is_some()
                 {
                     round += 1;
                     self.audits_count.fetch_add(1, Ordering::Relaxed);
@@ -69,12 +69,10 @@ impl Drop for Ending<'_> {
 fn write(client: &mut Client, node: usize, round: usize) -> Option<()> {
     let (from, to) = (ACCOUNTS[round % 4], ACCOUNTS[(round + 1 + node % 3) % 4]);
     let (id, data) = (format!("{node}.{round}"), format!("job:{node}.{round}"));
-    let commands: [&[&str]; 8] = [
+    let commands: [&[&str]; 6] = [
         &["MULTI"],
         &["DECRBY", from, "7"],
         &["INCRBY", to, "7"],
-        &["DECR", TAGGED[0]],
-        &["INCR", TAGGED[1]],
         &["EXEC"],
         &["HSET", &data, "task", "mail"],
         &["LPUSH", &format!("queue:{}", node % 2), &id],
@@ -83,9 +81,8 @@ fn write(client: &mut Client, node: usize, round: usize) -> Option<()> {
     commands.into_iter().all(is_done).then_some(())
 }
 
-fn audit(client: &mut Client, node: usize, is_read_only: bool) -> Option<()> {
-    let accounts = if is_read_only { &TAGGED[..] } else { &ACCOUNTS[..] };
-    let Reply::Array(held) = client.call(&[&["MGET"], accounts].concat()).ok()? else {
+fn audit(client: &mut Client, node: usize) -> Option<()> {
+    let Reply::Array(held) = client.call(&[&["MGET"], &ACCOUNTS[..]].concat()).ok()? else {
         return None;
     };
     let sum: i64 = held.iter().map(|one| text(one).parse().unwrap_or(0)).sum();
@@ -105,8 +102,8 @@ fn under_load(up: &Up, faults: impl FnOnce(&Load)) {
     std::thread::scope(|scope| {
         let (load, _ending) = (&load, Ending(&load));
         for (node, address) in (1..).zip(up.addresses()) {
-            for is_read_only in [false, true] {
-                scope.spawn(move || load.run(node, address, is_read_only));
+            for mode in MODES {
+                scope.spawn(move || load.run(node, address, mode));
             }
         }
         load.go_on();

@@ -262,6 +262,12 @@ coded_enum!(Operation {
 });
 
 impl Operation {
+    /// Whether it is a transaction that may use any shard.
+    #[must_use]
+    pub const fn spans_all(&self) -> bool {
+        matches!(self, Self::Atomic { spans_all: true, .. })
+    }
+
     /// Returns the stream operation, if this is one.
     #[must_use]
     pub fn on_stream(&self) -> Option<&StreamOperation> {

@@ -94,6 +94,8 @@ pub enum Mutation {
     AnswerToAnyCall,
     /// What a session has seen is forgotten.
     SessionForgotten,
+    /// A transaction waits for its session only in the shard that it is routed by.
+    SessionOfFirstShard,
     /// Any owner runs calls that are for the primary.
     PrimaryBypassed,
     /// Owners acknowledge a write as in order, whichever primary they follow.
@@ -310,7 +312,7 @@ impl Mutation {
     ];
 
     /// Wrong rules of calls, exchanges and snapshot syncs.
-    pub const OF_CALLS: [Self; 23] = [
+    pub const OF_CALLS: [Self; 24] = [
         Self::WriteAnsweredEarly,
         Self::ReadAnsweredEarly,
         Self::ReadResponsesIgnored,
@@ -327,6 +329,7 @@ impl Mutation {
         Self::ForwardedTwice,
         Self::AnswerToAnyCall,
         Self::SessionForgotten,
+        Self::SessionOfFirstShard,
         Self::RemovalNotMade,
         Self::RemovalNotSent,
         Self::FetchedRemovalDropped,

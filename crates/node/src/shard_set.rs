@@ -25,13 +25,28 @@ impl ShardSet {
         self.0.get(word).is_some_and(|bits| bits & (1 << bit) != 0)
     }
 
+    pub(crate) fn union(&self, other: &Self) -> Self {
+        let word = |set: &Self, at: usize| set.0.get(at).copied().unwrap_or(0);
+        let count = self.0.len().max(other.0.len());
+        Self((0..count).map(|at| word(self, at) | word(other, at)).collect())
+    }
+
+    pub(crate) fn subtract(&mut self, other: &Self) {
+        self.0.iter_mut().zip(&other.0).for_each(|(own, other)| *own &= !other);
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(|bits| *bits == 0)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = u16> + '_ {
-        let count = u16::try_from(self.0.len() * 64).unwrap_or(u16::MAX);
-        (0..count).filter(|shard| self.contains(*shard))
+        let in_word = |(word, bits): (u16, &u64)| {
+            let rests =
+                std::iter::successors(Some(*bits), |rest| Some(rest & rest.wrapping_sub(1)));
+            let bit = |rest: u64| u16::try_from(rest.trailing_zeros()).expect("less than 64");
+            rests.take_while(|rest| *rest != 0).map(move |rest| word * 64 + bit(rest))
+        };
+        (0..).zip(&self.0).flat_map(in_word)
     }
 }
 

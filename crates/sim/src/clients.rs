@@ -50,15 +50,18 @@ impl World<'_> {
         let ahead_ms = self.machines[at].time_ahead_ms(self.now);
         let call = actions::command(&action.later(ahead_ms), levels, staleness);
         let direct = Call { session, order: self.setup.order, ..call };
-        // A script spans all shards only without faults and with a single primary.
-        let is_alone = self.setup.fault_every_ms.is_some() || !self.setup.has_one_primary();
+        let is_alone = self.setup.has_changes() || !self.setup.has_one_primary();
         // Scripts read within their datacenter, so they are used only at local levels.
         let is_near = levels == (Level::LocalOne, Level::LocalQuorum);
         let script = (self.setup.scripts && is_near && number.is_multiple_of(3))
             .then(|| actions::scripted(&direct, is_alone, self.setup.shards))
             .flatten();
         let is_script = script.is_some();
-        let call = script.unwrap_or(direct);
+        let mut call = script.unwrap_or(direct);
+        // A script need not name its keys, and is then routed by one of any shard.
+        if call.operation.spans_all() && number.is_multiple_of(2) {
+            call.key = number.to_string().into();
+        }
         self.log(at, || {
             let bound = staleness.map(|bound| format!(", at most {} ms stale", bound.0));
             let bound = bound.unwrap_or_default();

@@ -70,6 +70,11 @@ impl Context {
         self.shard_state(shard) == ShardState::Serving
     }
 
+    /// Whether this node serves every shard of the cluster.
+    pub(crate) fn serves_all(&self) -> bool {
+        (0..self.topology.shard_count()).all(|shard| self.serves(shard))
+    }
+
     /// Whether the replica serves reads, or will once startup or a membership change is over.
     pub(crate) fn will_serve(&self, shard: u16) -> bool {
         matches!(

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use api::Call;
 use causality::{Instant, NodeId};
 use codec::{Coded, coded_enum};
 use wire::{Message, RequestId};
@@ -237,7 +238,13 @@ impl Coordinator {
         };
         match receipt.filter(|_| is_true) {
             Some(Receipt { basis: Basis { written, .. }, outcome }) => {
-                let answer = ForwardedAnswer { outcome, seen: None, written, is_sloppy: false };
+                // A receipt does not say what a transaction has read. That came here before it.
+                let Call { session, operation, .. } = &forwarded.incoming.call;
+                for shard in cx.replicas.shards().filter(|_| operation.spans_all()) {
+                    self.sessions.used(*session, shard);
+                }
+                let (seen, read) = (None, Vec::new());
+                let answer = ForwardedAnswer { outcome, seen, written, read, is_sloppy: false };
                 self.take_answer(&forwarded.incoming, answer);
             }
             None => self.give_up(cx, &forwarded),

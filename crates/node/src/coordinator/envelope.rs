@@ -57,9 +57,11 @@ pub(super) struct ForwardedAnswer {
     pub(super) seen: Option<Clock>,
     /// The shards that a transaction wrote to, each with a clock that covers the writes.
     pub(super) written: Vec<(u16, Clock)>,
+    /// The other shards that it read.
+    pub(super) read: Vec<(u16, Clock)>,
     pub(super) is_sloppy: bool,
 }
-coded_struct!(ForwardedAnswer { is_sloppy, seen, written, outcome });
+coded_struct!(ForwardedAnswer { is_sloppy, seen, written, read, outcome });
 
 /// Encodes a [`ForwardedCall`] without copying the call first.
 pub(super) fn encode_call(
@@ -117,7 +119,8 @@ mod tests {
         ]
         .into_iter()
         .cycle();
-        let all_needs = [Needs::Nothing, Needs::Clock(clock.clone()), Needs::Forgotten];
+        let shards = Needs::Shards(vec![(2, None), (700, Some(clock.clone()))]);
+        let all_needs = [Needs::Nothing, Needs::Clock(clock.clone()), Needs::Forgotten, shards];
         for (needs, role) in all_needs.into_iter().zip(roles) {
             for session in [None, Some(SessionId(1))] {
                 call.session = session;
@@ -132,8 +135,9 @@ mod tests {
             }
         }
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
-            let written = seen.iter().map(|clock| (300, clock.clone())).collect();
-            let sent = ForwardedAnswer { outcome: Outcome::Done, seen, written, is_sloppy };
+            let [written, read] =
+                [300, 4].map(|shard| seen.iter().map(|clock| (shard, clock.clone())).collect());
+            let sent = ForwardedAnswer { outcome: Outcome::Done, seen, written, read, is_sloppy };
             let bytes = sent.to_bytes();
             assert_eq!(ForwardedAnswer::from_bytes(&bytes), Ok(sent));
             assert!(ForwardedAnswer::from_bytes(&bytes[..bytes.len() - 1]).is_err());

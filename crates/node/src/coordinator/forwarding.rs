@@ -8,6 +8,7 @@
 use api::{Call, CallError, CallOrder, Outcome};
 use causality::NodeId;
 use codec::Coded;
+use smallvec::SmallVec;
 use wire::Message;
 
 use super::Coordinator;
@@ -164,24 +165,36 @@ impl Coordinator {
             return;
         }
         self.forwards.note_latencies(cx, from, &forwarded);
-        self.take_answer(&forwarded.incoming, answer);
+        let (incoming, is_run) =
+            (&forwarded.incoming, !matches!(answer.outcome, Outcome::Failed(_)));
+        let others = answer.written.iter().chain(&answer.read).map(|(shard, _)| *shard);
+        let others: SmallVec<[u16; 8]> = others.collect();
+        self.take_answer(incoming, answer);
+        if let Some(session) = incoming.call.session
+            && is_run
+            && matches!(forwarded.role, Role::Primary(_))
+        {
+            let needed = incoming.needs.shards().iter().map(|(shard, _)| *shard);
+            self.sessions.covered_by(session, from, needed.chain(others).chain([incoming.shard]));
+        }
     }
 
     /// Replies to a call that another node has run, and notes what its session has seen there.
     pub(super) fn take_answer(&mut self, incoming: &IncomingCall, answer: ForwardedAnswer) {
-        let ForwardedAnswer { outcome, seen, written, is_sloppy } = answer;
+        let ForwardedAnswer { outcome, seen, written, read, is_sloppy } = answer;
         let IncomingCall { requester, call, .. } = incoming;
         if let Some(session) = call.session {
             seen.inspect(|seen| self.sessions.saw(session, incoming.shard, seen));
             if call.operation.is_write() {
                 self.sessions.wrote(call.session, incoming.shard);
             }
+            read.iter().for_each(|(shard, clock)| self.sessions.saw(session, *shard, clock));
             for (shard, clock) in &written {
                 self.sessions.saw(session, *shard, clock);
                 self.sessions.wrote(call.session, *shard);
             }
         } else if let Some(peer_call) = self.forwards.peer_calls.get_mut(requester) {
-            (peer_call.seen, peer_call.written) = (seen, written);
+            (peer_call.seen, peer_call.written, peer_call.read) = (seen, written, read);
         }
         self.reply(*requester, outcome, is_sloppy);
     }
@@ -217,6 +230,7 @@ impl Coordinator {
     /// Handles a lost link to an owner. Reads are retried; writes are in doubt.
     pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
         let lost = self.forwards.sent_to(owner).collect();
+        self.sessions.note_lost_link();
         self.lose(cx, owner, lost);
         self.close_windows(owner);
         self.end_disk_waits_of(owner);

@@ -87,8 +87,9 @@ pub(super) struct PeerCall {
     pub(super) seen_of: Option<u16>,
     /// The primary's clock of that shard, if this node was only a proxy.
     pub(super) seen: Option<Clock>,
-    /// What the call wrote, if it was a transaction.
+    /// What the call wrote, and which other shards it read, if it was a transaction.
     pub(super) written: Vec<(u16, Clock)>,
+    pub(super) read: Vec<(u16, Clock)>,
 }
 
 #[derive(Debug)]
@@ -195,6 +196,13 @@ impl Forwards {
         }
     }
 
+    /// The same for a shard that it only read.
+    pub(super) fn note_read(&mut self, cx: &Context, requester: Requester, shard: u16) {
+        if let Some(call) = self.peer_calls.get_mut(&requester).filter(|it| it.seen_of.is_some()) {
+            call.read.extend(seen_here(cx, shard).map(|clock| (shard, clock)));
+        }
+    }
+
     /// The calls in flight to an owner.
     pub(super) fn sent_to(&self, owner: NodeId) -> impl Iterator<Item = wire::RequestId> {
         let all = (owner, wire::RequestId(0))..=(owner, wire::RequestId(u64::MAX));
@@ -230,9 +238,9 @@ impl Forwards {
         is_sloppy: bool,
     ) {
         let Some(peer_call) = self.peer_calls.remove(&requester) else { return };
-        let PeerCall { from, request, user, seen_of, seen, written } = peer_call;
+        let PeerCall { from, request, user, seen_of, seen, written, read } = peer_call;
         let seen = seen.or_else(|| seen_here(cx, seen_of?));
-        let bytes = ForwardedAnswer { outcome, seen, written, is_sloppy }.to_bytes();
+        let bytes = ForwardedAnswer { outcome, seen, written, read, is_sloppy }.to_bytes();
         self.windows.note_sent(cx, (from, user), request, bytes.len());
         cx.send(from, Message::Forwarded { request, bytes: bytes.into() });
     }

@@ -4,7 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Batch, Call, CallOrder, Level, Operation, Outcome, Part, Reads, ShardOperation};
+use api::{
+    Batch, Call, CallError, CallOrder, Level, Operation, Outcome, Part, Reads, ShardOperation,
+};
+use causality::Clock;
 
 use super::Coordinator;
 use super::call::IncomingCall;
@@ -28,6 +31,8 @@ pub(super) struct Gathering {
 #[derive(Debug)]
 enum Purpose {
     Transaction(Box<IncomingCall>, AckPolicy),
+    /// What a transaction's session has seen elsewhere.
+    Session(Box<IncomingCall>, AckPolicy),
     /// So many held calls of the pipeline in which the reads are in flight.
     Pipeline(usize),
 }
@@ -41,7 +46,7 @@ impl Coordinator {
         read: Level,
         ack_policy: AckPolicy,
     ) {
-        let count = |shard| (shard, Operation::OnShard { shard, operation: ShardOperation::Count });
+        let count = |shard| (shard, read_of_shard(shard));
         let mut reads = match &incoming.call.operation {
             Operation::Atomic { reads: Reads::Keys(keys), .. } => reads_of(cx, keys),
             _ => (0..cx.topology.shard_count()).map(count).collect(),
@@ -55,6 +60,28 @@ impl Coordinator {
         let (id, reads_left) = self.begin_reads(cx, &incoming, read, reads);
         let purpose = Purpose::Transaction(Box::new(incoming), ack_policy);
         self.gatherings.insert(id, Gathering { level: read, reads_left, purpose });
+    }
+
+    /// Starts to fetch what a transaction's session has seen, and this node lacks.
+    pub(super) fn gather_for_session(
+        &mut self,
+        cx: &mut Context,
+        incoming: IncomingCall,
+        ack_policy: AckPolicy,
+    ) {
+        if incoming.deadline <= cx.now {
+            return self.fail(incoming.requester, CallError::SessionAhead);
+        }
+        let lacking: Vec<_> = lacking(cx, &incoming.needs).cloned().collect();
+        let (id, reads_left) = (self.transactions.new_id(), lacking.len());
+        for (shard, clock) in lacking {
+            let needs = clock.map_or(Needs::Forgotten, Needs::Clock);
+            let read = read_for(id, &incoming, Level::One, (shard, read_of_shard(shard)));
+            let call = Call { staleness: None, ..read.call };
+            self.read_and_run(cx, IncomingCall { needs, call, ..read }, Level::One, AckPolicy::All);
+        }
+        let purpose = Purpose::Session(Box::new(incoming), ack_policy);
+        self.gatherings.insert(id, Gathering { level: Level::One, reads_left, purpose });
     }
 
     /// Starts one read phase for a released call and for those held behind it, which would else
@@ -97,16 +124,8 @@ impl Coordinator {
         reads: Vec<(u16, Operation)>,
     ) -> (TransactionId, usize) {
         let (id, reads_left) = (self.transactions.new_id(), reads.len());
-        for (shard, operation) in reads {
-            let key = match &operation {
-                Operation::Batch(batch) => batch.parts[0].key.clone(),
-                _ => Vec::new(),
-            };
-            let (order, session) = (CallOrder::Near, None);
-            let call = Call { key, read, session, order, operation, ..incoming.call };
-            let (requester, needs) = (Requester::Gathering(id), Needs::Nothing);
-            let one = IncomingCall::new(requester, shard, call, needs, incoming.deadline);
-            self.read_and_run(cx, one, read, AckPolicy::All);
+        for one in reads {
+            self.read_and_run(cx, read_for(id, incoming, read, one), read, AckPolicy::All);
         }
         (id, reads_left)
     }
@@ -122,8 +141,18 @@ impl Coordinator {
         }
         let read_at = Some(gathering.level);
         match (gathering.purpose, outcome) {
-            (Purpose::Transaction(incoming, _), Outcome::Failed(error)) => {
-                self.fail(incoming.requester, error);
+            (
+                Purpose::Transaction(incoming, _) | Purpose::Session(incoming, _),
+                Outcome::Failed(error),
+            ) => self.fail(incoming.requester, error),
+            (Purpose::Session(mut incoming, policy), _) => {
+                // What a quorum had is here now, and goes with the call if that moves on.
+                if let Needs::Shards(shards) = &mut incoming.needs {
+                    for (shard, clock) in shards.iter_mut().filter(|(_, clock)| clock.is_none()) {
+                        *clock = cx.replicas.get(*shard).map(|it| cx.finished_clock(*shard, it));
+                    }
+                }
+                self.resume(cx, *incoming, policy);
             }
             (Purpose::Transaction(incoming, policy), _) => {
                 self.resume(cx, IncomingCall { read_at, ..*incoming }, policy);
@@ -144,6 +173,43 @@ pub(super) fn needs_gathering(call: &Call, ack_policy: AckPolicy) -> bool {
     let Operation::Atomic { spans_all, reads, .. } = &call.operation else { return false };
     // It names no keys when it expects a primary, which has what its level needs of all shards.
     *reads != Reads::Shard || *spans_all && ack_policy != AckPolicy::WithPrimary
+}
+
+/// Whether this node lacks something that a transaction's session has seen.
+pub(super) fn is_behind_session(cx: &Context, needs: &Needs) -> bool {
+    lacking(cx, needs).next().is_some()
+}
+
+/// The transaction itself is refused what it needs of shards that are not served.
+fn lacking<'a>(
+    cx: &'a Context,
+    needs: &'a Needs,
+) -> impl Iterator<Item = &'a (u16, Option<Clock>)> {
+    needs.shards().iter().filter(|(shard, clock)| {
+        cx.serves(*shard)
+            && !clock.as_ref().is_some_and(|clock| cx.replicas[*shard].covers_except_retired(clock))
+    })
+}
+
+/// One of the reads of a gathering.
+fn read_for(
+    id: TransactionId,
+    incoming: &IncomingCall,
+    read: Level,
+    (shard, operation): (u16, Operation),
+) -> IncomingCall {
+    let key = match &operation {
+        Operation::Batch(batch) => batch.parts[0].key.clone(),
+        _ => Vec::new(),
+    };
+    let (order, session) = (CallOrder::Near, None);
+    let call = Call { key, read, session, order, operation, ..incoming.call };
+    IncomingCall::new(Requester::Gathering(id), shard, call, Needs::Nothing, incoming.deadline)
+}
+
+/// The cheapest operation whose read phase fetches a whole shard.
+const fn read_of_shard(shard: u16) -> Operation {
+    Operation::OnShard { shard, operation: ShardOperation::Count }
 }
 
 /// Adds the keys that a call reads; false if they are unknown, not here, or too many.

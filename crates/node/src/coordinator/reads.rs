@@ -4,14 +4,15 @@
 //! this replica lacks. It then runs here, on everything that a quorum knows. [`super::read_plan`]
 //! chooses the owners.
 
-use api::{Call, CallError, Level, Operation};
+use api::{Call, CallError, Level, Operation, Staleness};
 use causality::NodeId;
 
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
-use super::gathering::needs_gathering;
+use super::gathering::{is_behind_session, needs_gathering};
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
-use super::sessions::Needs;
+use super::routing::can_run;
+use super::sessions::{Needs, Touch};
 use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
 use crate::context::Context;
 use crate::event::{ReplyTo, Requester};
@@ -33,6 +34,10 @@ impl Coordinator {
         // Takes may fill the node while they wait for rights.
         if self.is_full(cx) && !matches!(incoming.requester, Requester::Mover(_)) {
             self.fail(incoming.requester, CallError::Busy);
+            return false;
+        }
+        if is_behind_session(cx, &incoming.needs) {
+            self.gather_for_session(cx, incoming, ack_policy);
             return false;
         }
         let read = read_phase_level(cx, shard, &incoming.call, ack_policy);
@@ -67,6 +72,9 @@ impl Coordinator {
             return false;
         }
         let IncomingCall { requester, shard, call, needs, deadline, .. } = incoming;
+        for (shard, _) in needs.shards().iter().filter(|(shard, _)| cx.serves(*shard)) {
+            self.sessions.touch(call.session, *shard, Touch::Read);
+        }
         let has_forgotten = needs == Needs::Forgotten;
         let level = if is_one(read) && has_forgotten { Level::Quorum } else { read };
         let awaited = call.operation.on_stream().and_then(|one| one.awaited_clock());
@@ -99,7 +107,7 @@ impl Coordinator {
     pub(super) fn resume(&mut self, cx: &mut Context, incoming: IncomingCall, policy: AckPolicy) {
         if policy == AckPolicy::WithPrimary && self.route(cx, &incoming) != Route::Here {
             self.park(cx, incoming);
-        } else if cx.serves(incoming.shard) {
+        } else if policy == AckPolicy::WithPrimary || can_run(cx, &incoming) {
             self.coordinate(cx, incoming, policy);
         } else {
             self.forward(cx, incoming);
@@ -251,11 +259,13 @@ pub(super) fn is_met_by_primary(cx: &Context, shard: u16, level: Level) -> bool 
 
 /// Returns a call's read level: `All` if the local replica may be staler than the call allows.
 fn read_level(cx: &Context, shard: u16, call: &Call) -> Level {
-    let is_stale = |bound: u64| cx.time().minus(cx.complete_until(cx.now, shard).0).0 > bound;
-    match call.staleness {
-        Some(bound) if is_stale(bound.0) => Level::All,
-        _ => call.read,
-    }
+    let Some(Staleness(bound)) = call.staleness else { return call.read };
+    let is_stale = |shard| cx.time().minus(cx.complete_until(cx.now, shard).0).0 > bound;
+    let is_any_stale = match call.operation.spans_all() {
+        true => cx.replicas.shards().any(is_stale),
+        false => is_stale(shard),
+    };
+    if is_any_stale { Level::All } else { call.read }
 }
 
 /// Whether a primary meets a call's levels without reading other owners.

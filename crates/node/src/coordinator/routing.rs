@@ -15,6 +15,7 @@ use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::{RequestId, Requester};
 use crate::mutation::Mutation;
+use crate::primaries::has_one_primary;
 use crate::primaries::route::{Route, is_for_primary, needs_primary};
 
 /// For how long a call waits for a primary; then it runs as if there were none, if it may.
@@ -133,12 +134,19 @@ impl Coordinator {
         let shard = incoming.shard;
         let is_here = match route {
             Route::Here => true,
-            Route::Near => cx.serves(shard),
+            Route::Near => can_run(cx, &incoming),
             Route::Primary(_) | Route::ViaProxy(_) | Route::Later => false,
         };
         // A forwarded call already carries its session's needs.
-        if incoming.call.session.is_some() {
-            incoming.needs = self.sessions.needs_of(cx, incoming.call.session, shard, is_here);
+        let session = incoming.call.session;
+        if session.is_some() && incoming.call.operation.spans_all() {
+            let owner = match route {
+                Route::Primary(node) => Some(node),
+                _ => is_here.then_some(cx.config.me),
+            };
+            incoming.needs = self.sessions.needs_of_transaction(cx, session, shard, owner);
+        } else if session.is_some() {
+            incoming.needs = self.sessions.needs_of(cx, session, shard, is_here);
         }
         if route == Route::Near && is_for_primary(cx, &incoming.call) {
             self.primaries.counts.unordered += 1;
@@ -205,7 +213,8 @@ impl Coordinator {
         let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
         let seen_of = shard.filter(|_| wants_seen);
-        let peer_call = PeerCall { from, request, user, seen_of, seen: None, written: Vec::new() };
+        let (written, read) = (Vec::new(), Vec::new());
+        let peer_call = PeerCall { from, request, user, seen_of, seen: None, written, read };
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
@@ -219,7 +228,7 @@ impl Coordinator {
         } else if needs_primary(cx, shard, &incoming.call) {
             // The sender reaches no majority, but this node does.
             self.on_forward_as_primary(cx, incoming, from, Role::Proxy(None));
-        } else if cx.serves(shard) {
+        } else if can_run(cx, &incoming) {
             let ack_policy = local_ack_policy(cx, &incoming.call);
             self.coordinate(cx, incoming, ack_policy);
         } else if cx.topology.is_owner(shard, cx.config.me) {
@@ -326,12 +335,17 @@ pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
     }
 }
 
+/// Whether this node serves all that a call for any owner may use.
+pub(super) fn can_run(cx: &Context, IncomingCall { shard, call, .. }: &IncomingCall) -> bool {
+    let is_for_all = call.operation.spans_all() && has_one_primary(cx);
+    if is_for_all { cx.serves_all() } else { cx.serves(*shard) }
+}
+
 /// Decides with which calls of its session a call may be in flight.
 #[inline]
 fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     let (shard, call) = (incoming.shard, &incoming.call);
-    let spans_all = has_one_order(cx, incoming)
-        || matches!(call.operation, Operation::Atomic { spans_all: true, .. });
+    let spans_all = has_one_order(cx, incoming) || call.operation.spans_all();
     let mode = match route {
         Route::Primary(node) if may_join_sequence(cx, incoming) => Mode::Sequence(node),
         _ if spans_all || call.operation.is_write() => Mode::Exclusive,

@@ -7,6 +7,9 @@
 //! clock of the owner that answered. A write is minted on top of what its session has seen, so
 //! every replica orders it after that.
 //!
+//! A transaction may use any shard, so it needs all that its session has seen. Only those clocks go
+//! with it that the owner is not known to cover, which for the usual primary are none.
+//!
 //! Bounds: a session keeps the clocks of at most [`SEEN_MAX`] shards; for evicted shards, it reads
 //! a quorum first.
 
@@ -15,7 +18,7 @@ mod token;
 use std::collections::BTreeMap;
 
 use api::SessionId;
-use causality::Clock;
+use causality::{Clock, NodeId};
 use hashbrown::HashMap;
 use replica::Replica;
 
@@ -37,16 +40,23 @@ pub(crate) enum Needs {
     Clock(Clock),
     /// The session's clock was evicted: everything that a quorum holds.
     Forgotten,
+    /// For a transaction: a clock for each of several shards, or `None` where it was evicted.
+    Shards(Vec<(u16, Option<Clock>)>),
 }
-codec::coded_enum!(Needs { 0 => Nothing, 1 => Clock(clock), 2 => Forgotten });
+codec::coded_enum!(Needs { 0 => Nothing, 1 => Clock(clock), 2 => Forgotten, 3 => Shards(shards) });
+
+impl Needs {
+    /// The shards of a transaction's needs.
+    pub(super) fn shards(&self) -> &[(u16, Option<Clock>)] {
+        if let Self::Shards(shards) = self { shards } else { &[] }
+    }
+}
 
 /// What a session did with a shard of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Touch {
     Read,
     Written,
-    /// A transaction wrote to it, without waiting for what the session had seen of it elsewhere.
-    WrittenUnchecked,
 }
 
 /// The open sessions.
@@ -54,6 +64,8 @@ pub(crate) enum Touch {
 pub(crate) struct Sessions {
     /// A hash map, since every call looks its session up; it is never iterated.
     open: HashMap<SessionId, Session>,
+    /// A peer that returns may have lost what it had.
+    lost_links_count: u64,
 }
 
 #[derive(Debug, Default)]
@@ -67,6 +79,10 @@ struct Session {
     /// Shards where another node has answered it, and may have minted its writes.
     forwarded: ShardSet,
     seen: BTreeMap<u16, Seen>,
+    /// The peer that has answered last, and the count of lost links then.
+    last_peer: Option<(NodeId, u64)>,
+    /// Shards of which that peer has all that the session has seen.
+    covered: ShardSet,
     uses: u64,
     has_forgotten: bool,
 }
@@ -94,6 +110,7 @@ impl Session {
     /// Merges a clock into the session, evicting the least recently used shard if necessary.
     fn saw(&mut self, shard: u16, clock: &Clock) {
         self.forwarded.insert(shard);
+        self.covered.remove(shard);
         self.uses += 1;
         let last_use = self.uses;
         let seen = self.seen.entry(shard).or_insert_with(|| Seen { clock: Clock::new(), last_use });
@@ -120,6 +137,7 @@ impl Sessions {
         let has_all = session.needs_nothing(shard);
         if has_all {
             session.touched.insert(shard);
+            session.covered.remove(shard);
         }
         has_all
     }
@@ -129,12 +147,21 @@ impl Sessions {
         let Some(session) = session else { return };
         let session = self.open.entry(session).or_default();
         session.touched.insert(shard);
-        if touch != Touch::Read {
+        session.covered.remove(shard);
+        if touch == Touch::Written {
             session.written.insert(shard);
         }
-        if touch != Touch::WrittenUnchecked && !session.seen.is_empty() {
+        if !session.seen.is_empty() {
             session.seen.remove(&shard);
         }
+    }
+
+    /// Notes that a session's transaction has used a shard of this node.
+    pub(super) fn used(&mut self, session: Option<SessionId>, shard: u16) {
+        let Some(session) = session else { return };
+        let session = self.open.entry(session).or_default();
+        session.touched.insert(shard);
+        session.covered.remove(shard);
     }
 
     /// Records a session's write to a remote shard, or to a local one after `enter`.
@@ -190,6 +217,56 @@ impl Sessions {
         self.open.entry(session).or_default().saw(shard, clock);
     }
 
+    /// Notes that a peer has all that a session has seen of some shards: it has just run its call.
+    pub(super) fn covered_by(
+        &mut self,
+        session: SessionId,
+        peer: NodeId,
+        shards: impl Iterator<Item = u16>,
+    ) {
+        let (session, peer) =
+            (self.open.entry(session).or_default(), (peer, self.lost_links_count));
+        if session.last_peer.replace(peer) != Some(peer) {
+            session.covered = ShardSet::default();
+        }
+        session.covered.extend(shards);
+    }
+
+    pub(super) const fn note_lost_link(&mut self) {
+        self.lost_links_count += 1;
+    }
+
+    /// Returns what an owner must have to run a session's transaction, which is routed by `shard`.
+    /// `owner` is `None` if that is not known yet.
+    pub(super) fn needs_of_transaction(
+        &self,
+        cx: &Context,
+        id: Option<SessionId>,
+        shard: u16,
+        owner: Option<NodeId>,
+    ) -> Needs {
+        let is_here = owner == Some(cx.config.me);
+        let Some(session) = id.and_then(|id| self.open.get(&id)) else { return Needs::Nothing };
+        let mut shards: ShardSet = match is_here {
+            _ if session.has_forgotten => (0..cx.topology.shard_count()).collect(),
+            true => session.seen.keys().copied().collect(),
+            false => session.forwarded.union(&session.touched),
+        };
+        if owner.is_some_and(|owner| session.last_peer == Some((owner, self.lost_links_count))) {
+            shards.subtract(&session.covered);
+        }
+        shards.remove(shard);
+        if shards.is_empty() || cx.is_mutated(Mutation::SessionOfFirstShard) {
+            return self.needs_of(cx, id, shard, is_here);
+        }
+        let needs = |shard| match self.needs_of(cx, id, shard, is_here) {
+            Needs::Clock(clock) => Some((shard, Some(clock))),
+            Needs::Forgotten => Some((shard, None)),
+            Needs::Nothing | Needs::Shards(_) => None,
+        };
+        Needs::Shards(shards.iter().chain([shard]).filter_map(needs).collect())
+    }
+
     /// Returns what a replica must have to run a session's call. `is_here` is whether the call runs
     /// at this node.
     pub(super) fn needs_of(
@@ -215,7 +292,7 @@ impl Sessions {
                 clock.union(&local);
                 Needs::Clock(clock)
             }
-            Needs::Forgotten => Needs::Forgotten,
+            Needs::Forgotten | Needs::Shards(_) => needs,
         }
     }
 }

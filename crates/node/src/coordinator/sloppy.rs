@@ -64,10 +64,8 @@ impl Coordinator {
     /// Checks that a call may run on a fallback replica, which is opened for a write.
     fn admit_on_fallback(cx: &mut Context, shard: u16, call: &Call) -> Result<(), CallError> {
         let is_write = call.operation.is_write();
-        let is_of_shard = matches!(
-            call.operation,
-            Operation::OnShard { .. } | Operation::Atomic { spans_all: true, .. }
-        );
+        let is_of_shard =
+            matches!(call.operation, Operation::OnShard { .. }) || call.operation.spans_all();
         let is_allowed = cx.is_sloppy() || (is_write && call.write == Level::Any);
         let is_allowed = is_allowed && !is_of_shard;
         if !is_allowed || (!is_write && cx.fallbacks.replica(shard).is_none()) {
@@ -133,7 +131,7 @@ fn fallback_has(cx: &Context, shard: u16, needs: &Needs) -> bool {
         Needs::Clock(clock) => {
             cx.fallbacks.replica(shard).is_some_and(|replica| replica.covers(clock))
         }
-        Needs::Forgotten => false,
+        Needs::Forgotten | Needs::Shards(_) => false,
     }
 }
 

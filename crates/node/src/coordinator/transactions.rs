@@ -8,13 +8,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Level, Operation, Outcome};
+use api::{Call, CallError, Level, Operation, Outcome, SessionId};
 use cells::{Keyspace, OwnedOp};
+use smallvec::SmallVec;
 
 use super::Coordinator;
 use super::replies::Queued;
 use super::routing::shard_of_call;
-use super::sessions::Touch;
 use super::tentative::{is_tentative, may_withdraw, rests_on_tentative, settle_under, tentatively};
 use super::writes::{admit_call, lack_of_space, writes_account};
 use crate::cluster::levels::{AckPolicy, implies_local_quorum};
@@ -47,6 +47,8 @@ struct Admitted {
     /// The shard of its call, and the replicas that it runs on.
     at: (u16, ReplicaKind),
     is_run_as_primary: bool,
+    /// The shards that it has read or written.
+    used: SmallVec<[u16; 8]>,
     /// What it has written, by message and shard.
     written: BTreeMap<(usize, u16), Vec<OwnedOp>>,
     /// The approximate size of `written`, in bytes.
@@ -209,8 +211,7 @@ impl Coordinator {
         let is_split = !has_one_primary(cx);
         let confined_to = (*spans_all && is_split).then_some(shard);
         // Its shards are not known in advance, and a partial run could not be rolled back.
-        let mut shards = 0..cx.topology.shard_count();
-        if *is_write && *spans_all && !is_split && !shards.all(|shard| cx.serves(shard)) {
+        if *is_write && *spans_all && !is_split && !cx.serves_all() {
             return self.fail(reply_to.requester, CallError::NoOwner);
         }
         let (id, command, session) = (self.transactions.new_id(), command.clone(), call.session);
@@ -220,6 +221,7 @@ impl Coordinator {
             id,
             at,
             is_run_as_primary: reply_to.ack_policy == AckPolicy::WithPrimary,
+            used: SmallVec::new(),
             written: BTreeMap::new(),
             written_size: 0,
             level: None,
@@ -246,6 +248,9 @@ impl Coordinator {
             return Outcome::Failed(error);
         }
         let (shard, is_write) = (at.0, call.operation.is_write());
+        if !running.used.contains(&shard) {
+            running.used.push(shard);
+        }
         if running.written.is_empty() && is_write && !cx.is_mutated(Mutation::UnfinishedReplayed) {
             cx.store.begin_transaction();
         }
@@ -294,6 +299,21 @@ impl Coordinator {
         }
     }
 
+    /// Notes the shards that a transaction has used, for its session here or at a peer.
+    fn note_used(
+        &mut self,
+        cx: &Context,
+        (requester, session): (Requester, Option<SessionId>),
+        ended: &Admitted,
+    ) {
+        for shard in ended.used.iter().copied().filter(|_| ended.at.1 == ReplicaKind::Owned) {
+            self.sessions.used(session, shard);
+            if shard != ended.at.0 && !ended.written.keys().any(|(_, of)| *of == shard) {
+                self.forwards.note_read(cx, requester, shard);
+            }
+        }
+    }
+
     /// Replicates a transaction's writes.
     pub(crate) fn commit(
         &mut self,
@@ -315,6 +335,7 @@ impl Coordinator {
         if running.finality != Finality::Final && running.is_irrevocable(cx) {
             running.written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
         }
+        self.note_used(cx, (reply_to.requester, session), &running);
         let Admitted { at: (own, kind), written, level, is_deposed, finality, rests_on, .. } =
             running;
         // Scripts and libraries are stored at this level.
@@ -359,7 +380,7 @@ impl Coordinator {
                     self.replicate_from_fallback(cx, reply_to, shard, level, (Outcome::Done, ops));
                     continue;
                 }
-                self.sessions.touch(session, shard, Touch::WrittenUnchecked);
+                self.sessions.wrote(session, shard);
                 let is_low =
                     writes_account(&ops) && !implies_local_quorum(level, cx.write_sets(shard));
                 let level = if is_low { Level::LocalQuorum } else { level };

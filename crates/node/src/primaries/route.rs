@@ -60,7 +60,7 @@ impl Primaries {
         if cx.is_mutated(Mutation::BoundedWithoutPrimary) && call.operation.on_bounded().is_some() {
             return Route::Near;
         }
-        let is_atomic = matches!(call.operation, Operation::Atomic { spans_all: true, .. });
+        let is_atomic = call.operation.spans_all();
         if self.leads(cx.now, shard) {
             return match cx.serves(shard) {
                 // Shards are handed over one by one, and a transaction needs all of them.

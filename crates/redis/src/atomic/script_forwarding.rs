@@ -11,7 +11,7 @@ use super::catalog::{self, NO_FUNCTION};
 use super::format::{Header, Item};
 use super::script_store::{self, FUNCTIONS, SCRIPTS};
 use super::scripts::{Brought, NO_SCRIPT, ScriptCommand, ScriptRef, arguments};
-use super::units::{Unit, pending, spans_all};
+use super::units::{Unit, pending};
 use crate::client_info::Database;
 use crate::continuation::{Next, Then};
 use crate::refusal::Refusal;
@@ -41,7 +41,7 @@ pub(crate) fn send_script(
     }
     let shard = |key: &[u8]| shard_of(key, request.view.shard_count);
     let other = || keys.iter().skip(1).find(|key| shard(key) != shard(first));
-    let place = (!spans_all(request)).then(|| shard(first));
+    let place = (!request.view.has_one_primary).then(|| shard(first));
     if let Some(other) = place.and_then(|_| other()) {
         let text = b"CROSSSLOT Keys in request don't hash to the same slot: '";
         return Err(Refusal::owned([text, first, b"' and '", other, b"'"].concat()));

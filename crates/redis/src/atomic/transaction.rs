@@ -16,7 +16,7 @@ use super::crossing::{check_transaction, is_of_data, runs_script};
 use super::format::{Answer, Form};
 use super::script_lookup::ScriptLookup;
 use super::scripts::Brought;
-use super::units::{Place, Unit, open_answer, reads_elsewhere, shard_of_command, spans_all};
+use super::units::{Place, Unit, open_answer, shard_of_command};
 use crate::client_info::ClientInfo;
 use crate::command::Command;
 use crate::continuation::{Next, Pending, Then, finish};
@@ -58,7 +58,6 @@ struct Planner<'r, 't, 'w> {
     /// The units that are being filled, and the index of the first piece that needs them.
     units: Units,
     first: usize,
-    may_write: bool,
     needs_room: bool,
     replies_size: usize,
     /// A command has run here that no refusal can undo.
@@ -92,7 +91,7 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
     }
     let scripts = std::mem::take(&mut planner.scripts);
-    let only_reads = !planner.may_write && !planner.has_run;
+    let only_reads = !queue.may_write && !planner.has_run;
     let mut pieces = planner.end(checks);
     if let Some(Piece::Decide(units)) = pieces.front()
         && units.len() == 1
@@ -123,7 +122,6 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
             pieces: VecDeque::with_capacity(queue.count() + 1),
             units: Units::new(),
             first: 0,
-            may_write: queue.may_write,
             needs_room: queue.needs_room,
             replies_size: 0,
             has_run: false,
@@ -132,8 +130,8 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
         }
     }
 
-    fn spans_all(&self) -> bool {
-        spans_all(self.request) && (self.may_write || !reads_elsewhere(self.request))
+    const fn spans_all(&self) -> bool {
+        self.request.view.has_one_primary
     }
 
     fn place(&self, command: &Command, args: &[&[u8]]) -> Option<Place> {
@@ -156,10 +154,6 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
 
     /// The unit of a place, with the request to fill it from.
     fn unit(&mut self, place: Place) -> (&mut Unit, &Request<'t, 'w>) {
-        // The order has changed within the transaction, and both kinds may have the same keys.
-        if self.units.first_key_value().is_some_and(|(one, _)| one.is_some() != place.is_some()) {
-            self.close_units();
-        }
         let unit = self.units.entry(place).or_insert_with(|| {
             let mut unit = Unit::new(self.request, place);
             (unit.header.form, unit.needs_room) = (Form::Parts, self.needs_room);

@@ -29,7 +29,7 @@ const STRENGTHS: [Level; 9] = {
 /// Room for a header, so that a request is allocated once.
 const HEADER_SIZE_USUAL: usize = 64;
 
-/// Where a unit runs: on one shard, or with `None` at the primary of all shards.
+/// Where a unit runs: on one shard, or with `None` at an owner of all shards.
 pub(super) type Place = Option<u16>;
 
 /// What one execution will run.
@@ -233,7 +233,10 @@ pub(crate) fn send_if_many_calls(step: Step, request: &Request<'_, '_>) -> Step 
         return step;
     }
     // The cursor of a scan stays at this node, since the owner that is asked next may be another.
-    let is_sent = |place: &Place| place.is_none() || request.command.flags.contains(&Flag::Write);
+    let is_sent = |place: &Place| match place {
+        None => !reads_elsewhere(request) || !request.command.name.ends_with("scan"),
+        Some(_) => request.command.flags.contains(&Flag::Write),
+    };
     place_of_request(request)
         .filter(is_sent)
         .map_or(step, |place| Unit::of(request, place).send(request))
@@ -253,9 +256,10 @@ fn sends_itself(command: &Command) -> bool {
 
 fn place_of_request(request: &Request<'_, '_>) -> Option<Place> {
     let Request { command, args, .. } = *request;
-    let is_for_all =
-        spans_all(request) && (command.flags.contains(&Flag::Write) || !reads_elsewhere(request));
-    if is_for_all { Some(None) } else { shard_of_command(request, command, args).map(Some) }
+    if request.view.has_one_primary {
+        return Some(None);
+    }
+    shard_of_command(request, command, args).map(Some)
 }
 
 /// The shard of a command's keys, if they are all named and in one.
@@ -269,27 +273,22 @@ pub(super) fn shard_of_command(
     shard.filter(|_| !command.uses_unnamed_keys(args))
 }
 
-/// Whether the session's writes go to one primary for all shards.
-pub(super) fn spans_all(request: &Request<'_, '_>) -> bool {
-    request.view.has_one_primary && request.session.consistency().order == CallOrder::Primary
-}
-
-/// Whether the session's reads go to any owner, which keeps its guarantees shard by shard.
-pub(super) fn reads_elsewhere(request: &Request<'_, '_>) -> bool {
-    request.session.reads_near || request.session.consistency().staleness.is_some()
+/// Whether the session's reads go to any owner.
+fn reads_elsewhere(request: &Request<'_, '_>) -> bool {
+    let Consistency { order, staleness, .. } = request.session.consistency();
+    order == CallOrder::Near || request.session.reads_near || staleness.is_some()
 }
 
 /// Whether both the reads and the writes of a session go by what the primary has. A read at a
 /// quorum does not: followers may have a write that the primary has not ordered.
 pub(crate) fn needs_only_primary(request: &Request<'_, '_>) -> bool {
-    let Consistency { read, write, order, .. } = request.session.consistency();
+    let Consistency { read, write, .. } = request.session.consistency();
     let is_met_by_primary = |level| match level {
         Level::One | Level::LocalOne | Level::LocalQuorum => true,
         Level::Quorum | Level::EachQuorum => request.view.has_one_datacenter,
         _ => false,
     };
-    order == CallOrder::Primary
-        && !reads_elsewhere(request)
+    !reads_elsewhere(request)
         && matches!(read, Level::One | Level::LocalOne)
         && is_met_by_primary(write)
 }

@@ -87,6 +87,14 @@ impl Job {
         let create = "EVAL redis.pcall('XGROUP','CREATE',KEYS[1],'g','0','MKSTREAM') 1 log";
         let consume = |count| format!("XREADGROUP GROUP g c{client} COUNT {count} STREAMS log >");
         let bank = if promises.has_tags { "{bank}" } else { "bank" };
+        // Any owner must run them whole.
+        let mode = match (self, promises.begun_count % 3) {
+            (Self::Transfer(..) | Self::ScriptedTransfer(..) | Self::Audit, 0) => {
+                Some("STARLING ORDER near")
+            }
+            (Self::Audit, 1) => Some("READONLY"),
+            _ => None,
+        };
         let lines = match self {
             Self::Ordered(job) => return job.commands(),
             // With the reads between them, its writes may fall into different turns.
@@ -116,6 +124,6 @@ impl Job {
             Self::Open => editors::READ.to_owned(),
             Self::Edit(number) => promises.editors.begin_edit(client, number),
         };
-        lines.lines().map(str::to_owned).collect()
+        mode.into_iter().chain(lines.lines()).map(str::to_owned).collect()
     }
 }

@@ -44,6 +44,9 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             Setup { datacenters: vec![1, 1], ..at(Level::LocalOne, Level::EachQuorum) }
         }
         M::SessionForgotten => Setup { sessions: 32, clients: 8, ..at(Level::One, Level::One) },
+        M::SessionOfFirstShard => {
+            Setup { datacenters: vec![3, 3], sessions: 4, scripts: true, ..Setup::default() }
+        }
         M::HintCountsAsOwner => Setup {
             noise: Noise::default(),
             faults: vec!["cut"],
