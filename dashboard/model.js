@@ -152,7 +152,8 @@ function alerts(facts) {
       level: "bad",
       what: `${one.a} and ${one.b} cannot reach each other`,
       why: `All ${one.count} links that can be seen from node ${facts.me} are down${lasting}. ` +
-        "Both sides accept writes and will converge when the links are back. " +
+        `Both sides accept writes${hasHomes(facts) ? " to keyspaces without a home" : ""} ` +
+        "and will converge when the links are back. " +
         lackingIn(facts, one.a, one.b) + lackingIn(facts, one.b, one.a),
       what_to_do: "Look at the network between the datacenters. EACH_QUORUM, ALL and some " +
         "QUORUM requests are refused until then; LOCAL_QUORUM still works.",
@@ -182,7 +183,7 @@ function alerts(facts) {
 }
 
 function lesser(facts, cut) {
-  const found = [...scarce(facts)];
+  const found = [...scarce(facts), ...homes(facts)];
   for (const pair of facts.pairs.values()) {
     if (pair.lackingMs > LATE_MS && pair.to.state === "up") {
       found.push({
@@ -244,6 +245,45 @@ function lesser(facts, cut) {
     });
   }
   return found;
+}
+
+function hasHomes(facts) {
+  return facts.nodes.some((node) => node.report?.keyspaces?.some((one) => one.home));
+}
+
+// Alerts about keyspaces whose home is away or moving, or that need one; each only once.
+function homes(facts) {
+  const found = facts.nodes.filter((node) => node.state === "up").flatMap((node) =>
+    (node.report?.keyspaces ?? []).flatMap((keyspace) => homeAlert(node, keyspace) ?? []));
+  return [...new Map(found.map((alert) => [alert.what, alert])).values()];
+}
+
+function homeAlert(node, { name, home, away, state, awaited, taken_twice: count }) {
+  const here = node.datacenter;
+  if (state === "moving") {
+    return {
+      level: "bad",
+      what: `Calls on ${name} wait for a change of its home`,
+      why: `The change needs node ${awaited.join(", ")}.`,
+      what_to_do: "It takes a moment. If a node is down, repeat the command with FORCE.",
+    };
+  }
+  if (state === "away") {
+    return {
+      level: away === "merge" ? "warn" : "bad",
+      what: `${here} does not reach ${home}, the home of ${name}`,
+      why: away === "merge" ? `${here} runs its calls itself: ids and jobs may repeat.`
+        : `${here} refuses its calls with TRYAGAIN.`,
+      what_to_do: `It ends when both have caught up. If ${home} is lost for good: ` +
+        `STARLING KEYSPACE ${name} HOME ${here} FORCE`,
+    };
+  }
+  return home ? null : {
+    level: "warn",
+    what: `${name} needs a home`,
+    why: `Node ${node.node} popped ${count} or more elements that another datacenter took too.`,
+    what_to_do: `Queues, ids and locks need one order: STARLING KEYSPACE ${name} HOME ${here}`,
+  };
 }
 
 // Alerts about too few reachable owners or copies, and low disk space.

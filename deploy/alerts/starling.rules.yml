@@ -41,6 +41,19 @@ groups:
         annotations:
           summary: "more than 10 % of the compared reads at {{ $labels.instance }} were stale"
           action: "Read at a higher level where it matters, and check the replication lag."
+      - alert: StarlingHomeUnavailable
+        expr: starling_home_unavailable == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the home of {{ $labels.keyspace }}"
+          action: "Its calls are refused, or merge. `starling status` says which, and why."
+      - alert: StarlingHomeNeeded
+        expr: starling_taken_twice_total > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "two datacenters have taken the same element in {{ $labels.keyspace }}"
+          action: "Queues, ids and locks need one order: give the keyspace a home."
       - alert: StarlingMessagesDropped
         expr: rate(starling_link_dropped_messages_total[5m]) > 0
         for: 5m

@@ -125,6 +125,14 @@ tests:
         values: "0+100x30"
       - series: 'starling_stale_reads_total{instance="calm"}'
         values: "0+9x30"
+      - series: 'starling_home_unavailable{instance="busy", keyspace="db1"}'
+        values: "0x9 1x30"
+      - series: 'starling_home_unavailable{instance="calm", keyspace="db1"}'
+        values: "0x19 1 0x9"
+      - series: 'starling_taken_twice_total{instance="busy", keyspace="db0"}'
+        values: "_x9 3x30"
+      - series: 'starling_taken_twice_total{instance="calm", keyspace="db1"}'
+        values: "0x30"
       - series: 'starling_restored_versions_total{instance="busy"}'
         values: "0x9 4x30"
       - series: 'starling_verifications_total{instance="busy", result="unrepaired"}'
@@ -154,6 +162,20 @@ tests:
             exp_annotations:
               summary: "more than 10 % of the compared reads at busy were stale"
               action: "Read at a higher level where it matters, and check the replication lag."
+      - eval_time: 20m
+        alertname: StarlingHomeUnavailable
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: busy, keyspace: db1 }
+            exp_annotations:
+              summary: "busy cannot use the home of db1"
+              action: "Its calls are refused, or merge. `starling status` says which, and why."
+      - eval_time: 20m
+        alertname: StarlingHomeNeeded
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: busy, keyspace: db0 }
+            exp_annotations:
+              summary: "two datacenters have taken the same element in db0"
+              action: "Queues, ids and locks need one order: give the keyspace a home."
       - eval_time: 2m
         alertname: StarlingRowsLost
         exp_alerts: []

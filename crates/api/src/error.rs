@@ -129,6 +129,14 @@ pub enum CallError {
     /// The owners have no primary for the key at the moment. Nothing was written.
     #[error("the key has no primary at the moment; try again")]
     NoPrimary,
+    /// The datacenter that runs the keyspace's calls is out of reach, or another is taking over.
+    /// Nothing was written.
+    #[error("the home of this keyspace is out of reach, or is being changed; try again")]
+    HomeAway,
+    /// A transaction uses keyspaces with different homes, or a script has selected one whose home
+    /// is elsewhere. This call has written nothing.
+    #[error("a command, transaction or script cannot use keyspaces with different homes")]
+    OtherHome,
     /// No responding owner has all that the session has read or written. Nothing was written.
     #[error("this session has seen operations that no reachable owner has yet; try again")]
     SessionAhead,
@@ -197,6 +205,8 @@ coded_enum!(CallError {
     47 => NotForBounded { what },
     53 => Text(error),
     60 => AfterUnanswered,
+    61 => HomeAway,
+    62 => OtherHome,
 });
 
 impl CallError {

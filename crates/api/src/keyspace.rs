@@ -26,9 +26,15 @@ pub fn parse_keyspace(name: &[u8]) -> Option<Keyspace> {
     (number < KEYSPACE_COUNT).then_some(Keyspace(number + 1))
 }
 
+/// Returns the name of a client keyspace.
+#[must_use]
+pub fn keyspace_name(keyspace: Keyspace) -> String {
+    format!("db{}", keyspace.0.saturating_sub(1))
+}
+
 /// Iterates over the client keyspaces, each with its name.
 pub fn keyspaces() -> impl Iterator<Item = (Keyspace, String)> {
-    (0..KEYSPACE_COUNT).map(|number| (Keyspace(number + 1), format!("db{number}")))
+    (1..=KEYSPACE_COUNT).map(Keyspace).map(|keyspace| (keyspace, keyspace_name(keyspace)))
 }
 
 /// The consistency options of calls that do not set their own.

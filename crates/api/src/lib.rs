@@ -13,6 +13,7 @@ mod error;
 mod eviction;
 mod fields;
 pub mod hexadecimal;
+mod home;
 mod keyspace;
 mod level;
 mod lists;
@@ -35,9 +36,10 @@ pub use conditions::{Lifetime, SetCondition};
 pub use error::CallError;
 pub use eviction::EvictionPolicy;
 pub use fields::{FieldAction, FieldsOperation, NO_EXPIRY, NO_FIELD};
+pub use home::{Away, Home, Keyspaces};
 pub use keyspace::{
     Atomicity, Consistency, ConsistencyError, KEYSPACE_COUNT, KeyspaceConsistency, PARAMETERS_KEY,
-    keyspaces, parse_keyspace,
+    keyspace_name, keyspaces, parse_keyspace,
 };
 pub use level::{Level, LevelError};
 pub use lists::{ListEnd, ListOperation, ListSide, PushRule};

@@ -28,6 +28,8 @@ pub enum Operation {
         needs_room: bool,
         /// What is fetched from other owners first, if the level asks for that.
         reads: Reads,
+        /// The keyspaces that its commands name; their home, if any, runs it.
+        keyspaces: crate::Keyspaces,
     },
     /// Returns the string as `Value`, or `Nothing`.
     Get,
@@ -256,7 +258,7 @@ coded_enum!(Operation {
     200 => OnShard { shard, operation },
     201 => Batch(batch),
     202 => Version,
-    203 => Atomic { is_write, spans_all, needs_room, reads, command },
+    203 => Atomic { is_write, spans_all, needs_room, reads, keyspaces, command },
     204 => Watch,
     210 => Name(kind),
 });
@@ -266,6 +268,15 @@ impl Operation {
     #[must_use]
     pub const fn spans_all(&self) -> bool {
         matches!(self, Self::Atomic { spans_all: true, .. })
+    }
+
+    /// The node in whose datacenter it must run, if it names one.
+    #[must_use]
+    pub fn beside(&self) -> Option<causality::NodeId> {
+        match self.on_stream() {
+            Some(StreamOperation::Fence { beside, .. }) => Some(*beside),
+            _ => self.on_bounded()?.beside(),
+        }
     }
 
     /// Returns the stream operation, if this is one.

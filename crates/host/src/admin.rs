@@ -2,6 +2,7 @@
 
 mod convergence;
 mod failover;
+mod homes;
 pub(crate) mod members;
 pub(crate) mod peer_queries;
 mod prediction;

@@ -122,6 +122,11 @@ impl Clients {
         self.hub.causal_order.set(order.name());
     }
 
+    pub(crate) fn set_homes(&self, keyspaces: Vec<node::KeyspaceStatus>) {
+        let homes = keyspaces.into_iter().filter_map(|one| Some((one.keyspace, one.home?)));
+        self.hub.homes.replace(homes.collect());
+    }
+
     /// Records when the node starts a request, for latency statistics.
     pub(crate) fn note_begun(&self, request: RequestId, at: Micros) {
         self.open_calls.borrow_mut().begin(request, at);

@@ -482,6 +482,7 @@ impl<'a> Turns<'a> {
         let has_changed = replace(&mut self.followed_versions, version) != version;
         if has_changed {
             self.shared.peers.follow(&node.members());
+            self.clients.set_homes(node.keyspace_statuses());
         }
         if take(&mut self.is_view_stale) || has_changed {
             let old = self.clients.view();

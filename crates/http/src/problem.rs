@@ -271,7 +271,8 @@ impl From<CallError> for Problem {
             | CallError::TooManyElements
             | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
-            CallError::NoOwner | CallError::NoPrimary => {
+            CallError::OtherHome => Self::new(BAD_REQUEST, detail),
+            CallError::NoOwner | CallError::NoPrimary | CallError::HomeAway => {
                 Self::new(NO_OWNER, detail).with_header("Retry-After", "1")
             }
             CallError::NoRights => Self::new(NO_RIGHTS, detail).with_header("Retry-After", "1"),

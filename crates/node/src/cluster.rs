@@ -7,6 +7,7 @@ pub(crate) mod changes;
 pub(crate) mod clock_sync;
 pub(crate) mod datacenters;
 pub(crate) mod gossiping;
+pub(crate) mod homes;
 pub(crate) mod incarnations;
 pub(crate) mod levels;
 pub(crate) mod liveness;

@@ -21,6 +21,7 @@ use crate::config::Config;
 use crate::effect::Effect;
 use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
+use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::histogram::Micros;
 use crate::mutation::Mutation;
@@ -63,6 +64,7 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) unfinished: BTreeMap<u16, Dot>,
     pub(crate) order: Order,
     pub(crate) changes: Changes,
+    pub(crate) handouts: Handouts,
     pub(crate) ledger: Ledger,
     pub(crate) withdrawn: Withdrawn,
     pub(crate) counts: Counts,

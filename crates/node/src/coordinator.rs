@@ -5,6 +5,7 @@
 //! and [`acknowledgements`] answers once enough owners have what it wrote.
 
 mod acknowledgements;
+mod arrivals;
 mod call;
 pub(crate) mod calls;
 pub(crate) mod disk_reads;
@@ -15,7 +16,9 @@ pub(crate) mod fast_path;
 mod forwarding;
 pub(crate) mod forwards;
 mod gathering;
+mod homing;
 mod latencies;
+mod moves;
 mod owner_choice;
 mod pipelines;
 mod read_plan;
@@ -45,12 +48,15 @@ use crate::context::Context;
 use crate::event::TransactionId;
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
+use arrivals::Arrivals;
 use call::IncomingCall;
 use calls::Calls;
 use disk_reads::DiskReads;
 use doubts::Doubts;
 use forwards::Forwards;
 use gathering::Gathering;
+use homing::Homing;
+use moves::Moves;
 use pipelines::Pipelines;
 use receipts::Receipts;
 use replies::Queued;
@@ -68,6 +74,9 @@ pub(crate) struct Coordinator {
     pub(crate) forwards: Forwards,
     pub(crate) receipts: Receipts,
     doubts: Doubts,
+    pub(crate) homing: Homing,
+    arrivals: Arrivals,
+    moves: Moves,
     pub(crate) disk_reads: DiskReads,
     pub(crate) primaries: Primaries,
     pub(crate) sessions: Sessions,
@@ -101,6 +110,9 @@ impl Coordinator {
             self.calls.next_deadline(cx),
             self.waits.next_deadline(),
             self.rights.next_deadline(),
+            self.homing.next_deadline(cx),
+            self.arrivals.next_deadline(),
+            self.moves.next_deadline(cx),
             Some(self.next_deadline_in_transaction(cx)),
         ];
         deadlines.into_iter().flatten().min()
@@ -138,11 +150,13 @@ impl Coordinator {
         let (count, bytes) = self.forwards.load();
         let (held_count, held_bytes) = self.pipelines.load();
         let (cold_count, cold_bytes) = self.disk_reads.load();
+        let (early_count, early_bytes) = self.arrivals.load();
         let limits = &cx.config.coordination;
         let waiting_count = self.parked.len() + self.rights.waiting_count() + self.doubts.len();
-        self.calls.waiting.len() + count + waiting_count + held_count + cold_count
+        self.calls.waiting.len() + count + waiting_count + held_count + cold_count + early_count
             >= limits.calls_max
-            || self.calls.bytes + bytes + held_bytes + cold_bytes >= limits.call_bytes_max
+            || self.calls.bytes + bytes + held_bytes + cold_bytes + early_bytes
+                >= limits.call_bytes_max
     }
 
     /// Whether a call must wait for a transaction that spans several turns.

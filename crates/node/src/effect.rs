@@ -55,6 +55,8 @@ pub(crate) enum Effect {
     ViewChanged,
     /// A peer has announced the same view as this node's, so its answers count.
     ViewConfirmed,
+    /// A keyspace gets another home, or a member has made a step towards that.
+    HomesChanged,
     /// This node is no longer primary of a shard.
     Deposed { shard: u16 },
     /// Another node was voted out as primary, and may never answer what was forwarded to it.

@@ -32,6 +32,7 @@ use replica::Reader;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::fallbacks::ReplicaKind;
+use crate::handouts::note_handouts;
 use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
@@ -119,7 +120,7 @@ impl<'a> Inputs<'a> {
     ) -> Result<Self, CallError> {
         Ok(match &call.operation {
             Operation::Stream(one) => {
-                Self::Stream(one, stream_replication(cx, primaries, shard, one)?)
+                Self::Stream(one, stream_replication(cx, primaries, (shard, call.keyspace), one)?)
             }
             Operation::Bounded(one) => {
                 Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?)
@@ -194,6 +195,7 @@ fn execute_on_key(
         cx.effects.push(Effect::StreamTrimmed((call.keyspace, call.key.clone())));
     }
     let ops = commit(cx, primaries, (shard, kind), key, draft, said)?;
+    note_handouts(cx, shard, &call.operation, &ops);
     let contexts = Contexts { secret: &cx.config.secret, cluster, shard, key };
     Ok((strings::next_context(&call.operation, &ops, contexts).unwrap_or(outcome), ops))
 }

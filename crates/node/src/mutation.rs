@@ -298,6 +298,20 @@ pub enum Mutation {
     GenerationReused,
     /// Accounts are removed as soon as one owner sees no generation for them.
     AccountsSweptEarly,
+    /// A home runs a call before it has what the caller's datacenter had.
+    HomeCallEarly,
+    /// A home's answer is passed on before what the home had is here.
+    HomeAnswerEarly,
+    /// A home's answer is passed on when only the primary has what the home had.
+    HomeAnswerUnconfirmed,
+    /// A home is changed without waiting for the members.
+    HomeChangedAtOnce,
+    /// A new home does not fetch what the others wrote.
+    HomeNotCaughtUp,
+    /// Writes for the nearest owner run there, although their keyspace has a home.
+    NearBesideHome,
+    /// A datacenter that cannot reach the home runs calls although it should refuse them.
+    AwayMerges,
 }
 
 #[cfg(feature = "mutation")]
@@ -379,6 +393,16 @@ impl Mutation {
         Self::BoundedValueIsNet,
         Self::GenerationReused,
         Self::AccountsSweptEarly,
+    ];
+
+    /// The wrong rules of homes that the simulator catches.
+    pub const OF_HOMES: [Self; 6] = [
+        Self::HomeCallEarly,
+        Self::HomeAnswerEarly,
+        Self::HomeChangedAtOnce,
+        Self::HomeNotCaughtUp,
+        Self::NearBesideHome,
+        Self::AwayMerges,
     ];
 
     /// The wrong rules of damaged shards.

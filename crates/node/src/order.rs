@@ -9,12 +9,22 @@
 
 use std::ops::Range;
 
-use causality::{Dot, HybridTime, Millis, SKEW_BOUND_MS};
+use causality::{Dot, HybridTime, Millis, NodeId, SKEW_BOUND_MS};
 use smallvec::SmallVec;
 use wire::{After, ShardDot, ShardId};
 
 use crate::context::Context;
 use crate::mutation::Mutation;
+
+/// How long a cause is waited for that another node of this datacenter has minted.
+const NEAR_MS: u64 = 10;
+
+/// How long one is waited for that should have come first on the same link between datacenters.
+/// Another relay may be passing it on.
+const OVERTAKEN_MS: u64 = 20;
+
+/// After how long a fetch is asked for again.
+pub(crate) const AGAIN_MS: u64 = 100;
 
 /// What this node's next unit must come after, and whether its order is intact.
 #[derive(Debug, Default)]
@@ -190,5 +200,17 @@ impl Context {
             // Cluster time has been set back.
             self.order.unordered_at = Some(self.time());
         }
+    }
+}
+
+/// How long a cause may take to come by itself.
+pub(crate) fn patience_ms(cx: &Context, sender: NodeId, cause: Dot) -> u64 {
+    let minter = cause.actor.node();
+    let is_on_its_way = minter != sender && cx.is_reachable(minter);
+    match (cx.topology.is_near(sender), is_on_its_way) {
+        (true, true) if cx.topology.is_near(minter) => NEAR_MS,
+        (true, _) => 0,
+        (false, true) => cx.ledger.lag.lag_ms(),
+        (false, false) => OVERTAKEN_MS,
     }
 }

@@ -99,6 +99,8 @@ pub struct ClientHub {
     pub work: Work,
     /// How far causal order holds at this node, for `INFO`; the driver keeps it current.
     pub causal_order: Cell<&'static str>,
+    /// The keyspaces that have a home.
+    pub homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
     /// The wrong rule that a test has enabled.
     #[cfg(feature = "mutation")]
     pub mutation: Cell<Option<Mutation>>,

@@ -112,6 +112,15 @@ pub enum Query {
         /// Pairs of name and value for [`api::Consistency::set`].
         changes: Vec<(String, String)>,
     },
+    /// Change a keyspace's home: `OK` once that is in force, or an error.
+    ChangeHome {
+        /// The keyspace.
+        keyspace: Keyspace,
+        /// `None` if it is to merge again.
+        home: Option<api::Home>,
+        /// Whether members that do not answer are left out.
+        is_forced: bool,
+    },
     /// Set Redis's parameters, of which some hold for the cluster: `OK`, or an error. The names and
     /// values are already validated.
     SetParameters(Vec<(String, String)>),

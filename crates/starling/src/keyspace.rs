@@ -13,16 +13,17 @@ use crate::client::Client;
 use crate::table::Table;
 use crate::{Exit, output};
 
-/// Longer than a coordinator waits for its owners.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than a node waits for a change of home.
+const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Show or set the default levels and staleness of a keyspace
+/// Show or set the default levels, the staleness and the home of a keyspace
 ///
 /// The defaults apply to clients that set no level. A change reaches every node within seconds,
 /// including open connections.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  starling keyspace\n  starling keyspace db2 --read quorum \
-                        --write each_quorum\n  starling keyspace db3 --staleness 2000")]
+                        --write each_quorum\n  starling keyspace db3 --staleness 2000\n  \
+                        starling keyspace db1 --home dc1")]
 pub(crate) struct Keyspace {
     /// The keyspace: db0 to db15; without it all are shown
     name: Option<String>,
@@ -39,6 +40,15 @@ pub(crate) struct Keyspace {
     /// `shard` runs it, atomically only within each shard
     #[arg(long, value_name = "KIND", requires = "name")]
     atomicity: Option<String>,
+    /// The datacenter that runs its calls for all, so that they have one order; or `none`
+    #[arg(long, value_name = "DATACENTER", requires = "name")]
+    home: Option<String>,
+    /// What other datacenters do while they cannot reach the home: `refuse` (default) or `merge`
+    #[arg(long, value_name = "KIND", requires = "home")]
+    away: Option<String>,
+    /// Change the home although nodes do not answer; any that still run keep the old one
+    #[arg(long, requires = "home")]
+    force: bool,
     #[command(flatten)]
     address: NodeAddress,
     /// Print JSON
@@ -54,6 +64,12 @@ impl Keyspace {
         if !changes.is_empty() {
             let words = changes.iter().flat_map(|(what, value)| [*what, value.as_str()]);
             let words = ["STARLING", "KEYSPACE", name].into_iter().chain(words);
+            client.call(&words.map(str::as_bytes).collect::<Vec<_>>())?;
+        }
+        if let Some(home) = &self.home {
+            let away = self.away.iter().flat_map(|away| ["AWAY", away]);
+            let words = ["STARLING", "KEYSPACE", name, "HOME", home].into_iter().chain(away);
+            let words = words.chain(self.force.then_some("FORCE"));
             client.call(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         }
         let all = match &self.name {
@@ -92,12 +108,16 @@ fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
 }
 
 fn table(all: &Map<String, Value>) -> Table {
-    let mut table = Table::new(&["keyspace", "read", "write", "staleness", "atomicity"]);
+    let mut columns = vec!["keyspace", "read", "write", "staleness", "atomicity"];
+    if all.values().any(|settings| settings["home"].is_string()) {
+        columns.extend(["home", "away"]);
+    }
+    let mut table = Table::new(&columns);
     let number = |name: &str| name.trim_start_matches("db").parse::<u32>().unwrap_or_default();
     let mut names: Vec<&String> = all.keys().collect();
     names.sort_by_key(|name| number(name));
     for name in names {
-        let settings = ["read", "write", "staleness", "atomicity"].map(|key| &all[name][key]);
+        let settings = columns[1..].iter().map(|key| &all[name][key]);
         table.row([&json!(name)].into_iter().chain(settings));
     }
     table

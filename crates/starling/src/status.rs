@@ -87,6 +87,13 @@ fn warnings_of(node: &Value) -> Vec<String> {
              has been compared with every owner"
         ));
     }
+    warnings.extend(
+        node["keyspaces"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|one| home_warning(node, one)),
+    );
     let all = coverage["shards"].as_u64().unwrap_or(0);
     let short = coverage["under_replicated"].as_u64().unwrap_or(0);
     match coverage["unavailable"]["local_quorum"].as_u64() {
@@ -98,6 +105,26 @@ fn warnings_of(node: &Value) -> Vec<String> {
         _ => {}
     }
     warnings
+}
+
+fn home_warning(node: &Value, keyspace: &Value) -> Option<String> {
+    let (name, here) = (keyspace["name"].as_str()?, node["datacenter"].as_str()?);
+    Some(match (keyspace["state"].as_str()?, keyspace["home"].as_str()) {
+        ("moving", _) => {
+            format!("calls on {name} wait: its change of home needs nodes {}", keyspace["awaited"])
+        }
+        ("away", Some(home)) if keyspace["away"] == "merge" => {
+            format!("{here} does not reach {home}, the home of {name}: ids and jobs may repeat")
+        }
+        ("away", Some(home)) => {
+            format!("{here} does not reach {home}, the home of {name}, and refuses its calls")
+        }
+        (_, None) => format!(
+            "two datacenters have taken the same element in {name}. Queues, ids and locks need \
+             one order: STARLING KEYSPACE {name} HOME <datacenter>"
+        ),
+        _ => return None,
+    })
 }
 
 /// Fetches a node's status.

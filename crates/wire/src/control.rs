@@ -4,6 +4,7 @@
 //! Drawn byte by byte in `docs/formats/wire.md`. Invariants: decoding is total and its memory is a
 //! small multiple of its input; whatever decodes can be encoded, and decodes to the same.
 
+mod homes;
 mod views;
 
 use causality::{Incarnation, NodeId};
@@ -12,6 +13,7 @@ use placement::{SettingsRecord, ViewHash};
 
 use crate::ids::ShardId;
 use crate::message::Message;
+pub use homes::{Causes, HomeChoice, HomeProbe, HomeRecord, MoveStep};
 pub use views::{Contact, MintedIn, ReplicaStatus, Roster, RosterHash, ShardReport};
 
 /// A control message.
@@ -104,6 +106,22 @@ pub enum ControlMessage {
         /// Whether the sender has no data, and its view has never changed.
         is_blank: bool,
     },
+    /// Asks a node of a keyspace's home which shards it is primary of.
+    HomeRequest(HomeProbe),
+    /// The answer, once the sender has the request's causes.
+    HomeResponse(HomeProbe),
+    /// Asks a follower to say when it has what a home's answer rests on.
+    CausesRequest {
+        /// The call that was answered.
+        request: u64,
+        /// What the home had.
+        causes: Causes,
+    },
+    /// The sender has those causes.
+    CausesResponse {
+        /// Which request it answers.
+        request: u64,
+    },
 }
 
 coded_enum!(ControlMessage {
@@ -120,6 +138,10 @@ coded_enum!(ControlMessage {
     11 => AppliedRequest { request, clocks },
     12 => AppliedResponse { request, shards, end, synced },
     21 => Settings { settings, is_blank },
+    22 => HomeRequest(probe),
+    23 => HomeResponse(probe),
+    24 => CausesRequest { request, causes },
+    25 => CausesResponse { request },
 });
 
 impl ControlMessage {

@@ -37,7 +37,8 @@ mod version;
 
 pub use clients::ClientMessage;
 pub use control::{
-    Contact, ControlMessage, MintedIn, ReplicaStatus, Roster, RosterHash, ShardReport,
+    Causes, Contact, ControlMessage, HomeChoice, HomeProbe, HomeRecord, MintedIn, MoveStep,
+    ReplicaStatus, Roster, RosterHash, ShardReport,
 };
 pub use frame::{Frame, FrameLimit, HEADER_SIZE, Scan, TooLong, WireError, scan};
 pub use ids::{Challenge, ClockHash, ClusterId, Proof, RequestId, RootHash, ShardId};

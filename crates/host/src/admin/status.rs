@@ -123,6 +123,7 @@ impl Shared {
             coverage: describe_coverage(&node.coverage()),
             fetching: self.fetching(),
             causal_order: status.causal_order.name(),
+            keyspaces: node.keyspace_statuses().into_iter().map(super::homes::describe).collect(),
             disk: json!({
                 "free_bytes": usage.disk_free_bytes,
                 "used_bytes": usage.log_bytes + usage.table_bytes,

@@ -86,6 +86,9 @@ pub(super) async fn answer_later(
         Query::ChangeConsistency { keyspace, changes } => {
             keyspaces.change(keyspace, &changes).await.map(|()| Answer::Done)
         }
+        Query::ChangeHome { keyspace, home, is_forced } => {
+            shared.change_home(keyspace, home, is_forced).await.map(|()| Answer::Done)
+        }
         Query::SetParameters(pairs) => shared.set_parameters(&pairs).await.map(|()| Answer::Done),
         Query::Status | Query::Last | Query::Token | Query::AdoptToken(_) => {
             Err("ERR this request cannot be answered here".into())

@@ -3,7 +3,7 @@
 //! Cardinality is bounded by the number of members. Values are collected at scrape time.
 
 use http::{Exposition, Family, Kind, Labels, Sample, TextFormat, float};
-use node::{ClockStatus, Coverage, Histogram, Introspection, Status};
+use node::{ClockStatus, Coverage, Histogram, HomeState, Introspection, KeyspaceStatus, Status};
 use storage::Usage;
 
 use crate::admin::status::PeerReport;
@@ -113,6 +113,12 @@ families! { |it|
     Gauge "starling_causal_order_suspended"
         "1 while a repair lets this node show half a transaction, or an effect before its cause."
         => count((it.status.causal_order == node::CausalOrder::Suspended).into());
+    Gauge "starling_home_unavailable"
+        "1 while the home of a keyspace is out of this primary's reach, or is being changed."
+        => it.by_keyspace(|one| matches!(one.state, HomeState::Away | HomeState::Moving).into());
+    Counter "starling_taken_twice"
+        "Elements popped here that another datacenter took too: the keyspace needs a home."
+        => it.by_keyspace(|one| one.taken_twice_count);
     Counter "starling_late_requests" "Requests of peers dropped because they had already timed out."
         => count(it.status.late_count);
     Counter "starling_incarnations_begun"
@@ -253,6 +259,16 @@ impl Scrape<'_> {
             Some((vec![("peer", peer.id.0.to_string())], Sample::Number(value(peer)?)))
         };
         self.peers.iter().filter_map(sample).collect()
+    }
+
+    fn by_keyspace(&self, value: fn(&KeyspaceStatus) -> u64) -> Samples {
+        let sample = |one: &KeyspaceStatus| {
+            (
+                vec![("keyspace", api::keyspace_name(one.keyspace))],
+                Sample::Number(float(value(one))),
+            )
+        };
+        self.shared.node.borrow().keyspace_statuses().iter().map(sample).collect()
     }
 
     /// A histogram for each datacenter that writes of this node arrive in.

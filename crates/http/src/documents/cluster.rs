@@ -43,6 +43,25 @@ pub struct Basics {
     /// Across which keys it shows whole transactions and causes first; a repair may suspend that.
     #[cfg_attr(test, schemars(extend("enum" = ["cluster", "shard", "suspended"])))]
     pub causal_order: &'static str,
+    /// The keyspaces that have a home, or seem to need one.
+    pub keyspaces: Vec<KeyspaceHome>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct KeyspaceHome {
+    pub name: String,
+    /// The datacenter that runs its calls; null if each runs its own.
+    pub home: Option<String>,
+    /// What the others do while they cannot reach it: `refuse` or `merge`.
+    pub away: Option<&'static str>,
+    /// Where this node's calls run. Only a primary knows that the home is away.
+    #[cfg_attr(test, schemars(extend("enum" = ["here", "afar", "away", "moving"])))]
+    pub state: &'static str,
+    /// The nodes that a change of home waits for.
+    pub awaited: Vec<u32>,
+    /// Elements that this node has popped, and another datacenter has taken too; at least so many.
+    pub taken_twice: u64,
 }
 
 #[derive(Debug, Serialize)]

@@ -398,6 +398,7 @@ fn apply_part(cx: &mut Context, counts: &mut ExchangeCounts, part: &ShardOps) ->
                 counts.applied += 1;
                 cx.counts.delivered.by_exchange += 1;
                 cx.order.note(shard, op.dot);
+                cx.handouts.note_applied(&cx.topology, shard, op);
             }
             Ok(Applied::Before) => counts.duplicates += 1,
             Err(_) => is_whole = false,

@@ -5,6 +5,7 @@ use gossip::{Generation, Gossip, Identity};
 use placement::{View, ViewHash};
 use wire::{Roster, RosterHash};
 
+use super::homes::Homes;
 use super::roster;
 use super::roster::SavedMembership;
 use super::topology::Topology;
@@ -15,6 +16,8 @@ use crate::config::{Config, Origin};
 pub(crate) struct Membership {
     pub(crate) gossip: Gossip,
     pub(crate) roster: Roster,
+    /// What the roster's homes mean for this node.
+    pub(crate) homes: Homes,
     pub(crate) view_hash: ViewHash,
     pub(super) roster_hash: RosterHash,
     /// The last view under which every owner had bootstrapped its shards.
@@ -59,6 +62,7 @@ impl Membership {
             gossip: start_gossip(now, config, Generation(started.0), &roster)?,
             view_hash: roster.view.hash(),
             roster_hash: roster::hash(&roster),
+            homes: Homes::of(&roster, &config.datacenter),
             roster,
             base,
             since: now,

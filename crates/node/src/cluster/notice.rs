@@ -2,7 +2,9 @@
 
 use std::fmt;
 
+use api::keyspace_name;
 use causality::NodeId;
+use cells::Keyspace;
 use placement::Disagreement;
 
 /// A notice about a node's place in the cluster; each is one log line.
@@ -25,6 +27,17 @@ pub enum ClusterNotice {
     FileOutdated(Disagreement),
     /// This node is no longer a member.
     Removed,
+    /// An element that was popped here has been taken in another datacenter too.
+    HomeNeeded {
+        /// The keyspace.
+        keyspace: Keyspace,
+        /// The start of the key.
+        key: Vec<u8>,
+        /// The node that has taken it there.
+        other: NodeId,
+        /// This node's datacenter.
+        datacenter: String,
+    },
 }
 
 const OUTDATED: &str = "take it out of the configuration, or the next start will be refused";
@@ -41,6 +54,15 @@ impl fmt::Display for ClusterNotice {
                 write!(f, "{conflict} at node {}, which is ignored until they agree", peer.0)
             }
             Self::FileOutdated(stated) => write!(f, "{stated} in the cluster now: {OUTDATED}"),
+            Self::HomeNeeded { keyspace, key, other: NodeId(other), datacenter } => {
+                let (name, key) = (keyspace_name(*keyspace), key.escape_ascii());
+                write!(
+                    f,
+                    "an element of \"{key}\" in {name} was popped here, and node {other} in \
+                     another datacenter has taken it too. Queues, ids and locks need one order: \
+                     `STARLING KEYSPACE {name} HOME {datacenter}`"
+                )
+            }
             Self::Removed => f.write_str(
                 "this node was removed from the cluster: once `starling node list` shows that it \
                  has given up its shards, stop it and delete its data",

@@ -11,6 +11,7 @@ use placement::{
 use storage::{Store, StoreError};
 use wire::{Contact, Roster, RosterHash};
 
+use super::homes;
 use crate::config::{Config, Origin};
 
 /// The roster's shard number in the store: after the shards and the fallback replicas.
@@ -21,6 +22,9 @@ const fn place(shards: u16) -> u16 {
 /// The first byte of a saved state. One from before views had settings begins with a length, which
 /// is not zero.
 const WITH_SETTINGS: u8 = 0;
+
+/// The first byte since rosters have homes. No roster is so short either.
+const WITH_HOMES: u8 = 1;
 
 /// The membership state that a node saves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,18 +67,24 @@ impl SavedMembership {
 
     fn encode(&self) -> Vec<u8> {
         let base = Roster { view: self.base.clone(), ..Roster::default() };
-        let mut out = vec![WITH_SETTINGS];
+        let mut out = vec![WITH_HOMES];
         (self.roster.to_bytes(), base.to_bytes()).put(&mut out);
         self.bootstrapping.put(&mut out);
         out
     }
 
     fn decode(bytes: &[u8], config: &Config) -> Result<Self, DecodeError> {
-        let marked = bytes.strip_prefix(&[WITH_SETTINGS]);
-        let ((roster, base), bootstrapping) =
+        let older = bytes.strip_prefix(&[WITH_SETTINGS]);
+        let marked = bytes.strip_prefix(&[WITH_HOMES]).or(older);
+        let ((mut roster, mut base), bootstrapping) =
             <((Vec<u8>, Vec<u8>), Vec<u16>)>::from_bytes(marked.unwrap_or(bytes))?;
         if bootstrapping.len() > usize::from(SLOT_COUNT) {
             return Err(DecodeError::Limit("shards"));
+        }
+        if older.is_some() {
+            // An empty list of homes.
+            roster.push(0);
+            base.push(0);
         }
         if marked.is_some() {
             let (roster, base) = (Roster::from_bytes(&roster)?, Roster::from_bytes(&base)?.view);
@@ -95,7 +105,8 @@ impl SavedMembership {
 fn without_settings(bytes: &[u8]) -> Result<Roster, DecodeError> {
     let ((members, version), (epoch, contacts)) =
         <((Vec<Member>, u16), (u64, _))>::from_bytes(bytes)?;
-    Ok(Roster { view: View::restore(members, PlacementVersion(version), Epoch(epoch)), contacts })
+    let view = View::restore(members, PlacementVersion(version), Epoch(epoch));
+    Ok(Roster { view, contacts, ..Roster::default() })
 }
 
 /// The initial roster of a node without saved state.
@@ -132,6 +143,11 @@ pub(super) fn merge(roster: &mut Roster, other: &Roster) -> Change {
     let mut change = roster.view.merge(&other.view);
     for (id, contact) in &other.contacts {
         if put_contact(roster, *id, contact.clone()) == Change::Changed {
+            change = Change::Changed;
+        }
+    }
+    for (keyspace, record) in &other.homes {
+        if homes::merge(roster.homes.entry(*keyspace).or_default(), record) == Change::Changed {
             change = Change::Changed;
         }
     }
@@ -185,13 +201,15 @@ pub(super) fn hash(roster: &Roster) -> RosterHash {
     let members = roster.view.members().cloned();
     let view = View::restore(members, roster.view.placement_version(), Epoch(0));
     let view = view.with_settings(*roster.view.settings());
-    let bytes = Roster { view, contacts: roster.contacts.clone() }.to_bytes();
+    let bytes =
+        Roster { view, contacts: roster.contacts.clone(), homes: roster.homes.clone() }.to_bytes();
     RosterHash(xxhash_rust::xxh3::xxh3_64(&bytes))
 }
 
 #[cfg(test)]
 mod tests {
     use storage::MemoryStore;
+    use wire::{HomeChoice, HomeRecord, MoveStep};
 
     use super::*;
 
@@ -215,6 +233,10 @@ mod tests {
             }
             let contact = Contact { stamp: rng.u64(..3), ..Contact::default() };
             let _ = put_contact(&mut roster, NodeId(rng.u32(1..6)), contact);
+            let choice = HomeChoice { revision: rng.u64(1..3), home: None, is_forced: rng.bool() };
+            let steps = [(NodeId(id), MoveStep::from_bytes(&[rng.u8(..3)]).unwrap())].into();
+            let known = roster.homes.entry(cells::Keyspace(rng.u32(1..3))).or_default();
+            let _ = homes::merge(known, &HomeRecord { choice, steps });
         }
         roster
     }
@@ -267,6 +289,15 @@ mod tests {
             assert_eq!(saved.roster.view, saved.base);
             assert!(saved.base.members().eq(&members));
         }
+    }
+
+    #[test]
+    fn a_roster_that_was_saved_without_homes_is_read() {
+        let mut roster = random_roster(&mut fastrand::Rng::with_seed(5));
+        roster.homes.clear();
+        let old = (roster.view.clone(), roster.contacts.clone()).to_bytes();
+        let bytes = [vec![WITH_SETTINGS], ((old.clone(), old), Vec::<u16>::new()).to_bytes()];
+        assert_eq!(SavedMembership::decode(&bytes.concat(), &config()).unwrap().roster, roster);
     }
 
     fn config() -> Config {

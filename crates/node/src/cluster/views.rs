@@ -15,6 +15,7 @@ use wire::{ControlMessage, Roster, RosterHash};
 
 use super::bootstrap::{begin_bootstrap, is_long_absent, shards_changed};
 use super::gossiping::{SETTLE_ROUNDS, gossip_event, has_view, is_view_settled, published};
+use super::homes::Homes;
 use super::incarnations::detect_newer_incarnation;
 use super::notice::ClusterNotice;
 use super::roster;
@@ -141,9 +142,13 @@ fn has_few_peers(cx: &Context) -> bool {
     cx.peers.len() <= FEW_PEERS
 }
 
-/// Sends the roster to a peer. The limit per round does not apply to peers with another view.
+/// Sends the roster to a peer. The limit per round does not apply to peers with another view, or
+/// while calls wait for a change of home.
 fn send_roster(cx: &mut Context, peer: NodeId, view: ViewHash) {
-    if view == cx.membership.view_hash && !has_few_peers(cx) {
+    if view == cx.membership.view_hash
+        && !has_few_peers(cx)
+        && cx.membership.homes.moving.is_empty()
+    {
         if cx.membership.rosters_sent == ROSTERS_SENT_MAX {
             return;
         }
@@ -162,6 +167,10 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     let missed = if is_same_view { Vec::new() } else { shards_missed(cx, &roster.view) };
     let was_out = cx.own_state().is_out();
     let are_settings_new = cx.membership.roster.view.settings() != roster.view.settings();
+    let are_homes_new = cx.membership.roster.homes != roster.homes;
+    let homes = Homes::of(&roster, &cx.config.datacenter);
+    cx.out.is_checkpoint_due |= std::mem::replace(&mut cx.membership.homes, homes) != homes;
+    cx.effects.extend(are_homes_new.then_some(Effect::HomesChanged));
     cx.membership.view_hash = roster.view.hash();
     cx.membership.roster_hash = roster::hash(&roster);
     cx.membership.roster = roster;
@@ -181,7 +190,7 @@ pub(super) fn adopt_roster(cx: &mut Context, mut roster: Roster) {
     }
     // Save the addresses soon: this node connects to them after a restart.
     cx.store.ask_for_checkpoint();
-    if has_few_peers(cx) {
+    if has_few_peers(cx) || are_homes_new {
         broadcast_view(cx);
     }
 }

@@ -21,6 +21,17 @@ impl Context {
         node == self.config.me || self.peers.get(&node).is_some_and(|peer| peer.is_linked)
     }
 
+    /// Whether a linked peer has sent a message recently.
+    pub(crate) fn is_responsive(&self, node: NodeId) -> bool {
+        let pause_ms = self.config.exchange_interval_ms.max(self.config.gossip.interval_ms);
+        self.is_heard_within(node, 2 * pause_ms)
+    }
+
+    pub(crate) fn is_heard_within(&self, node: NodeId, span_ms: u64) -> bool {
+        let peer = self.peers.get(&node).filter(|peer| peer.is_linked);
+        peer.is_some_and(|peer| self.now < peer.last_heard.plus(span_ms))
+    }
+
     /// Returns a node's liveness. It is used for routing, never to decide membership.
     pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
         let seems = match self.own_state().is_out() {

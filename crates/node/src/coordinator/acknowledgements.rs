@@ -6,6 +6,7 @@ use wire::Batch;
 
 use super::Coordinator;
 use super::call::{PendingCall, Phase};
+use super::homing::may_run_here;
 use crate::context::Context;
 use crate::event::ReplyTo;
 use crate::ledger::tracking::note_level_met;
@@ -65,6 +66,7 @@ impl Coordinator {
         for request in behind {
             self.finish_if_ready(cx, request);
         }
+        self.take_arrivals(cx);
     }
 
     fn finish(&mut self, cx: &mut Context, waiting: Box<PendingCall>) {
@@ -74,9 +76,11 @@ impl Coordinator {
                 let ReplyTo { requester, is_sloppy, .. } = waiting.reply_to;
                 self.reply(requester, outcome, is_sloppy);
             }
-            Phase::Reading { .. } if self.is_held_up(waiting.reply_to.ack_policy) => {
+            Phase::Reading { ref call, .. }
+                if self.is_held_up(waiting.reply_to.ack_policy) || !may_run_here(cx, call) =>
+            {
                 if let Ok(incoming) = waiting.into_incoming() {
-                    self.park(cx, incoming);
+                    self.park_for_home(cx, incoming);
                 }
             }
             Phase::Reading { .. } if self.is_window_full(waiting.reply_to.requester) => {

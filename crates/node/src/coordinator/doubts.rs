@@ -243,8 +243,9 @@ impl Coordinator {
                 for shard in cx.replicas.shards().filter(|_| operation.spans_all()) {
                     self.sessions.used(*session, shard);
                 }
-                let (seen, read) = (None, Vec::new());
-                let answer = ForwardedAnswer { outcome, seen, written, read, is_sloppy: false };
+                let (seen, read, causes) = (None, Vec::new(), Vec::new());
+                let answer =
+                    ForwardedAnswer { outcome, seen, written, read, is_sloppy: false, causes };
                 self.take_answer(&forwarded.incoming, answer);
             }
             None => self.give_up(cx, &forwarded),

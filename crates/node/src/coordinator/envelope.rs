@@ -3,6 +3,7 @@
 use api::{Call, CallOrder, Outcome};
 use causality::Clock;
 use codec::{Coded, DecodeError, coded_enum, coded_struct};
+use wire::Causes;
 
 use super::sessions::Needs;
 
@@ -17,8 +18,16 @@ pub(crate) enum Role {
     Primary(Sequence),
     /// As the primary of its shard, or as a proxy that can reach the primary.
     Proxy(Sequence),
+    /// As the primary in the home of its keyspace, for the primary of another datacenter.
+    Home(Sequence),
 }
-coded_enum!(Role { 0 => Near, 1 => NoPrimary, 2 => Primary(sequence), 3 => Proxy(sequence) });
+coded_enum!(Role {
+    0 => Near,
+    1 => NoPrimary,
+    2 => Primary(sequence),
+    3 => Proxy(sequence),
+    4 => Home(sequence),
+});
 
 /// The id of a run of pipelined calls. Each runs only if all earlier ones ran at the same primary.
 type Sequence = Option<u64>;
@@ -26,12 +35,12 @@ type Sequence = Option<u64>;
 impl Role {
     /// Whether the call is ordered by a primary.
     pub(crate) const fn is_ordered(self) -> bool {
-        matches!(self, Self::Primary(_) | Self::Proxy(_))
+        matches!(self, Self::Primary(_) | Self::Proxy(_) | Self::Home(_))
     }
 
     pub(super) const fn sequence(self) -> Option<u64> {
         match self {
-            Self::Primary(sequence) | Self::Proxy(sequence) => sequence,
+            Self::Primary(sequence) | Self::Proxy(sequence) | Self::Home(sequence) => sequence,
             Self::Near | Self::NoPrimary => None,
         }
     }
@@ -47,8 +56,10 @@ pub(super) struct ForwardedCall {
     pub(super) wants_seen: bool,
     /// How long the asking node waits.
     pub(super) timeout_ms: u64,
+    /// What the sender had, if it is sent to a home.
+    pub(super) causes: Causes,
 }
-coded_struct!(ForwardedCall { timeout_ms, role, needs, wants_seen, call });
+coded_struct!(ForwardedCall { timeout_ms, role, causes, needs, wants_seen, call });
 
 /// An answer as it comes from another node.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,13 +71,15 @@ pub(super) struct ForwardedAnswer {
     /// The other shards that it read.
     pub(super) read: Vec<(u16, Clock)>,
     pub(super) is_sloppy: bool,
+    /// What the sender had, if it is a home.
+    pub(super) causes: Causes,
 }
-coded_struct!(ForwardedAnswer { is_sloppy, seen, written, read, outcome });
+coded_struct!(ForwardedAnswer { is_sloppy, seen, written, read, causes, outcome });
 
 /// Encodes a [`ForwardedCall`] without copying the call first.
 pub(super) fn encode_call(
     call: &Call,
-    role: Role,
+    (role, causes): (Role, &Causes),
     needs: &Needs,
     wants_seen: bool,
     timeout_ms: u64,
@@ -74,6 +87,7 @@ pub(super) fn encode_call(
     let mut out = Vec::new();
     timeout_ms.put(&mut out);
     role.put(&mut out);
+    causes.put(&mut out);
     needs.put(&mut out);
     (wants_seen || *needs != Needs::Nothing).put(&mut out);
     call.put(&mut out);
@@ -114,19 +128,26 @@ mod tests {
             Role::Near,
             Role::Primary(Some(300)),
             Role::NoPrimary,
-            Role::Primary(None),
+            Role::Home(None),
             Role::Proxy(None),
         ]
         .into_iter()
         .cycle();
+        let causes = vec![(700, Dot::new(Actor::from_bits(3), 9))];
         let shards = Needs::Shards(vec![(2, None), (700, Some(clock.clone()))]);
         let all_needs = [Needs::Nothing, Needs::Clock(clock.clone()), Needs::Forgotten, shards];
         for (needs, role) in all_needs.into_iter().zip(roles) {
             for session in [None, Some(SessionId(1))] {
                 call.session = session;
-                let asked =
-                    decode_call(&encode_call(&call, role, &needs, session.is_some(), 700)).unwrap();
-                assert_eq!(asked.role, role);
+                let asked = decode_call(&encode_call(
+                    &call,
+                    (role, &causes),
+                    &needs,
+                    session.is_some(),
+                    700,
+                ))
+                .unwrap();
+                assert_eq!((asked.role, &asked.causes), (role, &causes));
                 assert_eq!(asked.needs, needs);
                 assert_eq!(asked.timeout_ms, 700);
                 assert_eq!(asked.wants_seen, session.is_some() || needs != Needs::Nothing);
@@ -137,7 +158,8 @@ mod tests {
         for (seen, is_sloppy) in [(None, false), (None, true), (Some(clock), true)] {
             let [written, read] =
                 [300, 4].map(|shard| seen.iter().map(|clock| (shard, clock.clone())).collect());
-            let sent = ForwardedAnswer { outcome: Outcome::Done, seen, written, read, is_sloppy };
+            let (outcome, causes) = (Outcome::Done, Vec::new());
+            let sent = ForwardedAnswer { outcome, seen, written, read, is_sloppy, causes };
             let bytes = sent.to_bytes();
             assert_eq!(ForwardedAnswer::from_bytes(&bytes), Ok(sent));
             assert!(ForwardedAnswer::from_bytes(&bytes[..bytes.len() - 1]).is_err());

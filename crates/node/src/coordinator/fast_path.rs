@@ -66,6 +66,10 @@ impl Coordinator {
     #[inline]
     fn may_run_point(&mut self, cx: &mut Context, shard: u16, call: &PointCall<'_>) -> bool {
         let Consistency { read, write, staleness, order, .. } = call.consistency;
+        let is_near_read = order == CallOrder::Near && !call.operation.is_write();
+        if cx.membership.homes.foreign.contains(call.key.keyspace) && !is_near_read {
+            return false;
+        }
         if call.operation.is_write() {
             return self.is_sole_owner(cx, shard, write)
                 && self.has_all(cx, shard, call.session)
@@ -85,7 +89,8 @@ impl Coordinator {
         if matches!(
             operation,
             Operation::Atomic { .. } | Operation::OnShard { .. } | Operation::Batch(_)
-        ) {
+        ) || cx.membership.homes.foreign.contains(call.keyspace)
+        {
             return None;
         }
         let shard = cx.topology.shard_of(&call.key);

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 use wire::Message;
 
 use super::Coordinator;
+use super::arrivals::Arrival;
 use super::call::IncomingCall;
 use super::envelope::{ForwardedAnswer, Role};
 use super::fallback_nodes::first_fallback_node;
@@ -68,7 +69,11 @@ impl Coordinator {
         }
         tried.push(to);
         let request = cx.new_request();
-        let bytes = self.forwards.envelope(cx.now, &incoming, role);
+        let causes = match role {
+            Role::Home(_) => self.homing.causes_for(cx, to, incoming.shard),
+            _ => Vec::new(),
+        };
+        let bytes = self.forwards.envelope(cx.now, &incoming, (role, &causes));
         let (size, attempts) = (bytes.len(), vec![(to, cx.steady_time())]);
         // Calls for the primary are not hedged: no other node can answer them.
         let is_hedged = !role.is_ordered()
@@ -94,7 +99,8 @@ impl Coordinator {
             if let Some(to) = next.filter(|_| cx.now < forwarded.incoming.deadline)
                 && self.forwards.budget.take()
             {
-                let bytes = self.forwards.envelope(cx.now, &forwarded.incoming, forwarded.role);
+                let role = (forwarded.role, &Vec::new());
+                let bytes = self.forwards.envelope(cx.now, &forwarded.incoming, role);
                 forwarded.tried.push(to);
                 forwarded.attempts.push((to, cx.steady_time()));
                 self.forwards.counts.asked += 1;
@@ -144,8 +150,31 @@ impl Coordinator {
         request: wire::RequestId,
         bytes: &[u8],
     ) {
-        note_taken(cx, from, request, bytes.len());
-        let Ok(answer) = ForwardedAnswer::from_bytes(bytes) else { return };
+        let is_of_home = |forwarded: &Forwarded| matches!(forwarded.role, Role::Home(_));
+        match ForwardedAnswer::from_bytes(bytes) {
+            Ok(answer) if self.forwards.out.get(request).is_some_and(is_of_home) => {
+                let causes = answer.causes.clone();
+                self.arrive(
+                    cx,
+                    from,
+                    causes,
+                    Arrival::Answer(request, Box::new(answer), bytes.len()),
+                );
+            }
+            decoded => {
+                note_taken(cx, from, request, bytes.len());
+                decoded.into_iter().for_each(|answer| self.on_answer(cx, from, request, answer));
+            }
+        }
+    }
+
+    pub(super) fn on_answer(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        request: wire::RequestId,
+        answer: ForwardedAnswer,
+    ) {
         let request = self.forwards.answered_forward(cx, request);
         // The answer may come after the timeout, or after that of a hedged request.
         let Some(mut forwarded) = self.forwards.remove(request) else { return };
@@ -172,7 +201,7 @@ impl Coordinator {
         self.take_answer(incoming, answer);
         if let Some(session) = incoming.call.session
             && is_run
-            && matches!(forwarded.role, Role::Primary(_))
+            && matches!(forwarded.role, Role::Primary(_) | Role::Home(_))
         {
             let needed = incoming.needs.shards().iter().map(|(shard, _)| *shard);
             self.sessions.covered_by(session, from, needed.chain(others).chain([incoming.shard]));
@@ -181,7 +210,7 @@ impl Coordinator {
 
     /// Replies to a call that another node has run, and notes what its session has seen there.
     pub(super) fn take_answer(&mut self, incoming: &IncomingCall, answer: ForwardedAnswer) {
-        let ForwardedAnswer { outcome, seen, written, read, is_sloppy } = answer;
+        let ForwardedAnswer { outcome, seen, written, read, is_sloppy, .. } = answer;
         let IncomingCall { requester, call, .. } = incoming;
         if let Some(session) = call.session {
             seen.inspect(|seen| self.sessions.saw(session, incoming.shard, seen));
@@ -217,7 +246,7 @@ impl Coordinator {
             peer.is_some_and(|peer| peer.last_heard.plus(SILENT_MS) <= cx.now)
         };
         if let Some(to) = forwarded.tried.last().filter(is_silent)
-            && cx.topology.is_near(*to)
+            && (cx.topology.is_near(*to) || matches!(forwarded.role, Role::Home(_)))
             && forwarded.incoming.call.operation.is_write()
             && !cx.out.resets.contains(to)
             && !cx.is_mutated(Mutation::SilentLinkKept)
@@ -231,6 +260,8 @@ impl Coordinator {
     pub(crate) fn lose_forwards(&mut self, cx: &mut Context, owner: NodeId) {
         let lost = self.forwards.sent_to(owner).collect();
         self.sessions.note_lost_link();
+        self.homing.forget(owner);
+        self.arrivals.expire_calls(owner);
         self.lose(cx, owner, lost);
         self.close_windows(owner);
         self.end_disk_waits_of(owner);

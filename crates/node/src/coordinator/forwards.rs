@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Outcome, UserTag};
 use causality::{Clock, Instant, NodeId};
 use codec::Coded;
-use wire::Message;
+use wire::{Causes, Message};
 
 use super::call::IncomingCall;
 use super::envelope;
 use super::envelope::{ForwardedAnswer, Role};
+use super::forwarding::had_no_effect;
+use super::homing::causes_of;
 use super::latencies::{HedgeBudget, Latencies};
 use super::windows::Windows;
 use crate::context::Context;
@@ -90,12 +92,14 @@ pub(super) struct PeerCall {
     /// What the call wrote, and which other shards it read, if it was a transaction.
     pub(super) written: Vec<(u16, Clock)>,
     pub(super) read: Vec<(u16, Clock)>,
+    /// Its shard, if this node runs it as the home of its keyspace.
+    pub(super) at_home: Option<u16>,
 }
 
 #[derive(Debug)]
 struct PeerSequence {
-    /// The primary that its calls are passed on to; `None` if the sequence is interrupted.
-    primary: Option<NodeId>,
+    /// The route on which its calls are passed on; `None` if the sequence is interrupted.
+    primary: Option<Route>,
     last_call: Requester,
     /// Until when later calls may still arrive.
     until: Instant,
@@ -127,7 +131,7 @@ impl Forwards {
         from: NodeId,
         role: Role,
         last_call: Requester,
-        primary: Option<NodeId>,
+        primary: Option<Route>,
     ) {
         if let Some(id) = role.sequence() {
             let until = cx.deadline().plus(INTERRUPTED_MS);
@@ -141,7 +145,7 @@ impl Forwards {
     /// Whether a peer's call could overtake an earlier one of its sequence on this route.
     pub(super) fn could_overtake(&self, from: NodeId, role: Role, route: Route) -> bool {
         let sequence = role.sequence().and_then(|id| self.sequences.get(&(from, id)));
-        sequence.is_some_and(|sequence| sequence.primary.map(Route::Primary) != Some(route))
+        sequence.is_some_and(|sequence| sequence.primary != Some(route))
     }
 
     /// Forgets the sequences that their senders have closed or given up by now.
@@ -170,8 +174,18 @@ impl Forwards {
         }
     }
 
+    /// Whether the primary of another datacenter has sent a call to this one as its home.
+    pub(super) fn is_from_afar(&self, requester: Requester) -> bool {
+        self.peer_calls.get(&requester).is_some_and(|call| call.at_home.is_some())
+    }
+
     /// Encodes a call for another node.
-    pub(super) fn envelope(&self, now: Instant, incoming: &IncomingCall, role: Role) -> Box<[u8]> {
+    pub(super) fn envelope(
+        &self,
+        now: Instant,
+        incoming: &IncomingCall,
+        role: (Role, &Causes),
+    ) -> Box<[u8]> {
         let has_session = incoming.call.session.is_some()
             || self
                 .peer_calls
@@ -238,9 +252,11 @@ impl Forwards {
         is_sloppy: bool,
     ) {
         let Some(peer_call) = self.peer_calls.remove(&requester) else { return };
-        let PeerCall { from, request, user, seen_of, seen, written, read } = peer_call;
+        let PeerCall { from, request, user, seen_of, seen, written, read, at_home } = peer_call;
         let seen = seen.or_else(|| seen_here(cx, seen_of?));
-        let bytes = ForwardedAnswer { outcome, seen, written, read, is_sloppy }.to_bytes();
+        let shown = at_home.filter(|_| !had_no_effect(&outcome));
+        let causes = shown.map(|shard| causes_of(cx, from, &[shard])).unwrap_or_default();
+        let bytes = ForwardedAnswer { outcome, seen, written, read, is_sloppy, causes }.to_bytes();
         self.windows.note_sent(cx, (from, user), request, bytes.len());
         cx.send(from, Message::Forwarded { request, bytes: bytes.into() });
     }

@@ -8,6 +8,7 @@ use api::{
     Batch, Call, CallError, CallOrder, Level, Operation, Outcome, Part, Reads, ShardOperation,
 };
 use causality::Clock;
+use cells::Keyspace;
 
 use super::Coordinator;
 use super::call::IncomingCall;
@@ -35,6 +36,8 @@ enum Purpose {
     Session(Box<IncomingCall>, AckPolicy),
     /// So many held calls of the pipeline in which the reads are in flight.
     Pipeline(usize),
+    /// This datacenter becomes the home of a keyspace.
+    Home,
 }
 
 impl Coordinator {
@@ -82,6 +85,33 @@ impl Coordinator {
         }
         let purpose = Purpose::Session(Box::new(incoming), ack_policy);
         self.gatherings.insert(id, Gathering { level: Level::One, reads_left, purpose });
+    }
+
+    /// Starts to fetch whole shards, each at its level.
+    pub(super) fn gather_for_home(
+        &mut self,
+        cx: &mut Context,
+        reads: Vec<(u16, Level)>,
+    ) -> TransactionId {
+        let (id, reads_left) = (self.transactions.new_id(), reads.len());
+        for (shard, read) in reads {
+            let call = Call {
+                keyspace: Keyspace::OWN,
+                key: Vec::new(),
+                read,
+                write: read,
+                session: None,
+                staleness: None,
+                order: CallOrder::Near,
+                operation: read_of_shard(shard),
+            };
+            let (requester, deadline) = (Requester::Gathering(id), cx.deadline());
+            let one = IncomingCall::new(requester, shard, call, Needs::Nothing, deadline);
+            self.read_and_run(cx, one, read, AckPolicy::All);
+        }
+        let purpose = Purpose::Home;
+        self.gatherings.insert(id, Gathering { level: Level::One, reads_left, purpose });
+        id
     }
 
     /// Starts one read phase for a released call and for those held behind it, which would else
@@ -141,6 +171,9 @@ impl Coordinator {
         }
         let read_at = Some(gathering.level);
         match (gathering.purpose, outcome) {
+            (Purpose::Home, outcome) => {
+                self.moves.end_read(cx.now, id, !matches!(outcome, Outcome::Failed(_)));
+            }
             (
                 Purpose::Transaction(incoming, _) | Purpose::Session(incoming, _),
                 Outcome::Failed(error),

@@ -99,7 +99,7 @@ pub(super) enum Mode {
     Read,
     /// Part of a sequence to this primary.
     Sequence(NodeId),
-    /// Part of a sequence through this proxy.
+    /// Part of a sequence through this proxy, or to the home of its keyspace.
     ProxiedSequence(NodeId),
 }
 
@@ -301,6 +301,7 @@ const fn is_unavailable(outcome: &Outcome) -> bool {
             CallError::NotEnoughReplicas { .. }
                 | CallError::Unanswered
                 | CallError::NoPrimary
+                | CallError::HomeAway
                 | CallError::SessionAhead
                 | CallError::TooStale { .. }
         )

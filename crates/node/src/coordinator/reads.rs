@@ -10,6 +10,7 @@ use causality::NodeId;
 use super::Coordinator;
 use super::call::{IncomingCall, PendingCall, Phase, ReadPlan, Scope};
 use super::gathering::{is_behind_session, needs_gathering};
+use super::homing::may_run_here;
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::routing::can_run;
 use super::sessions::{Needs, Touch};
@@ -60,6 +61,10 @@ impl Coordinator {
     ) -> bool {
         if self.is_held_up(ack_policy) {
             self.park(cx, incoming);
+            return false;
+        }
+        if !may_run_here(cx, &incoming.call) {
+            self.park_for_home(cx, incoming);
             return false;
         }
         if is_one(read) && self.is_window_full(incoming.requester) {

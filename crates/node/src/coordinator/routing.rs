@@ -3,14 +3,17 @@
 use api::{Call, CallError, CallOrder, Operation, UserTag};
 use causality::NodeId;
 
+use super::arrivals::Arrival;
 use super::call::IncomingCall;
 use super::envelope::{ForwardedCall, Role};
 use super::forwards::PeerCall;
+use super::homing::{order_at_home, routing_error};
 use super::pipelines::{Access, Held, Mode, Position, Sender};
 use super::reads::{is_met_by_primary, needs_no_read_phase};
 use super::sessions::Needs;
 use super::transactions::RunTime;
 use super::{Coordinator, Parked, envelope, local_ack_policy};
+use crate::cluster::homes::Place;
 use crate::cluster::levels::AckPolicy;
 use crate::context::Context;
 use crate::event::{RequestId, Requester};
@@ -26,7 +29,8 @@ pub(super) const RELEASE_WORK_MAX: u64 = 512;
 
 impl Coordinator {
     /// Handles a client's call.
-    pub(crate) fn on_call(&mut self, cx: &mut Context, request: RequestId, call: Call) {
+    pub(crate) fn on_call(&mut self, cx: &mut Context, request: RequestId, mut call: Call) {
+        order_at_home(cx, &mut call);
         let requester = Requester::Client(request);
         let Some(shard) = shard_of_call(cx, &call) else {
             self.fail(requester, CallError::EmptyKey);
@@ -117,8 +121,15 @@ impl Coordinator {
 
     /// Returns where a call on a shard runs.
     pub(super) fn route(&self, cx: &Context, incoming: &IncomingCall) -> Route {
-        match self.primaries.route_to_primary(cx, incoming.shard, &incoming.call) {
-            Route::Here if self.is_in_transaction() => Route::Later,
+        let local = self.primaries.route_to_primary(cx, incoming.shard, &incoming.call);
+        let route = match cx.place_of(&incoming.call) {
+            Place::Anywhere | Place::Here => local,
+            Place::Afar(home, away) => self.homing.route(cx, incoming.shard, (home, away), local),
+            Place::Moving => Route::Later,
+            Place::Several => Route::Nowhere,
+        };
+        match route {
+            Route::Here | Route::Home(_) if self.is_in_transaction() => Route::Later,
             route => route,
         }
     }
@@ -135,13 +146,13 @@ impl Coordinator {
         let is_here = match route {
             Route::Here => true,
             Route::Near => can_run(cx, &incoming),
-            Route::Primary(_) | Route::ViaProxy(_) | Route::Later => false,
+            _ => false,
         };
         // A forwarded call already carries its session's needs.
         let session = incoming.call.session;
         if session.is_some() && incoming.call.operation.spans_all() {
             let owner = match route {
-                Route::Primary(node) => Some(node),
+                Route::Primary(node) | Route::Home(node) => Some(node),
                 _ => is_here.then_some(cx.config.me),
             };
             incoming.needs = self.sessions.needs_of_transaction(cx, session, shard, owner);
@@ -153,6 +164,10 @@ impl Coordinator {
         }
         match route {
             Route::Here => return self.coordinate(cx, incoming, AckPolicy::WithPrimary),
+            Route::Later => self.park(cx, incoming),
+            _ if self.forwards.is_from_afar(incoming.requester) => {
+                self.fail(incoming.requester, CallError::NoPrimary);
+            }
             Route::Near if is_here => {
                 let ack_policy = local_ack_policy(cx, &incoming.call);
                 return self.coordinate(cx, incoming, ack_policy);
@@ -163,7 +178,10 @@ impl Coordinator {
                 let role = if route == Route::Primary(node) { Role::Primary } else { Role::Proxy };
                 self.forward_to(cx, node, incoming, role(sequence), Vec::new());
             }
-            Route::Later => self.park(cx, incoming),
+            Route::Home(node) => {
+                self.forward_to(cx, node, incoming, Role::Home(sequence), Vec::new());
+            }
+            Route::Nowhere => self.fail(incoming.requester, routing_error(cx, &incoming.call)),
         }
         false
     }
@@ -182,7 +200,8 @@ impl Coordinator {
             if self.transactions.run_time == RunTime::TooLong {
                 self.fail(incoming.requester, CallError::HeldUp);
             } else if incoming.deadline <= cx.now {
-                self.fail(incoming.requester, incoming.timeout_error(CallError::NoPrimary));
+                let error = routing_error(cx, &incoming.call);
+                self.fail(incoming.requester, incoming.timeout_error(error));
             } else if self.has_answered_enough() {
                 self.parked.push(Parked { incoming, since });
             } else if route != Route::Later {
@@ -190,6 +209,7 @@ impl Coordinator {
             } else if cx.due(since.plus(TIMEOUT_MS)) <= cx.now
                 && cx.serves(incoming.shard)
                 && !needs_primary(cx, incoming.shard, &incoming.call)
+                && self.may_run_unordered(cx, &incoming)
             {
                 self.primaries.counts.unordered += 1;
                 self.coordinate(cx, incoming, AckPolicy::NoPrimary);
@@ -209,12 +229,15 @@ impl Coordinator {
         bytes: &[u8],
     ) {
         let Ok(forwarded) = envelope::decode_call(bytes) else { return };
-        let ForwardedCall { call, role, needs, wants_seen, timeout_ms } = forwarded;
+        let ForwardedCall { mut call, role, needs, wants_seen, timeout_ms, causes } = forwarded;
+        order_at_home(cx, &mut call);
         let Some(timeout_ms) = cx.time_left(timeout_ms) else { return };
         let shard = shard_of_call(cx, &call);
         let seen_of = shard.filter(|_| wants_seen);
         let (written, read) = (Vec::new(), Vec::new());
-        let peer_call = PeerCall { from, request, user, seen_of, seen: None, written, read };
+        let at_home = shard.filter(|_| matches!(role, Role::Home(_)));
+        let peer_call =
+            PeerCall { from, request, user, seen_of, seen: None, written, read, at_home };
         let requester = self.forwards.accept(peer_call);
         let Some(shard) = shard else { return self.fail(requester, CallError::EmptyKey) };
         let deadline = cx.deadline().min(cx.now.plus(timeout_ms));
@@ -223,7 +246,9 @@ impl Coordinator {
             let again = IncomingCall { requester: Requester::Peer(u64::MAX), ..incoming.clone() };
             self.coordinate(cx, again, AckPolicy::All);
         }
-        if role.is_ordered() {
+        if at_home.is_some() {
+            self.arrive(cx, from, causes, Arrival::Call(Box::new(incoming), role, bytes.len()));
+        } else if role.is_ordered() {
             self.on_forward_as_primary(cx, incoming, from, role);
         } else if needs_primary(cx, shard, &incoming.call) {
             // The sender reaches no majority, but this node does.
@@ -241,7 +266,7 @@ impl Coordinator {
     }
 
     /// Handles a call from a peer that believes this node is the primary, or a proxy to it.
-    fn on_forward_as_primary(
+    pub(super) fn on_forward_as_primary(
         &mut self,
         cx: &mut Context,
         incoming: IncomingCall,
@@ -276,6 +301,8 @@ impl Coordinator {
         position: Option<Position>,
     ) {
         let (requester, mut passed_to) = (incoming.requester, None);
+        // Should two sequences get the same id, calls are only refused and retried.
+        let own_id = |id: u64| id ^ u64::from(from.0) << 32;
         match route {
             _ if self.forwards.could_overtake(from, role, route)
                 && !cx.is_mutated(Mutation::SequenceContinued) =>
@@ -295,15 +322,24 @@ impl Coordinator {
                 return;
             }
             Route::Primary(node) if let Role::Proxy(sequence) = role => {
-                // Should two sequences get the same id, calls are only refused and retried.
-                let role = Role::Primary(sequence.map(|id| id ^ u64::from(from.0) << 32));
-                passed_to = Some(node);
-                self.forward_to(cx, node, incoming, role, Vec::new());
+                passed_to = Some(route);
+                self.forward_to(
+                    cx,
+                    node,
+                    incoming,
+                    Role::Primary(sequence.map(own_id)),
+                    Vec::new(),
+                );
             }
+            Route::Home(node) if let Role::Primary(sequence) | Role::Proxy(sequence) = role => {
+                passed_to = Some(route);
+                self.forward_to(cx, node, incoming, Role::Home(sequence.map(own_id)), Vec::new());
+            }
+            Route::Nowhere => return self.fail(requester, routing_error(cx, &incoming.call)),
             Route::Later => self.park(cx, incoming),
 
             // The sender has newer information on the primary, or will soon.
-            Route::Primary(_) | Route::ViaProxy(_) | Route::Near => {
+            Route::Primary(_) | Route::ViaProxy(_) | Route::Home(_) | Route::Near => {
                 self.fail(incoming.requester, CallError::NoPrimary);
             }
         }
@@ -347,7 +383,12 @@ fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     let (shard, call) = (incoming.shard, &incoming.call);
     let spans_all = has_one_order(cx, incoming) || call.operation.spans_all();
     let mode = match route {
-        Route::Primary(node) if may_join_sequence(cx, incoming) => Mode::Sequence(node),
+        Route::Primary(node) | Route::Home(node) if may_join_sequence(cx, incoming) => {
+            match cx.place_of(call) {
+                Place::Afar(..) => Mode::ProxiedSequence(node),
+                _ => Mode::Sequence(node),
+            }
+        }
         _ if spans_all || call.operation.is_write() => Mode::Exclusive,
         _ => Mode::Read,
     };

@@ -5,6 +5,7 @@ use causality::NodeId;
 
 use super::call::{IncomingCall, PendingCall, Phase};
 use super::fallback_nodes::fallback_nodes;
+use super::homing::{may_run_here, routing_error};
 use super::sessions::Needs;
 use super::writes::{lack_of_space, refusal};
 use super::{Coordinator, local_ack_policy};
@@ -27,6 +28,9 @@ impl Coordinator {
         }
         if cx.has_unfinished_writes() {
             return self.fail(requester, CallError::Busy);
+        }
+        if !may_run_here(cx, call) {
+            return self.fail(requester, routing_error(cx, call));
         }
         // A write is accepted anyway: it becomes a sibling of what its session has seen.
         if !call.operation.is_write() && !fallback_has(cx, shard, &incoming.needs) {

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Level, Operation, Outcome, SessionId};
+use api::{Call, CallError, Keyspaces, Level, Operation, Outcome, SessionId};
 use cells::{Keyspace, OwnedOp};
 use smallvec::SmallVec;
 
@@ -47,6 +47,8 @@ struct Admitted {
     /// The shard of its call, and the replicas that it runs on.
     at: (u16, ReplicaKind),
     is_run_as_primary: bool,
+    /// The keyspaces that it may not write: it was not routed by their homes.
+    foreign: Keyspaces,
     /// The shards that it has read or written.
     used: SmallVec<[u16; 8]>,
     /// What it has written, by message and shard.
@@ -114,6 +116,11 @@ impl Transactions {
         tentative.filter(is_hit).for_each(|one| one.finality = Finality::Deposed);
     }
 
+    /// Whether one that is admitted may write to a keyspace.
+    pub(super) fn may_write(&self, keyspace: Keyspace) -> bool {
+        self.admitted.iter().any(|one| !one.foreign.contains(keyspace))
+    }
+
     /// Whether a transaction is running, and has written.
     pub(super) fn has_written(&self) -> bool {
         self.admitted.front().is_some_and(|running| !running.written.is_empty())
@@ -158,6 +165,9 @@ impl Admitted {
         // A script that cannot be stored still runs, and storing it is not its first write.
         if call.keyspace == Keyspace::OWN {
             return admit_call(cx, shard, call);
+        }
+        if !self.foreign.is_empty() && !call.keyspaces().intersection(self.foreign).is_empty() {
+            self.refusal.get_or_insert(CallError::OtherHome);
         }
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
         if self.refusal.is_none() && self.written_size > size_max {
@@ -221,6 +231,7 @@ impl Coordinator {
             id,
             at,
             is_run_as_primary: reply_to.ack_policy == AckPolicy::WithPrimary,
+            foreign: cx.membership.homes.foreign.difference(call.keyspaces()),
             used: SmallVec::new(),
             written: BTreeMap::new(),
             written_size: 0,

@@ -7,6 +7,7 @@ use api::streams::{
 };
 use api::{CallError, ChangeKind, Outcome};
 use causality::NodeId;
+use cells::Keyspace;
 use cells::types::key::Kind;
 use cells::types::stream::{Committed, Stream, Writers};
 use cells::types::zset::Toward;
@@ -32,13 +33,14 @@ pub(super) struct StreamReplication {
 pub(super) fn stream_replication(
     cx: &Context,
     primaries: &Primaries,
-    shard: u16,
+    (shard, keyspace): (u16, Keyspace),
     operation: &StreamOperation,
 ) -> Result<StreamReplication, CallError> {
     let is_primary = primaries.leads(cx.now, shard);
     let is_alone = cx.topology.is_sole_owner(shard);
-    let is_only_primary =
-        is_primary && cx.topology.all_owners(shard).iter().all(|owner| owner.is_local);
+    let is_only_primary = is_primary
+        && (cx.is_only_writer(keyspace)
+            || cx.topology.all_owners(shard).iter().all(|owner| owner.is_local));
     let writers = if is_alone || is_only_primary { Writers::One } else { Writers::Several };
     let mut found =
         StreamReplication { writers, committed: Committed::Nothing, fenced_beside: None };
@@ -48,7 +50,7 @@ pub(super) fn stream_replication(
         {
             let last = is_only_primary.then(|| primaries.committed_through(cx, shard)).flatten();
             found.committed = last.map_or(Committed::Nothing, Committed::Through);
-            found.fenced_beside = owner_in_each_datacenter(cx, shard);
+            found.fenced_beside = owner_in_each_datacenter(cx, shard, keyspace);
         }
         StreamOperation::Read { .. } => found.committed = Committed::Everything,
         StreamOperation::Fence { beside, .. } if !is_primary || !cx.topology.is_near(*beside) => {
@@ -59,9 +61,10 @@ pub(super) fn stream_replication(
     Ok(found)
 }
 
-fn owner_in_each_datacenter(cx: &Context, shard: u16) -> Option<Vec<NodeId>> {
+fn owner_in_each_datacenter(cx: &Context, shard: u16, keyspace: Keyspace) -> Option<Vec<NodeId>> {
     let mut datacenters: BTreeMap<usize, Vec<NodeId>> = BTreeMap::new();
-    let is_fenced = |owner: &&Owner| owner.is_local || !cx.is_mutated(Mutation::FencedLocally);
+    let is_local_only = cx.is_only_writer(keyspace) || cx.is_mutated(Mutation::FencedLocally);
+    let is_fenced = |owner: &&Owner| owner.is_local || !is_local_only;
     for owner in cx.topology.all_owners(shard).iter().filter(is_fenced) {
         let reachable = cx.is_reachable(owner.node).then_some(owner.node);
         datacenters.entry(owner.datacenter).or_default().extend(reachable);

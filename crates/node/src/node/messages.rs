@@ -216,6 +216,14 @@ impl Node<dyn Store> {
                 let (request, log) = (wire::RequestId(request), LogPosition { end, synced });
                 coordinator.waits.on_applied(cx.now, from, request, &shards, log);
             }
+            ControlMessage::HomeRequest(probe) => coordinator.on_home_request(cx, from, probe),
+            ControlMessage::HomeResponse(probe) => coordinator.on_home_response(cx, from, probe),
+            ControlMessage::CausesRequest { request, causes } => {
+                coordinator.on_causes_request(cx, from, request, causes);
+            }
+            ControlMessage::CausesResponse { request } => {
+                coordinator.on_causes_response(cx, from, wire::RequestId(request));
+            }
             ControlMessage::Relayed { from, to, control } => {
                 self.on_relayed_control(from, to, control);
             }

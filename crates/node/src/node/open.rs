@@ -25,6 +25,7 @@ use crate::coordinator::Coordinator;
 use crate::error::{OpenError, SettingsRefused};
 use crate::event::Outbox;
 use crate::fallbacks::Fallbacks;
+use crate::handouts::Handouts;
 use crate::ledger::Ledger;
 use crate::ledger::tracking::track_after_restart;
 use crate::maintenance::Maintenance;
@@ -89,6 +90,7 @@ impl<S: Store + 'static> Node<S> {
             unstable,
             unfinished: BTreeMap::new(),
             order: Order::default(),
+            handouts: Handouts::default(),
             ledger: Ledger::default(),
             withdrawn: Withdrawn::default(),
             changes: Changes::default(),

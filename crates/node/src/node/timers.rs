@@ -5,6 +5,7 @@ use storage::Store;
 
 use super::Node;
 use crate::cluster::{clock_sync, gossiping, shard_reports, views};
+use crate::handouts::review_handouts;
 use crate::ledger::tracking;
 use crate::maintenance::tasks::TaskKind;
 use crate::withdrawn::forget_withdrawn;
@@ -18,6 +19,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.disk_reads.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.receipts.forget_old(cx.now),
     |Node { coordinator, cx, .. }| coordinator.forwards.forget_sequences(cx),
+    |Node { coordinator, .. }| coordinator.forget_unconfirmed(),
     |Node { anti_entropy, cx, .. }| anti_entropy.begin_round(cx),
     |Node { anti_entropy, cx, .. }| {
         anti_entropy.verification.rebuild_damaged(cx, &mut anti_entropy.snapshot_syncs);
@@ -30,6 +32,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { cx, .. }| forget_withdrawn(cx),
     |Node { cx, .. }| cx.restore_order(),
+    |Node { cx, .. }| review_handouts(cx),
     |Node { maintenance, cx, .. }| maintenance.sealing.finish_sealing(cx),
     |Node { maintenance, cx, .. }| maintenance.pruning.expire_and_prune(cx),
     Node::update_task_progress,
@@ -68,6 +71,9 @@ const BY_DEADLINE: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.advance_windows(cx),
     |Node { coordinator, cx, .. }| coordinator.advance_disk_reads(cx),
     |Node { coordinator, cx, .. }| coordinator.move_rights(cx),
+    |Node { coordinator, cx, .. }| coordinator.take_arrivals(cx),
+    |Node { coordinator, cx, .. }| coordinator.probe_homes(cx),
+    |Node { coordinator, cx, .. }| coordinator.advance_moves(cx),
     |Node { coordinator, cx, .. }| coordinator.waits.poll(cx, &mut coordinator.sessions),
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),

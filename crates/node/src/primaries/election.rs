@@ -13,7 +13,6 @@ use smallvec::smallvec;
 
 use super::handover::announce_release;
 use super::messages::{PrimaryMessage, Term};
-use super::route::is_responsive;
 use super::{
     Primaries, Purpose, Role, ShardPrimary, Vacancy, is_majority, near, near_peers, send_message,
 };
@@ -252,7 +251,7 @@ impl Primaries {
         };
         let owners = cx.topology.owners(shard);
         let is_awaited =
-            |node| node != *former && !answered.contains(&node) && is_responsive(cx, node);
+            |node| node != *former && !answered.contains(&node) && cx.is_responsive(node);
         let is_early = cx.now < since.plus(ALL_ANSWERS_MS);
         if is_early
             && near(&owners).any(is_awaited)

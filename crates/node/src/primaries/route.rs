@@ -3,7 +3,6 @@
 //! Calls wait during a failover, and never run twice. A write that the lost primary had begun is
 //! answered from its receipt, or has an unknown end.
 
-use api::streams::StreamOperation;
 use api::{Call, CallOrder, Level, Operation};
 use causality::NodeId;
 
@@ -33,6 +32,10 @@ pub(crate) enum Route {
     Primary(NodeId),
     /// At the primary, which only another node can reach.
     ViaProxy(NodeId),
+    /// At the primary in the home of its keyspace; this node is the primary of its own datacenter.
+    Home(NodeId),
+    /// It is refused, because of the homes of its keyspaces.
+    Nowhere,
     /// Not decided yet: the call waits.
     Later,
 }
@@ -53,7 +56,7 @@ impl Primaries {
         if !is_for_primary(cx, call) {
             return Route::Near;
         }
-        if let Some(beside) = beside(&call.operation).filter(|node| !cx.topology.is_near(*node)) {
+        if let Some(beside) = call.operation.beside().filter(|node| !cx.topology.is_near(*node)) {
             // The receiver refuses it unless it is, or can reach, that datacenter's primary.
             return if cx.is_reachable(beside) { Route::ViaProxy(beside) } else { Route::Near };
         }
@@ -79,7 +82,7 @@ impl Primaries {
             Some(holder) if is_claimed && cx.is_reachable(holder) => {
                 return Route::Primary(holder);
             }
-            _ if !is_majority(cx, shard, |node| node == me || is_responsive(cx, node)) => {
+            _ if !is_majority(cx, shard, |node| node == me || cx.is_responsive(node)) => {
                 return without_primary(cx, shard, call);
             }
             _ => {}
@@ -87,9 +90,9 @@ impl Primaries {
         // The link to the primary may be cut, while another owner still reaches it.
         let owners = cx.topology.owners(shard);
         let is_other = |node: &NodeId| *node != me && Some(*node) != holder;
-        let others = near(&owners).filter(|node| is_other(node) && is_responsive(cx, *node));
+        let others = near(&owners).filter(|node| is_other(node) && cx.is_responsive(*node));
         // A primary that has just fallen silent is no proxy either.
-        let proxy = others.min_by_key(|node| !is_heard_within(cx, *node, SILENCE_MS));
+        let proxy = others.min_by_key(|node| !cx.is_heard_within(*node, SILENCE_MS));
         let is_late = state.is_some_and(|state| state.is_overdue(cx));
         // If the primary has just died, that is known soon; a proxy would not have noticed yet.
         let broken = holder.and_then(|holder| self.unlinked.get(&holder));
@@ -121,14 +124,6 @@ pub(crate) fn is_for_primary(cx: &Context, call: &Call) -> bool {
     call.order == CallOrder::Primary
         && !is_bounded_read
         && !cx.is_mutated(Mutation::PrimaryBypassed)
-}
-
-/// The node in whose datacenter an operation must run, if it names one.
-fn beside(operation: &Operation) -> Option<NodeId> {
-    match operation.on_stream() {
-        Some(StreamOperation::Fence { beside, .. }) => Some(*beside),
-        _ => operation.on_bounded()?.beside(),
-    }
 }
 
 /// Whether one node may soon be primary of all shards: in this node's view, or in that of a peer
@@ -163,15 +158,4 @@ pub(crate) fn needs_primary(cx: &Context, shard: u16, call: &Call) -> bool {
     let is_replaced = |node| cx.is_sloppy() && cx.liveness(node) == Liveness::Down;
     Requirement::new(call.write, &owners).implies(&majority)
         && is_majority(cx, shard, |node| cx.is_reachable(node) && !is_replaced(node))
-}
-
-/// Whether a linked peer has sent a message recently.
-pub(super) fn is_responsive(cx: &Context, node: NodeId) -> bool {
-    let pause_ms = cx.config.exchange_interval_ms.max(cx.config.gossip.interval_ms);
-    is_heard_within(cx, node, 2 * pause_ms)
-}
-
-fn is_heard_within(cx: &Context, node: NodeId, span_ms: u64) -> bool {
-    let peer = cx.peers.get(&node).filter(|peer| peer.is_linked);
-    peer.is_some_and(|peer| cx.now < peer.last_heard.plus(span_ms))
 }

@@ -78,6 +78,7 @@ fn apply_ops(cx: &mut Context, origin: NodeId, part: &ShardOps, has_causes: bool
                 let delivered = &mut cx.counts.delivered;
                 *if is_live { &mut delivered.by_write } else { &mut delivered.by_exchange } += 1;
                 cx.order.note(shard, op.dot);
+                cx.handouts.note_applied(&cx.topology, shard, op);
                 is_changed = true;
                 is_unordered |= !has_causes || is_fallback_actor(op.dot.actor);
             }

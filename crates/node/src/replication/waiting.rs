@@ -18,22 +18,12 @@ use super::relays::relay;
 use crate::context::Context;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
-use crate::order::Cause;
+use crate::order::{AGAIN_MS, Cause, patience_ms};
 use crate::primaries::Primaries;
 
 /// The most units that wait in one queue, and the most bytes in all beyond one unit.
 const COUNT_MAX: usize = 4_096;
 const SIZE_MAX: usize = 64 << 20;
-
-/// How long a cause is waited for that another node of this datacenter has minted.
-const NEAR_MS: u64 = 10;
-
-/// How long one is waited for that should have come first on the same link between datacenters.
-/// Another relay may be passing it on.
-const OVERTAKEN_MS: u64 = 20;
-
-/// After how long a fetch is asked for again.
-const AGAIN_MS: u64 = 100;
 
 /// The waiting units by scope and origin, in the order in which that has sent them. Each is a
 /// cause of the next, so only the first of a queue is looked at.
@@ -167,18 +157,6 @@ fn take(cx: &mut Context, primaries: &mut Primaries, origin: NodeId, unit: &Unit
 fn refuse(cx: &mut Context, primaries: &Primaries, origin: NodeId, unit: &Unit) {
     for part in &unit.parts {
         acknowledge(cx, primaries, origin, part.batch(), Outcome::Busy);
-    }
-}
-
-/// How long a cause may take to come by itself.
-fn patience_ms(cx: &Context, sender: NodeId, cause: Dot) -> u64 {
-    let minter = cause.actor.node();
-    let is_on_its_way = minter != sender && cx.is_reachable(minter);
-    match (cx.topology.is_near(sender), is_on_its_way) {
-        (true, true) if cx.topology.is_near(minter) => NEAR_MS,
-        (true, _) => 0,
-        (false, true) => cx.ledger.lag.lag_ms(),
-        (false, false) => OVERTAKEN_MS,
     }
 }
 

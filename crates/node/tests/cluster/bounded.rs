@@ -210,6 +210,7 @@ fn outcome_of_deposed_script(mutation: Option<Mutation>) -> Outcome {
     let (now, mut out) = (net.instant(), Outbox::default());
     let primary = net.nodes.get_mut(&id(1)).unwrap();
     let call = ordered(Operation::Atomic {
+        keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
         command: Vec::new(),
         is_write: true,
         spans_all: true,

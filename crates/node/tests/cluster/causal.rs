@@ -16,8 +16,14 @@ fn set(key: &str, value: &str) -> Call {
 
 fn transact(net: &mut Net, at: NodeId, calls: &[Call]) {
     let (command, reads) = (Vec::new(), Reads::All);
-    let operation =
-        Operation::Atomic { command, is_write: true, spans_all: true, needs_room: true, reads };
+    let operation = Operation::Atomic {
+        command,
+        is_write: true,
+        spans_all: true,
+        needs_room: true,
+        reads,
+        keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
+    };
     net.ask_later(at, Call { operation, ..calls[0].clone() });
     let ((_, command), now) = (net.commands.pop().unwrap(), net.instant());
     let (node, mut out) = (net.nodes.get_mut(&at).unwrap(), Outbox::default());
@@ -51,8 +57,14 @@ fn a_long_transaction_that_only_reads_sees_no_half_of_another() {
     let mut net = Net::start(&[1, 1], 1);
     net.run(2_000);
     let (command, reads) = (Vec::new(), Reads::All);
-    let operation =
-        Operation::Atomic { command, is_write: false, spans_all: true, needs_room: false, reads };
+    let operation = Operation::Atomic {
+        command,
+        is_write: false,
+        spans_all: true,
+        needs_room: false,
+        reads,
+        keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
+    };
     net.ask_later(id(2), Call { operation, ..set("a", "") });
     let ((_, command), mut out) = (net.commands.pop().unwrap(), Outbox::default());
     let read = |net: &mut Net, key| {

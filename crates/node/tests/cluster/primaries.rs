@@ -412,6 +412,7 @@ fn handover_waits_for_an_admitted_transaction() {
     let call = ordered(
         "k",
         Operation::Atomic {
+            keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
             command: Vec::new(),
             is_write: true,
             spans_all: true,

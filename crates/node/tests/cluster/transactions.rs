@@ -12,6 +12,7 @@ const INCREMENT: Operation = Operation::Increment { by: 1 };
 fn unit(key: &str, order: CallOrder, level: Level, reads: Reads) -> Call {
     let spans_all = order == CallOrder::Primary;
     let operation = Operation::Atomic {
+        keyspaces: api::Keyspaces::of(Keyspace(1)),
         command: Vec::new(),
         is_write: true,
         spans_all,

@@ -57,8 +57,14 @@ fn heal(net: &mut Net, keys: &[&str]) -> Vec<String> {
 /// Begins a transaction at the primary, and runs its calls.
 fn begin(net: &mut Net, calls: &[Call]) -> node::AtomicCommand {
     let (command, reads) = (Vec::new(), Reads::All);
-    let unit =
-        Operation::Atomic { command, is_write: true, spans_all: true, needs_room: true, reads };
+    let unit = Operation::Atomic {
+        command,
+        is_write: true,
+        spans_all: true,
+        needs_room: true,
+        reads,
+        keyspaces: api::Keyspaces::of(cells::Keyspace(1)),
+    };
     net.ask_later(id(1), ordered("a", unit));
     let ((_, command), now) = (net.commands.pop().unwrap(), net.instant());
     for call in calls {

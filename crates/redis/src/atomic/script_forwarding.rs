@@ -70,7 +70,8 @@ pub fn script_operation(
     let header = Header::plain(Database(database), levels, only_shard);
     let (mut command, spans_all) = (header.to_bytes(), shard_count.is_none());
     Item::put_command(&mut command, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
-    Operation::Atomic { command, is_write: true, spans_all, needs_room: false, reads: Reads::Shard }
+    let (reads, keyspaces) = (Reads::Shard, api::Keyspaces::of(Database(database).keyspace()));
+    Operation::Atomic { command, is_write: true, spans_all, needs_room: false, reads, keyspaces }
 }
 
 /// Looks up the source of a script or function, then sends it with the command.

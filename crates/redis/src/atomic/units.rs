@@ -2,16 +2,18 @@
 
 use std::rc::Rc;
 
-use api::{Call, CallOrder, Check, Consistency, Level, Operation, Outcome, Part, Reads};
+use api::{Call, CallOrder, Check, Consistency, Keyspaces, Level, Operation, Outcome, Part, Reads};
 use cells::Keyspace;
 use codec::Coded;
 use resp::Protocol;
 
+use super::crossing::runs_script;
 use super::format::{Answer, Context, Form, Header, Item};
 use super::script_store::SCRIPTS;
 use super::scripts::Brought;
 use crate::command::{Command, Flag, Group};
 use crate::continuation::{Caller, Pending, Then};
+use crate::families::copies::target_of;
 use crate::hub::ClientHub;
 use crate::monitors;
 use crate::reply::unexpected_outcome;
@@ -45,6 +47,7 @@ pub(super) struct Unit {
     pub(super) key: Option<Vec<u8>>,
     pub(super) is_write: bool,
     pub(super) needs_room: bool,
+    keyspaces: Keyspaces,
     /// The keys to fetch first, if the level may need that.
     keys: Vec<(Keyspace, Vec<u8>)>,
     /// Some keys are not listed, since their primary needs no other owner for them.
@@ -78,6 +81,7 @@ impl Unit {
             key: None,
             is_write: false,
             needs_room: false,
+            keyspaces: Keyspaces::default(),
             keys: Vec::new(),
             has_unlisted: false,
             has_unnamed: false,
@@ -113,6 +117,13 @@ impl Unit {
         Item::put_command(&mut self.items, args);
         self.is_write |= command.flags.contains(&Flag::Write)
             || command.group == Group::Scripting && !command.flags.contains(&Flag::Readonly);
+        if command.touches_data() || runs_script(command) {
+            self.keyspaces.insert(session.keyspace());
+        }
+        match command.name {
+            "flushall" => self.keyspaces = Keyspaces::ALL,
+            name => target_of(name, args).into_iter().for_each(|to| self.keyspaces.insert(to)),
+        }
         if self.key.is_none() {
             self.key = command.keys_in(args).find(|key| !key.is_empty()).map(Vec::from);
         }
@@ -126,6 +137,7 @@ impl Unit {
     pub(super) fn push_call(&mut self, request: &Request<'_, '_>, call: Call) {
         let Call { keyspace, key, operation, .. } = call;
         self.is_write |= operation.is_write();
+        self.keyspaces.insert(keyspace);
         self.key.get_or_insert_with(|| key.clone());
         if self.strengthen(request) && !operation.is_blind() {
             self.keys.push((keyspace, key.clone()));
@@ -136,6 +148,7 @@ impl Unit {
     /// Makes it depend on a watched key.
     pub(super) fn push_check(&mut self, request: &Request<'_, '_>, check: Check) {
         self.key.get_or_insert_with(|| check.key.clone());
+        self.keyspaces.insert(check.keyspace);
         if self.strengthen(request) {
             self.keys.push((check.keyspace, check.key.clone()));
         }
@@ -172,7 +185,9 @@ impl Unit {
         let mut command = Vec::with_capacity(HEADER_SIZE_USUAL + items.len());
         header.put(&mut command);
         command.extend_from_slice(&items);
-        let operation = Operation::Atomic { command, is_write, spans_all, needs_room, reads };
+        let keyspaces = self.keyspaces;
+        let operation =
+            Operation::Atomic { command, is_write, spans_all, needs_room, reads, keyspaces };
         caller.make(key.unwrap_or_else(|| SCRIPTS.to_vec()), operation)
     }
 

@@ -5,9 +5,10 @@
 //! retried.
 
 use api::{CallError, ChangeKind, KEYSPACE_COUNT, Operation, Outcome, Part};
+use cells::Keyspace;
 use resp::Writer;
 
-use crate::args::{lowercase, next_arg, parse_integer};
+use crate::args::{is_keyword, lowercase, next_arg, parse_integer};
 use crate::client_info::Database;
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
@@ -91,6 +92,16 @@ fn move_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let [key, number] = request.fixed_args();
     let to = KeyRef { keyspace: parse_database(number)?.keyspace(), key: key.to_vec() };
     start(request, Kind::Move, to, Target::Kept)
+}
+
+/// The keyspace that a command copies or moves its key to, if it names one.
+pub(crate) fn target_of(command_name: &str, args: &[&[u8]]) -> Option<Keyspace> {
+    let number = match command_name {
+        "move" => args.get(2)?,
+        "copy" => &args.get(3..)?.windows(2).rfind(|pair| is_keyword(pair[0], "db"))?[1],
+        _ => return None,
+    };
+    parse_database(number).ok().map(Database::keyspace)
 }
 
 pub(crate) fn parse_database(number: &[u8]) -> Result<Database, Refusal> {

@@ -1,14 +1,17 @@
 //! `STARLING`: commands with no Redis equivalent.
 
 use api::{
-    Consistency, ConsistencyError, Lifetime, Operation, StringOperation, keyspaces, parse_keyspace,
+    Away, Consistency, ConsistencyError, Home, Lifetime, Operation, StringOperation, keyspaces,
+    parse_keyspace,
 };
+use cells::Keyspace;
 use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer};
 use crate::command::Flag;
 use crate::continuation::OnDoubt;
 use crate::families::command_info::HELP;
+use crate::hub::ClientHub;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
 use crate::reply::ReplyShape;
@@ -174,26 +177,57 @@ fn wait(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 /// Lists, gets or sets the default consistency of keyspaces.
 fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let args = request.args_after_name();
-    let default_consistency = &request.session.hub.default_consistency;
+    let hub = &request.session.hub;
     let [name, args @ ..] = args else {
-        let all: Vec<_> =
-            keyspaces().map(|(one, name)| (name, default_consistency.of(one))).collect();
-        request.writer.map(all.len());
-        for (name, consistency) in all {
-            write_map(&consistency.describe(), request.writer.field(&name));
+        request.writer.map(keyspaces().count());
+        for (keyspace, name) in keyspaces() {
+            write_map(&describe(hub, keyspace), request.writer.field(&name));
         }
         return Ok(Step::Reply);
     };
     let unknown = || Refusal::text("ERR no such keyspace: there are db0 to db15");
     let keyspace = parse_keyspace(name).ok_or_else(unknown)?;
-    let mut consistency = default_consistency.of(keyspace);
+    let mut consistency = hub.default_consistency.of(keyspace);
     if args.is_empty() {
-        write_map(&consistency.describe(), request.writer);
+        write_map(&describe(hub, keyspace), request.writer);
         return Ok(Step::Reply);
+    }
+    if args.iter().step_by(2).any(|word| is_keyword(word, "home") || is_keyword(word, "away")) {
+        return change_home(keyspace, args);
     }
     let changes = pairs(args)?;
     changes.iter().try_for_each(|(what, value)| set(&mut consistency, what, value))?;
     Ok(Step::Query(Query::ChangeConsistency { keyspace, changes }))
+}
+
+fn describe(hub: &ClientHub, keyspace: Keyspace) -> Vec<(&'static str, String)> {
+    let mut settings = hub.default_consistency.of(keyspace).describe().to_vec();
+    if let Some(Home { datacenter, away }) = hub.homes.borrow().get(&keyspace) {
+        settings.extend([("home", datacenter.clone()), ("away", away.name().to_owned())]);
+    }
+    settings
+}
+
+fn change_home(keyspace: Keyspace, args: &[&[u8]]) -> Result<Step, Refusal> {
+    const USAGE: Refusal = Refusal::text(
+        "ERR syntax error: use `HOME datacenter [AWAY refuse|merge] [FORCE]` or `HOME none \
+         [FORCE]`, without other settings",
+    );
+    let (args, is_forced) = match args {
+        [rest @ .., last] if args.len() > 2 && is_keyword(last, "force") => (rest, true),
+        _ => (args, false),
+    };
+    let (name, away) = match args {
+        [home, ..] if !is_keyword(home, "home") => return Err(USAGE),
+        [_, name] if is_keyword(name, "none") => (name, None),
+        [_, name] => (name, Some(Away::Refuse)),
+        [_, name, word, away] if is_keyword(word, "away") => {
+            (name, Some(Away::named(away).ok_or(USAGE)?))
+        }
+        _ => return Err(USAGE),
+    };
+    let home = away.map(|away| Home { datacenter: String::from_utf8_lossy(name).into(), away });
+    Ok(Step::Query(Query::ChangeHome { keyspace, home, is_forced }))
 }
 
 /// Parses alternating names and values.

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 
 use causality::{Clock, Incarnation, NodeId};
+use cells::Keyspace;
 use codec::{Coded, DecodeError, Reader, coded_fixed, coded_struct};
 use placement::{ShardId, View};
+
+use super::HomeRecord;
 
 /// The hash of a whole roster: equal on two nodes that know the same of all members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,6 +33,8 @@ pub struct Roster {
     pub view: View,
     /// Their advertised addresses, if any.
     pub contacts: BTreeMap<NodeId, Contact>,
+    /// The keyspaces for which a home was ever chosen.
+    pub homes: BTreeMap<Keyspace, HomeRecord>,
 }
 
 /// A node's state for one shard, reported to a node that bootstraps it or hands it off.
@@ -76,6 +81,7 @@ impl Coded for Roster {
     fn put(&self, out: &mut Vec<u8>) {
         self.view.put(out);
         self.contacts.put(out);
+        self.homes.put(out);
     }
 
     /// Contacts ascend, so that a roster has one form only.
@@ -84,7 +90,7 @@ impl Coded for Roster {
         if !contacts.is_sorted_by(|one, next| one.0 < next.0) {
             return Err(DecodeError::Inconsistent("contacts"));
         }
-        Ok(Self { view, contacts: contacts.into_iter().collect() })
+        Ok(Self { view, contacts: contacts.into_iter().collect(), homes: Coded::read(reader)? })
     }
 }
 
@@ -113,7 +119,11 @@ mod tests {
             peers: "h:2".into(),
         };
         let view = View::restore(members, PlacementVersion::V1, Epoch(4));
-        Roster { view, contacts: [(NodeId(1), contact)].into() }
+        let home = Some(api::Home { datacenter: "a".into(), away: api::Away::Merge });
+        let choice = crate::HomeChoice { revision: 2, home, is_forced: true };
+        let record = HomeRecord { choice, steps: [(NodeId(1), crate::MoveStep::Stopped)].into() };
+        let homes = [(Keyspace(2), record)].into();
+        Roster { view, contacts: [(NodeId(1), contact)].into(), homes }
     }
 
     fn check(control: &ControlMessage) {

@@ -1,0 +1,216 @@
+//! The homes of keyspaces: which datacenter runs their calls, and how that is changed.
+//!
+//! ```text
+//! every member stops running the keyspace -> those that will run it fetch what was written
+//! ```
+//!
+//! Each member notes its steps in the roster, so every node can tell when a change is complete.
+//!
+//! Invariant: unless a change was forced, no datacenter runs a call under the new choice while a
+//! node may still run one under the old, or before it has what those calls have written.
+
+use api::{Away, Call, CallOrder, Home, Keyspaces};
+use causality::NodeId;
+use cells::Keyspace;
+use placement::Change;
+use thiserror::Error;
+use wire::{HomeChoice, HomeRecord, MoveStep, Roster};
+
+use super::views::adopt_roster;
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// What the homes in the roster mean for this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Homes {
+    /// The keyspaces that have a home, or are moving.
+    pub(crate) homed: Keyspaces,
+    /// Of those, the ones that are not at home in this datacenter.
+    pub(crate) foreign: Keyspaces,
+    /// Of those, the ones whose change of home is not complete.
+    pub(crate) moving: Keyspaces,
+}
+
+/// Which datacenter runs a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place<'a> {
+    /// That of its client: no home has a say.
+    Anywhere,
+    Here,
+    Afar(&'a str, Away),
+    /// None, until a change of home is complete.
+    Moving,
+    /// None: its keyspaces have different homes.
+    Several,
+}
+
+/// Why a home was not changed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum HomeError {
+    /// No member is in that datacenter.
+    #[error("there is no datacenter `{name}`: the cluster has {known}")]
+    UnknownDatacenter {
+        /// The name that was given.
+        name: String,
+        /// Those of the members.
+        known: String,
+    },
+    /// A member might go on running the keyspace.
+    #[error(
+        "node {} does not answer, and may still run calls on this keyspace: wait for it, or add \
+         FORCE if it is down, or if two orders for a while are acceptable", .0.0
+    )]
+    MemberSilent(NodeId),
+    /// No node of the new home could fetch what it lacks.
+    #[error("no node of datacenter `{0}` answers")]
+    HomeSilent(String),
+    /// Another change was ordered in this turn.
+    #[error("another change is being made; try again")]
+    UnderWay,
+}
+
+impl Homes {
+    pub(super) fn of(roster: &Roster, datacenter: &str) -> Self {
+        let mut homes = Self::default();
+        for (keyspace, record) in &roster.homes {
+            let is_moving = awaited(roster, record).next().is_some();
+            let home = record.choice.home.as_ref();
+            if is_moving {
+                homes.moving.insert(*keyspace);
+            }
+            if is_moving || home.is_some() {
+                homes.homed.insert(*keyspace);
+            }
+            if is_moving || home.is_some_and(|home| home.datacenter != datacenter) {
+                homes.foreign.insert(*keyspace);
+            }
+        }
+        homes
+    }
+}
+
+impl Context {
+    #[inline]
+    pub(crate) fn place_of(&self, call: &Call) -> Place<'_> {
+        if self.membership.homes.homed.is_empty() { Place::Anywhere } else { self.find_place(call) }
+    }
+
+    fn find_place(&self, call: &Call) -> Place<'_> {
+        let Homes { homed, moving, .. } = self.membership.homes;
+        let used = call.keyspaces().intersection(homed);
+        let is_local = match call.operation.is_write() {
+            true => call.order == CallOrder::Near && self.is_mutated(Mutation::NearBesideHome),
+            false => call.order == CallOrder::Near || call.staleness.is_some(),
+        };
+        if is_local || call.operation.beside().is_some() {
+            return Place::Anywhere;
+        }
+        if !used.intersection(moving).is_empty() {
+            return Place::Moving;
+        }
+        let mut homes = used.iter().filter_map(|keyspace| self.home_of(keyspace));
+        let Some(Home { datacenter, away }) = homes.next() else { return Place::Anywhere };
+        let strictest = |away: Away, other: &Home| {
+            (other.datacenter == *datacenter).then(|| away.min(other.away))
+        };
+        match homes.try_fold(*away, strictest) {
+            None => Place::Several,
+            Some(_) if *datacenter == self.config.datacenter => Place::Here,
+            Some(away) => Place::Afar(datacenter, away),
+        }
+    }
+
+    pub(crate) fn home_of(&self, keyspace: Keyspace) -> Option<&Home> {
+        self.membership.roster.homes.get(&keyspace)?.choice.home.as_ref()
+    }
+
+    /// Whether no other datacenter writes to a keyspace.
+    pub(crate) fn is_only_writer(&self, keyspace: Keyspace) -> bool {
+        !self.membership.homes.foreign.contains(keyspace)
+            && self.home_of(keyspace).is_some_and(|home| home.away == Away::Refuse)
+    }
+
+    pub(crate) fn datacenter_of(&self, node: NodeId) -> Option<&str> {
+        self.membership.roster.view.get(node).map(|member| member.datacenter.as_str())
+    }
+}
+
+/// Keeps the greater choice, and the furthest step of each member in it.
+pub(super) fn merge(known: &mut HomeRecord, other: &HomeRecord) -> Change {
+    let before = known.clone();
+    if known.choice < other.choice {
+        known.clone_from(other);
+    } else if known.choice == other.choice {
+        for (node, step) in &other.steps {
+            let own = known.steps.entry(*node).or_insert(*step);
+            *own = (*own).max(*step);
+        }
+    }
+    if *known == before { Change::Nothing } else { Change::Changed }
+}
+
+/// The members that have not made their last step, each with the one that it has made.
+pub(crate) fn awaited<'a>(
+    roster: &'a Roster,
+    record: &'a HomeRecord,
+) -> impl Iterator<Item = (NodeId, MoveStep)> + 'a {
+    record.steps.iter().map(|(node, step)| (*node, *step)).filter(|(node, step)| {
+        // A roster that has a choice has the members in it.
+        let Some(member) = roster.view.get(*node) else { return true };
+        let home = record.choice.home.as_ref();
+        let may_write = home
+            .is_none_or(|home| home.datacenter == member.datacenter || home.away == Away::Merge);
+        let last = if may_write { MoveStep::CaughtUp } else { MoveStep::Stopped };
+        !member.state.is_out() && *step < last
+    })
+}
+
+/// Notes a step of this node. It is saved before a peer learns of it.
+pub(crate) fn take_step(cx: &mut Context, keyspace: Keyspace, step: MoveStep) {
+    let mut roster = cx.membership.roster.clone();
+    roster.homes.get_mut(&keyspace).expect("it is moving").steps.insert(cx.config.me, step);
+    cx.out.is_checkpoint_due = true;
+    adopt_roster(cx, roster);
+}
+
+/// Orders a change of home for the next turn. Returns the choice that must be in force at its end.
+pub(crate) fn change_home(
+    cx: &mut Context,
+    keyspace: Keyspace,
+    home: Option<Home>,
+    is_forced: bool,
+) -> Result<HomeChoice, HomeError> {
+    if cx.membership.ordered.is_some() {
+        return Err(HomeError::UnderWay);
+    }
+    let mut roster = cx.membership.roster.clone();
+    let before = roster.homes.get(&keyspace).map(|it| it.choice.clone()).unwrap_or_default();
+    if before.home == home && !(is_forced && cx.membership.homes.moving.contains(keyspace)) {
+        return Ok(before);
+    }
+    let me = cx.config.me;
+    let (answering, silent): (Vec<_>, Vec<_>) =
+        cx.other_members().chain([me]).partition(|node| *node == me || cx.is_responsive(*node));
+    if let Some(Home { datacenter: name, .. }) = &home {
+        let is_there = |node: &NodeId| cx.datacenter_of(*node) == Some(name);
+        if !answering.iter().chain(&silent).any(is_there) {
+            let known = answering.iter().chain(&silent).filter_map(|node| cx.datacenter_of(*node));
+            let known = Vec::from_iter(std::collections::BTreeSet::from_iter(known)).join(", ");
+            return Err(HomeError::UnknownDatacenter { name: name.clone(), known });
+        }
+        let is_same = before.home.as_ref().is_some_and(|home| home.datacenter == *name);
+        let stays = is_same && !cx.membership.homes.moving.contains(keyspace);
+        if !stays && !answering.iter().any(is_there) {
+            return Err(HomeError::HomeSilent(name.clone()));
+        }
+    }
+    if let Some(node) = silent.first().filter(|_| !is_forced) {
+        return Err(HomeError::MemberSilent(*node));
+    }
+    let choice = HomeChoice { revision: before.revision + 1, home, is_forced };
+    let asked = answering.into_iter().filter(|_| !cx.is_mutated(Mutation::HomeChangedAtOnce));
+    let steps = asked.map(|node| (node, MoveStep::Asked)).collect();
+    roster.homes.insert(keyspace, HomeRecord { choice: choice.clone(), steps });
+    cx.membership.ordered = Some(roster);
+    Ok(choice)
+}

@@ -1,0 +1,260 @@
+//! Calls on keyspaces whose home is another datacenter.
+//!
+//! ```text
+//! client's node -> primary of its datacenter -> primary of the home, and back
+//! ```
+//!
+//! A primary probes the nodes of each home, and so learns which is primary there. A probe is
+//! answered when each side has what the other had ([`super::arrivals`]), so a home that is present
+//! is also up to date.
+//!
+//! Invariants: a call that has come from another datacenter is never passed on, since its causes
+//! were awaited here. With `AWAY refuse` no call runs outside the home.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{Away, Call, CallError, CallOrder};
+use causality::{Dot, Instant, NodeId};
+use wire::{Causes, ControlMessage, HomeProbe};
+
+use super::Coordinator;
+use super::arrivals::Arrival;
+use super::call::IncomingCall;
+use crate::cluster::homes::Place;
+use crate::context::Context;
+use crate::mutation::Mutation;
+use crate::primaries::route::Route;
+
+const PROBE_EVERY_MS: u64 = 200;
+
+/// For how long after an answer calls are sent. Those that go into a cut have an unknown end.
+const FRESH_MS: u64 = 900;
+
+/// An answer that takes longer says that calls would time out.
+const SLOW_MS: u64 = 1_500;
+
+/// After how long without an answer the home is away: longer than a failover there.
+const AWAY_MS: u64 = 3_000;
+
+/// What this node, as primary, knows of the homes in other datacenters.
+#[derive(Debug, Default)]
+pub(crate) struct Homing {
+    /// By datacenter and shard.
+    presence: BTreeMap<String, Vec<Presence>>,
+    probed_at: Instant,
+    peers: BTreeMap<NodeId, Confirmed>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Presence {
+    primary: Option<NodeId>,
+    /// When it last answered, or when this node began to ask.
+    since: Instant,
+}
+
+/// The causes that a peer has, which calls need not name. A primary that writes nothing itself
+/// would else name a dot of every shard.
+#[derive(Debug, Default)]
+struct Confirmed {
+    causes: BTreeSet<(u16, Dot)>,
+    /// Those of a probe that has not been answered, and when it was sent.
+    next: Option<(Instant, Causes)>,
+}
+
+impl Homing {
+    pub(super) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
+        let is_needed = !cx.membership.homes.foreign.is_empty();
+        is_needed.then(|| self.probed_at.plus(PROBE_EVERY_MS))
+    }
+
+    /// Returns where a call runs whose home is afar, given its route within this datacenter.
+    pub(super) fn route(
+        &self,
+        cx: &Context,
+        shard: u16,
+        (home, away): (&str, Away),
+        local: Route,
+    ) -> Route {
+        let merges = away == Away::Merge || cx.is_mutated(Mutation::AwayMerges);
+        match local {
+            Route::Here => match self.presence(home, shard) {
+                Some(Presence { primary: Some(node), since }) if cx.now < since.plus(FRESH_MS) => {
+                    Route::Home(node)
+                }
+                _ if !self.is_away(cx, home, shard) => Route::Later,
+                _ if merges => Route::Here,
+                _ => Route::Nowhere,
+            },
+            Route::Near if !merges => Route::Later,
+            other => other,
+        }
+    }
+
+    fn presence(&self, home: &str, shard: u16) -> Option<Presence> {
+        self.presence.get(home)?.get(usize::from(shard)).copied()
+    }
+
+    /// Silence counts only while this node asks and listens: not across a long script.
+    pub(crate) fn is_away(&self, cx: &Context, home: &str, shard: u16) -> bool {
+        self.presence(home, shard).is_some_and(|it| it.since.plus(AWAY_MS) <= self.probed_at)
+            && cx.now < self.probed_at.plus(FRESH_MS)
+    }
+
+    /// The causes that a call on a shard takes to the home.
+    pub(super) fn causes_for(&self, cx: &Context, to: NodeId, shard: u16) -> Causes {
+        let mut causes = causes_of(cx, to, &[shard]);
+        if let Some(confirmed) = self.peers.get(&to) {
+            causes.retain(|cause| !confirmed.causes.contains(cause));
+        }
+        causes
+    }
+
+    pub(super) fn forget(&mut self, peer: NodeId) {
+        self.peers.remove(&peer);
+        let all = self.presence.values_mut().flatten();
+        all.filter(|it| it.primary == Some(peer)).for_each(|it| it.primary = None);
+    }
+
+    pub(super) fn note_answer(&mut self, cx: &Context, from: NodeId, answer: &HomeProbe) {
+        let asked_at = Instant(answer.asked_at);
+        if !cx.is_reachable(from) || asked_at.plus(SLOW_MS) < cx.now {
+            return;
+        }
+        let home = cx.datacenter_of(from).and_then(|name| self.presence.get_mut(name));
+        let Some(home) = home else { return };
+        for shard in &answer.shards {
+            if let Some(presence) = home.get_mut(usize::from(*shard)) {
+                *presence = Presence { primary: Some(from), since: cx.now };
+            }
+        }
+        if let Some(confirmed) = self.peers.get_mut(&from)
+            && let Some((_, causes)) = confirmed.next.take_if(|(at, _)| *at <= asked_at)
+        {
+            confirmed.causes = causes.into_iter().collect();
+        }
+    }
+
+    fn probe(&mut self, cx: &mut Context, to: NodeId, shards: Vec<u16>) {
+        let causes = causes_of(cx, to, &shards);
+        if cx.topology.is_one_scope() {
+            self.peers.entry(to).or_default().next.get_or_insert_with(|| (cx.now, causes.clone()));
+        }
+        let probe = HomeProbe { asked_at: cx.now.0, shards, causes };
+        cx.send(to, ControlMessage::HomeRequest(probe).into());
+    }
+}
+
+impl Coordinator {
+    /// Asks the nodes of each home afar about the shards of which this node is primary.
+    pub(crate) fn probe_homes(&mut self, cx: &mut Context) {
+        if self.homing.next_deadline(cx).is_none_or(|due| cx.now < due) {
+            return;
+        }
+        let was_deaf = self.homing.probed_at.plus(FRESH_MS) <= cx.now || self.is_in_transaction();
+        let homes = cx.membership.homes.foreign.iter().filter_map(|keyspace| cx.home_of(keyspace));
+        let mut homes: BTreeSet<String> = homes.map(|home| home.datacenter.clone()).collect();
+        homes.remove(&cx.config.datacenter);
+        let Self { homing, primaries, .. } = self;
+        homing.probed_at = cx.now;
+        homing.presence.retain(|home, _| homes.contains(home));
+        let (unasked, mut asked) = (Presence { primary: None, since: cx.now }, BTreeMap::new());
+        for home in homes {
+            let all = homing.presence.entry(home.clone()).or_default();
+            all.resize(cx.topology.shard_count().into(), unasked);
+            for (shard, presence) in (0..).zip(all) {
+                let leads = primaries.leads(cx.now, shard);
+                if was_deaf || !leads {
+                    *presence = unasked;
+                }
+                let owners = cx.topology.all_owners(shard).iter().map(|owner| owner.node);
+                for node in owners.filter(|node| leads && cx.datacenter_of(*node) == Some(&home)) {
+                    asked.entry(node).or_insert_with(Vec::new).push(shard);
+                }
+            }
+        }
+        asked.retain(|node, _| cx.is_reachable(*node));
+        asked.into_iter().for_each(|(to, shards)| homing.probe(cx, to, shards));
+    }
+
+    pub(crate) fn on_home_request(&mut self, cx: &mut Context, from: NodeId, mut probe: HomeProbe) {
+        if self.primaries.primary_count() > 0 {
+            let causes = std::mem::take(&mut probe.causes);
+            self.arrive(cx, from, causes, Arrival::Request(probe));
+        }
+    }
+
+    pub(crate) fn on_home_response(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        mut probe: HomeProbe,
+    ) {
+        let causes = std::mem::take(&mut probe.causes);
+        self.arrive(cx, from, causes, Arrival::Response(probe));
+    }
+
+    /// Answers a probe whose causes are here.
+    pub(super) fn answer_probe(&self, cx: &mut Context, to: NodeId, mut probe: HomeProbe) {
+        let count = cx.topology.shard_count();
+        let leads = |shard: &u16| *shard < count && self.primaries.leads(cx.now, *shard);
+        probe.shards.retain(leads);
+        if !probe.shards.is_empty() {
+            probe.causes = causes_of(cx, to, &probe.shards);
+            cx.send(to, ControlMessage::HomeResponse(probe).into());
+        }
+    }
+
+    /// Parks a call that was routed before its keyspace got a home, or another one.
+    pub(super) fn park_for_home(&mut self, cx: &mut Context, mut incoming: IncomingCall) {
+        order_at_home(cx, &mut incoming.call);
+        self.park(cx, incoming);
+    }
+
+    /// Whether a call that has found no primary may run without one, as far as homes go.
+    pub(super) fn may_run_unordered(&self, cx: &Context, incoming: &IncomingCall) -> bool {
+        match cx.place_of(&incoming.call) {
+            _ if self.forwards.is_from_afar(incoming.requester) => false,
+            Place::Anywhere | Place::Here => true,
+            // A primary waits until it knows whether the home is away.
+            Place::Afar(_, Away::Merge) => !self.primaries.leads(cx.now, incoming.shard),
+            Place::Afar(_, Away::Refuse) | Place::Moving | Place::Several => false,
+        }
+    }
+}
+
+/// Whether a call may run in this datacenter, if it is routed here.
+#[inline]
+pub(super) fn may_run_here(cx: &Context, call: &Call) -> bool {
+    match cx.place_of(call) {
+        Place::Anywhere => true,
+        Place::Here | Place::Afar(_, Away::Merge) => call.order == CallOrder::Primary,
+        Place::Afar(..) => call.order == CallOrder::Primary && cx.is_mutated(Mutation::AwayMerges),
+        Place::Moving | Place::Several => false,
+    }
+}
+
+/// A keyspace with a home has one order of writes, also for those who ask for the nearest owner.
+#[inline]
+pub(super) fn order_at_home(cx: &Context, call: &mut Call) {
+    if call.order == CallOrder::Near && cx.place_of(call) != Place::Anywhere {
+        call.order = CallOrder::Primary;
+    }
+}
+
+/// Why a call has found no primary.
+pub(super) fn routing_error(cx: &Context, call: &Call) -> CallError {
+    match cx.place_of(call) {
+        Place::Anywhere | Place::Here => CallError::NoPrimary,
+        Place::Afar(..) | Place::Moving => CallError::HomeAway,
+        Place::Several => CallError::OtherHome,
+    }
+}
+
+/// What stands for all that this node has of some shards, without what `to` has minted itself.
+pub(super) fn causes_of(cx: &Context, to: NodeId, shards: &[u16]) -> Causes {
+    let scopes_count = if cx.topology.is_one_scope() { 1 } else { shards.len() };
+    let causes = shards.iter().take(scopes_count).flat_map(|shard| cx.order.causes(*shard));
+    let own = (to, cx.incarnation_of(to));
+    let others = causes.filter(|it| (it.dot.actor.node(), it.dot.actor.incarnation()) != own);
+    others.map(|cause| (cause.shard.0, cause.dot)).collect()
+}

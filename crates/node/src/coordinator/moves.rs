@@ -1,0 +1,132 @@
+//! This node's steps in a change of a keyspace's home: see [`crate::cluster::homes`].
+
+use std::collections::BTreeMap;
+
+use api::Level;
+use causality::{Instant, NodeId};
+use cells::Keyspace;
+use wire::{HomeChoice, HomeRecord, MoveStep, RequestId};
+
+use super::Coordinator;
+use crate::cluster::homes::{awaited, take_step};
+use crate::cluster::levels::Requirement;
+use crate::context::Context;
+use crate::event::TransactionId;
+use crate::mutation::Mutation;
+
+/// How often a step is tried while it waits for calls, and how soon a failed read is repeated.
+const TRY_EVERY_MS: u64 = 10;
+const READ_AGAIN_MS: u64 = 100;
+
+/// The levels at which a new home reads, the best first. Only a forced change takes the last three.
+const LEVELS: [Level; 5] =
+    [Level::All, Level::EachQuorum, Level::Quorum, Level::LocalQuorum, Level::LocalOne];
+const SAFE_LEVELS_COUNT: usize = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Moves {
+    open: BTreeMap<Keyspace, (HomeChoice, Stage)>,
+    /// When to look at them, unless the roster changes before.
+    due: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Transactions that were admitted before may still write.
+    Begun,
+    /// Calls up to this request may still be acknowledged.
+    Draining(RequestId),
+    Reading(TransactionId),
+    Read,
+}
+
+impl Moves {
+    pub(super) fn next_deadline(&self, cx: &Context) -> Option<Instant> {
+        (!cx.membership.homes.moving.is_empty()).then_some(self.due)
+    }
+
+    /// Notes the end of a new home's reads.
+    pub(super) fn end_read(&mut self, now: Instant, id: TransactionId, is_complete: bool) {
+        for (_, stage) in self.open.values_mut().filter(|(_, it)| *it == Stage::Reading(id)) {
+            *stage = if is_complete { Stage::Read } else { Stage::Begun };
+            self.due = if is_complete { now } else { now.plus(READ_AGAIN_MS) };
+        }
+    }
+}
+
+impl Coordinator {
+    pub(crate) fn on_homes_changed(&mut self, cx: &Context) {
+        self.moves.due = cx.now;
+        self.moves.open.retain(|keyspace, _| cx.membership.homes.moving.contains(*keyspace));
+        self.primaries.schedule_now();
+    }
+
+    /// Makes the steps that are possible now.
+    pub(crate) fn advance_moves(&mut self, cx: &mut Context) {
+        if self.moves.next_deadline(cx).is_none_or(|due| cx.now < due) {
+            return;
+        }
+        self.moves.due = cx.now.plus(TRY_EVERY_MS);
+        if self.is_in_transaction() || cx.is_starting() {
+            return;
+        }
+        for keyspace in cx.membership.homes.moving.iter() {
+            let record = cx.membership.roster.homes[&keyspace].clone();
+            let known = self.moves.open.get(&keyspace).filter(|(it, _)| *it == record.choice);
+            let stage = known.map_or(Stage::Begun, |(_, stage)| *stage);
+            let stage = self.advance_move(cx, keyspace, &record, stage);
+            self.moves.open.insert(keyspace, (record.choice, stage));
+        }
+    }
+
+    fn advance_move(
+        &mut self,
+        cx: &mut Context,
+        keyspace: Keyspace,
+        record: &HomeRecord,
+        stage: Stage,
+    ) -> Stage {
+        let left: BTreeMap<NodeId, MoveStep> = awaited(&cx.membership.roster, record).collect();
+        let have_all_stopped = left.values().all(|step| *step == MoveStep::Stopped);
+        match (left.get(&cx.config.me), stage) {
+            (Some(MoveStep::Asked), Stage::Draining(last)) => {
+                if self.calls.oldest().is_none_or(|oldest| last < oldest) {
+                    take_step(cx, keyspace, MoveStep::Stopped);
+                }
+                stage
+            }
+            (Some(MoveStep::Asked), _) if !self.transactions.may_write(keyspace) => {
+                Stage::Draining(cx.new_request())
+            }
+            (Some(MoveStep::Stopped), Stage::Begun | Stage::Draining(_)) if have_all_stopped => {
+                self.catch_up(cx, record)
+            }
+            (Some(MoveStep::Stopped), Stage::Read) => {
+                take_step(cx, keyspace, MoveStep::CaughtUp);
+                stage
+            }
+            _ => stage,
+        }
+    }
+
+    /// Starts to fetch what other owners have. A shard that is not served is fetched anyway.
+    fn catch_up(&mut self, cx: &mut Context, record: &HomeRecord) -> Stage {
+        let is_forced = record.choice.is_forced;
+        let levels = if is_forced { &LEVELS[..] } else { &LEVELS[..SAFE_LEVELS_COUNT] };
+        let answers =
+            |node| cx.is_reachable(node) && (!is_forced || record.steps.contains_key(&node));
+        let read = |shard| {
+            let owners = cx.topology.owners(shard);
+            let is_met = |level: &&Level| Requirement::new(**level, &owners).can_be_met(answers);
+            Some((shard, *levels.iter().find(is_met)?))
+        };
+        let served = cx.replicas.shards().filter(|shard| cx.serves(*shard));
+        match served.map(read).collect::<Option<Vec<_>>>() {
+            None => Stage::Begun,
+            Some(reads) if reads.is_empty() || cx.is_mutated(Mutation::HomeNotCaughtUp) => {
+                Stage::Read
+            }
+            Some(reads) => Stage::Reading(self.gather_for_home(cx, reads)),
+        }
+    }
+}

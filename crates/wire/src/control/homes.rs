@@ -1,0 +1,58 @@
+//! The homes of keyspaces, and the probes by which other datacenters find them.
+
+use std::collections::BTreeMap;
+
+use api::Home;
+use causality::{Dot, NodeId};
+use codec::coded_struct;
+
+/// The latest choice of a keyspace's home, and how far the members have got with it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HomeRecord {
+    /// The choice.
+    pub choice: HomeChoice,
+    /// The members that take part in the change.
+    pub steps: BTreeMap<NodeId, MoveStep>,
+}
+
+/// An operator's choice. The greatest wins.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HomeChoice {
+    /// One more than that of the choice before.
+    pub revision: u64,
+    /// `None` if the keyspace merges again.
+    pub home: Option<Home>,
+    /// Whether members that could not be reached were left out.
+    pub is_forced: bool,
+}
+
+numbered! {
+    /// How far a member has got with a change of home. The numbers are part of the format.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+    pub enum MoveStep {
+        /// It may not have heard of it.
+        Asked = 0,
+        /// It runs no call on the keyspace, and those that it ran have ended.
+        Stopped = 1,
+        /// It may run calls under the new choice, and has fetched what the others wrote.
+        CaughtUp = 2,
+    }
+}
+
+/// Dots that must be applied before a message is acted on, each with its shard.
+pub type Causes = Vec<(u16, Dot)>;
+
+/// Asks a node of a home which of some shards it is primary of, or answers that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HomeProbe {
+    /// When it was asked, by the requester's clock; the answer repeats it.
+    pub asked_at: u64,
+    /// The shards.
+    pub shards: Vec<u16>,
+    /// What the sender has of them.
+    pub causes: Causes,
+}
+
+coded_struct!(HomeRecord { choice, steps });
+coded_struct!(HomeChoice { revision, home, is_forced });
+coded_struct!(HomeProbe { asked_at, shards, causes });
