@@ -127,6 +127,12 @@ impl Job {
         self.group.datacenter
     }
 
+    /// Whether it is one command, which may write.
+    #[must_use]
+    pub fn is_single_write(self) -> bool {
+        self.dice.is_some() && self.commands().len() == 1
+    }
+
     /// Its commands, to be sent one after another on one connection.
     #[must_use]
     pub fn commands(self) -> Vec<String> {

@@ -4,6 +4,7 @@
 //! datacenters. Other workloads use several datacenters: [`sessions`], [`stock`] and [`large`].
 
 mod editors;
+mod homes;
 mod jobs;
 mod large;
 mod promises;
@@ -138,11 +139,15 @@ impl World<'_> {
         self.log(at, || format!("client {client}: {commands:?} -> {words:?}"));
         if let Job::Ordered(job) = job {
             let promises = &mut self.applications.promises;
-            promises.jobs.end(job, &replies);
+            // Commands about the connection may come first.
+            let replies = replies.get(commands.len() - job.commands().len()..).unwrap_or_default();
+            promises.jobs.end(job, replies);
             let call = &mut self.order.history.calls[promises.recorded[&client]];
-            (call.ended, call.replies) = (Some(since_start(self.now)), replies.clone());
+            (call.ended, call.replies) = (Some(since_start(self.now)), replies.to_vec());
         }
         self.applications.promises.was_unordered = self.was_unordered_since(begun);
+        self.applications.promises.was_primaryless =
+            self.may_be_unordered(begun) || !self.order.history.losses.is_empty();
         // Message loss never stops, so recovery needs only its last reply to succeed.
         let is_last_enough = matches!(job, Job::Recover | Job::Ordered(_));
         let mut needed = replies.iter().skip(if is_last_enough { commands.len() - 1 } else { 0 });

@@ -15,7 +15,7 @@ use crate::actions::Mix;
 use crate::faults::DEFAULT_FAULTS;
 use crate::setup::{Delay, Noise, Setup};
 use applications::{
-    applications, connections, editors, failover, large, ordeal, sellout, sessions, stock,
+    applications, connections, editors, failover, homes, large, ordeal, sellout, sessions, stock,
 };
 
 /// A generator of setups.
@@ -28,7 +28,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -51,6 +51,7 @@ impl Profile {
         Self { name: "editors", draw: editors },
         Self { name: "large", draw: large },
         Self { name: "truncated", draw: truncated },
+        Self { name: "homes", draw: homes },
     ];
 
     /// Finds a profile by name.

@@ -94,6 +94,8 @@ pub struct Setup {
     pub scripts: bool,
     /// What kind of clients there are.
     pub workload: Workload,
+    /// Whether applications use keyspaces with homes, which move.
+    pub has_homes: bool,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
     /// Where single calls run.
@@ -297,6 +299,7 @@ impl Default for Setup {
             mix: Mix::default(),
             scripts: false,
             workload: Workload::Calls,
+            has_homes: false,
             levels: vec![(consistency.read, consistency.write)],
             order: consistency.order,
             staleness: Vec::new(),

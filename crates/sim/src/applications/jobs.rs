@@ -4,6 +4,7 @@ use fastrand::Rng;
 use histories::Slots;
 
 use super::editors;
+use super::homes::HomeJob;
 use super::large::LargeJob;
 use super::promises::Promises;
 use super::sessions::SessionJob;
@@ -15,7 +16,7 @@ const TRANSFER: &str = "redis.call('DECR',KEYS[1]);return{redis.call('INCR',KEYS
 /// A short sequence of commands, sent on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
-    /// A job on keys that only one datacenter uses, whose history must be linearizable.
+    /// A job on keys of one datacenter, or with a home, whose history must be linearizable.
     Ordered(histories::Job),
     /// Moves money between two accounts that all datacenters use, in a transaction.
     Transfer(u8, u8),
@@ -34,6 +35,7 @@ pub(super) enum Job {
     Session(SessionJob),
     Stock(StockJob),
     Large(LargeJob),
+    Home(HomeJob),
     /// Reads the text with its context.
     Open,
     /// Edits the text as this client knows it.
@@ -63,6 +65,14 @@ impl Job {
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
         promises.has_tags = !setup.has_one_primary();
         let slots = if promises.has_tags { Slots::One } else { Slots::Many };
+        promises.has_homes = setup.has_homes;
+        if let Some(job) =
+            setup.has_homes.then(|| promises.homes.draw(rng, number, setup)).flatten()
+        {
+            return Self::Home(job);
+        }
+        // With a home, all datacenters share the keys of the first, and its bound on open writes.
+        let place = if setup.has_homes { (0, place.1 % 3) } else { place };
         match rng.u8(..40) {
             0..=3 => Self::Append(number),
             4..=6 => Self::Read(count),
@@ -93,10 +103,17 @@ impl Job {
                 Some("STARLING ORDER near")
             }
             (Self::Audit, 1) => Some("READONLY"),
+            (Self::Ordered(job), 0) if promises.has_homes && job.is_single_write() => {
+                Some("STARLING ORDER near")
+            }
             _ => None,
         };
+        let is_of_bank =
+            matches!(self, Self::Transfer(..) | Self::ScriptedTransfer(..) | Self::Audit);
+        let select = (promises.has_homes && is_of_bank).then_some("SELECT 2");
         let lines = match self {
-            Self::Ordered(job) => return job.commands(),
+            Self::Ordered(job) => job.commands().join("\n"),
+            Self::Home(job) => job.command(promises.has_tags),
             // With the reads between them, its writes may fall into different turns.
             Self::Transfer(from, to) => {
                 let reads = format!("GET {bank}{to}\n").repeat(5);
@@ -124,6 +141,6 @@ impl Job {
             Self::Open => editors::READ.to_owned(),
             Self::Edit(number) => promises.editors.begin_edit(client, number),
         };
-        mode.into_iter().chain(lines.lines()).map(str::to_owned).collect()
+        select.into_iter().chain(mode).chain(lines.lines()).map(str::to_owned).collect()
     }
 }

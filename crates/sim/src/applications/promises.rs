@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use histories::Jobs;
 
 use super::editors::Editors;
+use super::homes::Homes;
 use super::jobs::Job;
 use super::large::Large;
 use super::sessions::Sessions;
@@ -32,6 +33,10 @@ pub(super) struct Promises {
     pub(super) was_unordered: bool,
     /// Whether keys that are used together need a hash tag.
     pub(super) has_tags: bool,
+    pub(super) has_homes: bool,
+    pub(super) homes: Homes,
+    /// Whether the job may have run without a primary, or disks have lost data.
+    pub(super) was_primaryless: bool,
     pub(super) jobs: Jobs,
     /// By client: the index of its latest call in the history.
     pub(super) recorded: BTreeMap<u32, usize>,
@@ -81,6 +86,13 @@ impl Promises {
             Job::Session(job) => return self.sessions.check(job, reply),
             Job::Stock(job) => return self.stock.check(job, reply),
             Job::Large(job) => return self.large.check(job, replies),
+            Job::Home(job) => {
+                return self.homes.check(
+                    job,
+                    replies,
+                    !self.was_unordered && !self.was_primaryless,
+                );
+            }
             Job::Ordered(job) if self.is_over => self.last_reads.push(job),
             _ => {}
         }

@@ -56,6 +56,26 @@ pub(super) fn ordeal(rng: &mut Rng) -> Setup {
     }
 }
 
+/// The same applications on the same keys in several datacenters, whose keyspace has a home.
+pub(super) fn homes(rng: &mut Rng) -> Setup {
+    let mut setup = if rng.bool() { ordeal(rng) } else { applications(rng) };
+    let datacenters =
+        [vec![3, 3], vec![3, 3], vec![4, 3], vec![1, 1], vec![1, 1, 1], vec![3, 2, 1]];
+    let datacenters = pick(rng, &datacenters).clone();
+    if datacenters.contains(&1) {
+        setup.faults.retain(|fault| *fault != "members");
+    }
+    Setup {
+        has_homes: true,
+        datacenters,
+        replication: 3,
+        clients: 48,
+        duration_ms: setup.duration_ms.max(10_000),
+        fault_every_ms: setup.fault_every_ms.map(|every_ms| every_ms.max(1_500)),
+        ..setup
+    }
+}
+
 /// The same applications on three nodes, with many clients, while primaries keep changing.
 pub(super) fn failover(rng: &mut Rng) -> Setup {
     Setup {

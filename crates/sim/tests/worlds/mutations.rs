@@ -129,6 +129,14 @@ fn wrong_rules_of_causal_order_are_caught() {
 }
 
 #[test]
+fn wrong_rules_of_homes_are_caught() {
+    let known = [0; 6];
+    for (mutation, known) in node::Mutation::OF_HOMES.into_iter().zip(known) {
+        check_caught_in("homes", Mutation::Node(mutation), known, 100);
+    }
+}
+
+#[test]
 fn application_level_mutations_are_caught() {
     use node::Mutation::{FencedLocally, PrimaryBypassed, WatermarkIgnored};
     for (mutation, known) in [(PrimaryBypassed, 14), (WatermarkIgnored, 4), (FencedLocally, 8)] {

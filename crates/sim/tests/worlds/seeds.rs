@@ -231,6 +231,11 @@ fn echoes() {
 }
 
 #[test]
+fn homes() {
+    check("homes", 12, 40);
+}
+
+#[test]
 fn truncated() {
     check("truncated", 40, 40);
 }
