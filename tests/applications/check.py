@@ -6,6 +6,9 @@ Each program gets a new cluster. Each of the two non-primary nodes gets a client
 number on its stdin into a job or a request, and for queues also a worker. This script retries
 nothing and restarts no client or worker: one that exits early is a failure. Only under many kills
 are the workers of RQ and arq restarted, since they exit whenever a connection ends.
+
+A name that ends with `-home` runs on two datacenters, with one client and worker in each. The
+keyspace has its home in the first, whose primary is the one that is killed.
 """
 
 import contextlib
@@ -43,10 +46,10 @@ def require(is_true, complaint):
 
 
 def primaries():
-    """The nodes that claim to be primary; one node is primary for all keys."""
+    """The nodes of the first datacenter that claim to be primary; one node is primary for all keys."""
     with redis.Redis("127.0.0.1", PORTS[1], protocol=2) as client:
         owners = json.loads(client.execute_command("STARLING", "TRACE", "any"))["owners"]
-    return {owner["node"] for owner in owners if owner["is_primary"]}
+    return {owner["node"] for owner in owners if owner["is_primary"]} & {1, 2, 3}
 
 
 def take_over():
@@ -62,6 +65,7 @@ class Run:
     def __init__(self, name):
         self.folder = Path(tempfile.mkdtemp(prefix=f"{name}-"))
         (self.folder / "journal").touch()
+        self.has_home = name.endswith("-home")
         self.processes = {}
         self.clients = []
         self.fed_count = 0
@@ -75,10 +79,14 @@ class Run:
         return self.processes[name]
 
     def begin(self, client, worker=None):
-        self.spawn("up", [STARLING, "up", "--data", "data", "--port", str(PORT)], PORT)
+        flags = ["--nodes", "6", "--dcs", "2", "--dc-latency", "5ms"] if self.has_home else []
+        self.spawn("up", [STARLING, "up", "--data", "data", "--port", str(PORT), *flags], PORT)
         self.wait("the cluster starts", lambda: "ready:" in (self.folder / "up.log").read_text())
         self.wait_for_first_node()
-        for port in PORTS[1:]:
+        if self.has_home:
+            with redis.Redis("127.0.0.1", PORT) as first:
+                first.execute_command("STARLING", "KEYSPACE", "db0", "HOME", "dc1")
+        for port in [PORTS[1], PORT + 4] if self.has_home else PORTS[1:]:
             self.clients.append(self.spawn(f"client-{port}", client, port))
             if worker:
                 self.spawn(f"worker-{port}", worker, port)
@@ -293,6 +301,7 @@ PROGRAMS = {
     "rq-kills": lambda run: many_kills(run, RQ, RQ_WORKER, 200, abandoned_in_rq),
     "arq": lambda run: many_kills(run, ARQ, ARQ_WORKER, 300),
 }
+PROGRAMS |= {f"{name}-home": PROGRAMS[name] for name in ("rq", "bullmq", "lock")}
 
 
 def passes(name):

@@ -112,7 +112,7 @@ fn under_load(up: &Up, faults: impl FnOnce(&Load)) {
 }
 
 /// The nodes of a datacenter, its primary first.
-fn nodes_of(up: &Up, datacenter: &str) -> Vec<usize> {
+pub(crate) fn nodes_of(up: &Up, datacenter: &str) -> Vec<usize> {
     let status = |node: usize| up.client(node).status().unwrap();
     let all = 1..=up.addresses().len();
     let mut nodes: Vec<usize> = all.filter(|it| status(*it)["datacenter"] == datacenter).collect();

@@ -13,6 +13,7 @@ mod durability;
 mod encryption;
 mod eviction;
 mod growth;
+mod homes;
 mod hostile;
 mod large_data;
 mod large_keys;

@@ -1,0 +1,186 @@
+//! Keyspaces with a home: one order for all datacenters, through cuts, failovers and moves.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use kit::{Client, TIMEOUT, Up, sleep, until};
+use resp::Reply;
+
+use crate::causal::nodes_of;
+use crate::races::ask;
+use crate::start;
+
+const AWAY: &str = "TRYAGAIN the home of this keyspace";
+
+/// Repeats a command until its reply has a text in it.
+fn expect_soon(up: &Up, node: usize, line: &str, text: &str) {
+    let words: Vec<&str> = line.split(' ').collect();
+    until(&format!("`{line}` at node {node} says {text}"), TIMEOUT, || {
+        let reply = up.client(node).call(&words).ok()?;
+        crate::races::show(&reply).contains(text).then_some(())
+    });
+}
+
+fn status(up: &Up) -> String {
+    let output = up.starling().args(["status", "--node", &up.redis(1).to_string()]).output();
+    String::from_utf8_lossy(&output.unwrap().stdout).into_owned()
+}
+
+/// Draws ids at one node, some in pipelines, and notes them with the node.
+fn draw_ids(
+    node: usize,
+    address: SocketAddr,
+    ids: &Mutex<Vec<(i64, usize)>>,
+    is_over: &AtomicBool,
+) {
+    while !is_over.load(Ordering::Relaxed) {
+        sleep(Duration::from_millis(20));
+        let Ok(mut client) = Client::connect(address) else { continue };
+        while !is_over.load(Ordering::Relaxed)
+            && let Ok(replies) = client.pipeline(vec![vec!["INCR", "id"]; node])
+        {
+            let drawn: Vec<i64> = replies.iter().filter_map(Reply::as_integer).collect();
+            assert!(drawn.is_sorted(), "a pipeline at node {node} got {drawn:?}");
+            ids.lock().unwrap().extend(drawn.into_iter().map(|id| (id, node)));
+            sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+#[test]
+fn no_id_is_given_twice_through_a_cut_failovers_and_a_move() {
+    let up = start::up(&["--nodes", "6", "--dcs", "2", "--dc-latency", "10ms"]);
+    expect_soon(&up, 5, "STARLING KEYSPACE db0 HOME dc1", "OK");
+    let (ids, is_over) = (Mutex::new(Vec::new()), AtomicBool::new(false));
+    let go_on = |nodes: &[usize]| {
+        let start = ids.lock().unwrap().len();
+        until(&format!("nodes {nodes:?} draw ids"), TIMEOUT * 2, || {
+            let ids = ids.lock().unwrap();
+            let count = |node: &usize| ids[start..].iter().filter(|(_, at)| at == node).count();
+            nodes.iter().all(|node| count(node) >= 30).then_some(())
+        });
+    };
+    let faults = || {
+        let all = [1, 2, 3, 4, 5, 6];
+        go_on(&all);
+        up.order(&["cut", "dc1", "dc2"]);
+        expect_soon(&up, 5, "GET id", AWAY);
+        go_on(&all[..3]);
+        up.order(&["heal"]);
+        go_on(&all);
+        for datacenter in ["dc1", "dc2"] {
+            let primary = nodes_of(&up, datacenter)[0];
+            up.order(&["kill", &primary.to_string()]);
+            go_on(&Vec::from_iter(all.into_iter().filter(|node| *node != primary)));
+            up.order(&["start", &primary.to_string()]);
+            go_on(&all);
+        }
+        expect_soon(&up, 2, "STARLING KEYSPACE db0 HOME dc2", "OK");
+        go_on(&all);
+        up.order(&["cut", "dc1", "dc2"]);
+        expect_soon(&up, 2, "GET id", AWAY);
+        go_on(&all[3..]);
+    };
+    std::thread::scope(|scope| {
+        let (ids, is_over) = (&ids, &is_over);
+        for (node, address) in (1..).zip(up.addresses()) {
+            scope.spawn(move || draw_ids(node, address, ids, is_over));
+        }
+        let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(faults));
+        is_over.store(true, Ordering::Relaxed);
+        ended.unwrap();
+    });
+    let mut seen = BTreeSet::new();
+    for (id, node) in ids.into_inner().unwrap() {
+        assert!(seen.insert(id), "node {node} gave id {id} again");
+    }
+    up.stop();
+}
+
+#[test]
+fn a_home_is_chosen_moved_and_forced_and_bad_choices_are_refused() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let [mut first, mut second] = [1, 2].map(|node| up.client(node));
+    let home = |client: &mut Client, words| ask(client, &format!("STARLING KEYSPACE {words}"));
+    assert!(
+        home(&mut first, "db0 HOME dc9").contains("no datacenter `dc9`: the cluster has dc1, dc2")
+    );
+    for words in ["db0 HOME dc1 AWAY wait", "db0 AWAY merge", "db0 READ all HOME dc1"] {
+        assert!(home(&mut first, words).contains("syntax error: use `HOME"), "{words}");
+    }
+    for words in ["db0 HOME dc1", "db1 HOME dc2", "db2 HOME dc1 AWAY merge"] {
+        assert_eq!(home(&mut first, words), "OK");
+    }
+    assert!(
+        home(&mut second, "db2").contains("home dc1 away merge"),
+        "{}",
+        home(&mut second, "db2")
+    );
+
+    assert_eq!(ask(&mut second, "SET lock 2 NX"), "OK");
+    assert_eq!(ask(&mut first, "SETNX lock 1"), "0");
+    assert!(ask(&mut second, "MOVE lock 1").contains("CROSSHOME"));
+    assert!(ask(&mut second, "FLUSHALL").contains("CROSSHOME"));
+    assert!(
+        ask(&mut second, "EVAL redis.call('SELECT',1);redis.call('INCR','n') 0")
+            .contains("CROSSHOME")
+    );
+    assert_eq!(ask(&mut second, "COPY lock lock DB 3"), "1");
+
+    up.order(&["cut", "dc1", "dc2"]);
+    expect_soon(&up, 2, "GET lock", AWAY);
+    assert_eq!(ask(&mut second, "STARLING ORDER near"), "OK");
+    assert_eq!(ask(&mut second, "GET lock"), "2", "a near read stays local");
+    assert!(ask(&mut second, "DEL lock").contains(AWAY), "a near write does not");
+    ask(&mut first, "XADD log 1-1 a b");
+    assert!(ask(&mut first, "XREAD STREAMS log 0").contains("1-1"), "the home needs no fence");
+    let mut merging = up.client(2);
+    ask(&mut merging, "SELECT 2");
+    until("db2 merges", TIMEOUT, || (ask(&mut merging, "INCR n") == "1").then_some(()));
+    until("the status tells", TIMEOUT, || {
+        status(&up).contains("dc1 does not reach dc2, the home of db1").then_some(())
+    });
+
+    assert!(home(&mut second, "db0 HOME dc2").contains("node 1 does not answer"));
+    assert!(home(&mut second, "db3 HOME dc1 FORCE").contains("no node of datacenter `dc1`"));
+    assert_eq!(home(&mut second, "db0 HOME dc2 FORCE"), "OK");
+    assert_eq!(ask(&mut second, "DEL lock"), "1");
+    up.order(&["kill", "2"]);
+    up.order(&["start", "2"]);
+    expect_soon(&up, 2, "STARLING KEYSPACE db0", "home dc2");
+    up.order(&["heal"]);
+    expect_soon(&up, 1, "STARLING KEYSPACE db0", "home dc2");
+    expect_soon(&up, 1, "EXISTS lock", "0");
+    expect_soon(&up, 1, "STARLING KEYSPACE db0 HOME none", "OK");
+    assert!(!home(&mut first, "db0").contains("home"));
+    up.stop();
+}
+
+#[test]
+fn a_job_that_two_datacenters_have_taken_is_noticed() {
+    let up = start::up(&["--nodes", "2", "--dcs", "2"]);
+    let [mut first, mut second] = [1, 2].map(|node| up.client(node));
+    for line in
+        ["RPUSH list a b c", "SADD set a", "ZADD zset 1 a 2 b", "SADD cart a b", "SET done 1"]
+    {
+        ask(&mut first, line);
+    }
+    expect_soon(&up, 2, "GET done", "1");
+    assert_eq!(ask(&mut first, "LPOP list"), "a");
+    expect_soon(&up, 2, "LLEN list", "2");
+    up.order(&["cut", "dc1", "dc2"]);
+    for line in ["LMOVE list taken LEFT LEFT", "SPOP set", "ZPOPMIN zset", "SREM cart a"] {
+        assert_eq!(ask(&mut first, line), ask(&mut second, line));
+    }
+    up.order(&["heal"]);
+    ask(&mut second, "SET done 2");
+    expect_soon(&up, 1, "GET done", "2");
+    assert_eq!(first.status().unwrap()["keyspaces"][0]["taken_twice"], 3);
+    assert!(status(&up).contains("STARLING KEYSPACE db0 HOME"), "{}", status(&up));
+    assert_eq!(ask(&mut first, "STARLING KEYSPACE db0 HOME dc1"), "OK");
+    assert!(!status(&up).contains("STARLING KEYSPACE"));
+    up.stop();
+}
