@@ -83,6 +83,7 @@ const TABLE: &[(&str, May)] = &[
     ("decoders", All),
     ("tidy", Use(&[])),
     ("timeline", Use(&["kit"])),
+    ("shop", Use(&["kit"])),
     ("editor", Use(&["kit"])),
 ];
 
