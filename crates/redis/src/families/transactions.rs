@@ -11,7 +11,7 @@ use crate::command::{Command, Flag};
 use crate::continuation::{Next, Then};
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::unexpected_outcome;
+use crate::reply::check_failures;
 use crate::request::Request;
 use crate::row::{Row, row};
 use crate::step::Step;
@@ -48,6 +48,9 @@ const fn transaction_row(
 ) -> Row {
     row(name, arity, since, summary).flags(FLAGS)
 }
+
+/// The version of a watched key that could not be read.
+const NO_VERSION: i64 = i64::MAX;
 
 pub(crate) const COMMANDS: &[Row] = &[
     transaction_row("multi", 1, "1.2.0", "Mark the start of a transaction block").run(multi),
@@ -127,18 +130,21 @@ fn watch(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let keys = owned(keys);
     let operations = keys.iter().map(|key| (key.clone(), Operation::Watch)).collect();
     // No later command may begin before the versions are known, so this is a round of its own.
-    let then = Then::next(move |outcomes, writer| {
+    let then = Then::next_any(move |outcomes, writer| {
         let mut watched = watched.borrow_mut();
         let mut new: BTreeSet<&Vec<u8>> = keys.iter().collect();
         for check in watched.iter().filter(|check| check.keyspace == keyspace) {
             new.remove(&check.key);
         }
         for (key, outcome) in keys.iter().zip(outcomes) {
-            let Outcome::Integer(version) = outcome else { return Err(unexpected_outcome()) };
+            // A client that pipelines its transaction sees the error too late, so `EXEC` aborts.
+            let version =
+                if let Outcome::Integer(version) = outcome { *version } else { NO_VERSION };
             if new.remove(key) {
-                watched.push(Check { keyspace, key: key.clone(), version: *version });
+                watched.push(Check { keyspace, key: key.clone(), version });
             }
         }
+        check_failures(outcomes)?;
         writer.ok();
         Ok(Next::Answered)
     });
