@@ -188,8 +188,12 @@ fn admit(
     args: &[&[u8]],
     now: Now,
 ) -> Result<Option<Rc<Permissions>>, Refusal> {
+    // Reads of other primaries go on meanwhile, and must not find their client in another database.
     let is_blockable = !command.flags.contains(&Flag::AllowBusy);
-    if is_blockable && let Some((script, _)) = session.hub.busy(now.instant) {
+    if is_blockable
+        && let Some((script, _)) = session.hub.busy(now.instant)
+        && command.name != "select"
+    {
         return Err(Refusal::text(if script.is_function { BUSY_FUNCTION } else { BUSY_SCRIPT }));
     }
     authorize(session, command, args, now)
