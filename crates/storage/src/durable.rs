@@ -217,6 +217,7 @@ impl DurableStore {
     pub fn flushed(&self) -> Ticket {
         match self.options.flush {
             crate::options::FlushPolicy::Always => self.durable(),
+            _ if self.log.is_flush_required() => self.durable(),
             _ => Ticket(self.log.written().0),
         }
     }
@@ -411,6 +412,10 @@ impl Store for DurableStore {
     fn set_state(&mut self, shard: u16, state: &[u8]) -> Result<(), StoreError> {
         self.states.insert(shard, state.into());
         Ok(())
+    }
+
+    fn require_flush(&mut self) {
+        self.log.require_flush();
     }
 
     fn ask_for_checkpoint(&mut self) {

@@ -49,6 +49,7 @@ mod manifest;
 mod memory;
 mod memtable;
 mod options;
+mod overlay;
 mod range_tombstones;
 mod report;
 mod store;
@@ -63,6 +64,7 @@ pub use durable::{DurableStore, PendingRead, ReadResult, Ticket, Usage, Work};
 pub use log::{FlushResult, GroupCommit, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};
+pub use overlay::{Overlaid, Overlay};
 pub use report::{Affected, Cut, Damage, Report};
 pub use store::{
     Entry, EntryId, FirstRows, LogOrder, LogPosition, Pin, Pinned, Prefetched, ReadId, Row, RowKey,

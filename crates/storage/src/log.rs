@@ -64,6 +64,8 @@ pub(crate) struct Log {
     synced_at: Millis,
     /// The segment is full and will be rolled after the next flush.
     is_flush_wanted: bool,
+    /// Up to here the log must be durable, whatever the policy.
+    required: Position,
     /// A background flush is running.
     is_flushing: bool,
     /// How far the active segment is written, for that flush.

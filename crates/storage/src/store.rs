@@ -275,6 +275,9 @@ pub trait Store: fmt::Debug {
     /// Requests a checkpoint soon, for a state change that is not in the log.
     fn ask_for_checkpoint(&mut self) {}
 
+    /// Makes the output of this turn wait until its entries are durable, whatever the policy.
+    fn require_flush(&mut self) {}
+
     /// Returns the state blob of a shard.
     fn state(&mut self, shard: u16) -> Result<Option<Vec<u8>>, StoreError>;
 

@@ -112,9 +112,17 @@ impl Log {
         self.remove_obsolete(disk)
     }
 
+    pub(crate) fn require_flush(&mut self) {
+        self.required = self.promised_end();
+    }
+
+    pub(crate) fn is_flush_required(&self) -> bool {
+        self.synced < self.required
+    }
+
     pub(super) fn is_flush_due(&self, now: Millis) -> bool {
         match self.policy {
-            _ if self.is_flush_wanted => true,
+            _ if self.is_flush_wanted || self.is_flush_required() => true,
             FlushPolicy::Always => true,
             FlushPolicy::Interval(every) => now.0.abs_diff(self.synced_at.0) >= every.0,
             FlushPolicy::Os => false,

@@ -120,6 +120,7 @@ impl Log {
         let dropped = scan.shards.iter().filter_map(is_dropped).collect();
         let mut log = Self {
             policy: options.flush,
+            required: Position(0),
             segment_bytes: options.segment_bytes,
             run,
             segments: scan.segments,
