@@ -46,7 +46,7 @@ def require(is_true, complaint):
 
 
 def primaries():
-    """The nodes of the first datacenter that claim to be primary; one node is primary for all keys."""
+    """The nodes of the first datacenter that claim to be primary; one is for all keys."""
     with redis.Redis("127.0.0.1", PORTS[1], protocol=2) as client:
         owners = json.loads(client.execute_command("STARLING", "TRACE", "any"))["owners"]
     return {owner["node"] for owner in owners if owner["is_primary"]} & {1, 2, 3}

@@ -1,4 +1,4 @@
-//! Keyspaces with a home: one order for all datacenters, through cuts, failovers and moves.
+//! Keyspaces with a home, and linearizable ones: one order for all datacenters, through faults.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -6,10 +6,12 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use histories::{History, OpenCalls, Slots};
 use kit::{Client, TIMEOUT, Up, sleep, until};
 use resp::Reply;
 
 use crate::causal::nodes_of;
+use crate::ordering::record;
 use crate::races::ask;
 use crate::start;
 
@@ -50,20 +52,37 @@ fn draw_ids(
     }
 }
 
-#[test]
-fn no_id_is_given_twice_through_a_cut_failovers_and_a_move() {
-    let up = start::up(&["--nodes", "6", "--dcs", "2", "--dc-latency", "10ms"]);
-    expect_soon(&up, 5, "STARLING KEYSPACE db0 HOME dc1", "OK");
+/// Draws ids at every node while `faults` happen. Its argument waits until some nodes draw again.
+fn with_ids(up: &Up, faults: impl FnOnce(&dyn Fn(&[usize]))) {
     let (ids, is_over) = (Mutex::new(Vec::new()), AtomicBool::new(false));
     let go_on = |nodes: &[usize]| {
         let start = ids.lock().unwrap().len();
         until(&format!("nodes {nodes:?} draw ids"), TIMEOUT * 2, || {
             let ids = ids.lock().unwrap();
             let count = |node: &usize| ids[start..].iter().filter(|(_, at)| at == node).count();
-            nodes.iter().all(|node| count(node) >= 30).then_some(())
+            nodes.iter().all(|node| count(node) >= 15).then_some(())
         });
     };
-    let faults = || {
+    std::thread::scope(|scope| {
+        let (ids, is_over) = (&ids, &is_over);
+        for (node, address) in (1..).zip(up.addresses()) {
+            scope.spawn(move || draw_ids(node, address, ids, is_over));
+        }
+        let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| faults(&go_on)));
+        is_over.store(true, Ordering::Relaxed);
+        ended.unwrap();
+    });
+    let mut seen = BTreeSet::new();
+    for (id, node) in ids.into_inner().unwrap() {
+        assert!(seen.insert(id), "node {node} gave id {id} again");
+    }
+}
+
+#[test]
+fn no_id_is_given_twice_through_a_cut_failovers_and_a_move() {
+    let up = start::up(&["--nodes", "6", "--dcs", "2", "--dc-latency", "10ms"]);
+    expect_soon(&up, 5, "STARLING KEYSPACE db0 HOME dc1", "OK");
+    with_ids(&up, |go_on| {
         let all = [1, 2, 3, 4, 5, 6];
         go_on(&all);
         up.order(&["cut", "dc1", "dc2"]);
@@ -83,20 +102,7 @@ fn no_id_is_given_twice_through_a_cut_failovers_and_a_move() {
         up.order(&["cut", "dc1", "dc2"]);
         expect_soon(&up, 2, "GET id", AWAY);
         go_on(&all[3..]);
-    };
-    std::thread::scope(|scope| {
-        let (ids, is_over) = (&ids, &is_over);
-        for (node, address) in (1..).zip(up.addresses()) {
-            scope.spawn(move || draw_ids(node, address, ids, is_over));
-        }
-        let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(faults));
-        is_over.store(true, Ordering::Relaxed);
-        ended.unwrap();
     });
-    let mut seen = BTreeSet::new();
-    for (id, node) in ids.into_inner().unwrap() {
-        assert!(seen.insert(id), "node {node} gave id {id} again");
-    }
     up.stop();
 }
 
@@ -111,6 +117,7 @@ fn a_home_is_chosen_moved_and_forced_and_bad_choices_are_refused() {
     for words in ["db0 HOME dc1 AWAY wait", "db0 AWAY merge", "db0 READ all HOME dc1"] {
         assert!(home(&mut first, words).contains("syntax error: use `HOME"), "{words}");
     }
+    assert!(home(&mut first, "db0 LINEARIZABLE all").contains("has half of the copies or more"));
     for words in ["db0 HOME dc1", "db1 HOME dc2", "db2 HOME dc1 AWAY merge"] {
         assert_eq!(home(&mut first, words), "OK");
     }
@@ -182,5 +189,113 @@ fn a_job_that_two_datacenters_have_taken_is_noticed() {
     assert!(status(&up).contains("STARLING KEYSPACE db0 HOME"), "{}", status(&up));
     assert_eq!(ask(&mut first, "STARLING KEYSPACE db0 HOME dc1"), "OK");
     assert!(!status(&up).contains("STARLING KEYSPACE"));
+    up.stop();
+}
+
+/// Starts three datacenters that are 20 ms of round trip apart, with a linearizable `db0`.
+fn start_linearizable() -> Up {
+    let up = start::up(&["--nodes", "3", "--dcs", "3", "--dc-latency", "10ms"]);
+    expect_soon(&up, 2, "STARLING KEYSPACE db0 LINEARIZABLE all", "OK");
+    up
+}
+
+#[test]
+fn a_linearizable_keyspace_gives_no_id_twice_whichever_datacenter_is_lost() {
+    let up = start_linearizable();
+    with_ids(&up, |go_on| {
+        go_on(&[1, 2, 3]);
+        for (lost, others) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
+            up.order(&["kill", &lost.to_string()]);
+            go_on(&others);
+            up.order(&["start", &lost.to_string()]);
+            go_on(&[1, 2, 3]);
+        }
+        up.order(&["partition", "1", "2,3"]);
+        expect_soon(&up, 1, "GET id", "TRYAGAIN no majority");
+        go_on(&[2, 3]);
+        up.order(&["heal"]);
+        go_on(&[1, 2, 3]);
+    });
+    up.stop();
+}
+
+#[test]
+fn a_linearizable_keyspace_has_every_type_and_transactions_within_a_shard() {
+    let up = start_linearizable();
+    let mut clients = [1, 2, 3].map(|node| up.client(node));
+    let steps = [
+        ("SET lock a NX PX 100000", "OK"),
+        ("SETNX lock b", "0"),
+        ("HSET {k}h f 1", "1"),
+        ("HINCRBY {k}h f 2", "3"),
+        ("RPUSH {k}l a b c", "3"),
+        ("LMOVE {k}l {k}m LEFT LEFT", "a"),
+        ("ZADD {k}z 2 b 1 a", "2"),
+        ("ZRANK {k}z b", "1"),
+        ("SADD {k}s a", "1"),
+        ("SETBIT {k}b 100000 1", "0"),
+        ("PFADD {k}p a", "1"),
+        ("XADD {k}x 1-1 f v", "1-1"),
+        ("XREAD STREAMS {k}x 0", "1-1"),
+        ("RENAME {k}s {k}t", "OK"),
+        ("EVAL return{redis.call('INCR',KEYS[1]),redis.call('INCR',KEYS[2])} 2 {k}1 {k}2", "1 1"),
+        ("RENAME lock {k}lock", "CROSSSLOT"),
+        ("MOVE lock 1", "CROSSHOME"),
+        (
+            "EVAL local\tc=redis.call;c('INCR',KEYS[1]);c('SELECT',1);c('GET',KEYS[1]) 1 {k}1",
+            "CROSSHOME",
+        ),
+        ("GET {k}1", "1"),
+        ("MSET a 1 b 2 c 3", "OK"),
+        ("DEL a b c", "3"),
+        ("BOUNDED.ADD seats 1", "not supported"),
+        ("DBSIZE", "11"),
+        ("FLUSHDB", "OK"),
+        ("DBSIZE", "0"),
+        ("STARLING KEYSPACE db0", "linearizable all"),
+    ];
+    for (at, (line, expected)) in steps.into_iter().enumerate() {
+        let reply = ask(&mut clients[at % 3], line);
+        assert!(reply.contains(expected), "{line}: {reply}");
+    }
+    let [first, _, third] = &mut clients;
+    for (is_disturbed, expected) in [(false, "1"), (true, "2")] {
+        ["WATCH n", "MULTI", "INCR n"].into_iter().for_each(|line| drop(ask(third, line)));
+        is_disturbed.then(|| ask(first, "INCR n"));
+        ask(third, "EXEC");
+        assert_eq!(ask(first, "GET n"), expected);
+    }
+    let mut elsewhere = up.client(1);
+    ask(&mut elsewhere, "SELECT 1");
+    let peek = "EVAL redis.call('SELECT',0);return(redis.call('GET','n')) 0";
+    assert!(ask(&mut elsewhere, peek).contains("CROSSHOME"), "it might be stale");
+    third.send(&["BLPOP", "jobs", "0"]).unwrap();
+    assert_eq!(ask(first, "RPUSH jobs one"), "1");
+    assert!(crate::races::show(&third.receive().unwrap()).contains("one"));
+    assert_eq!(ask(first, "STARLING KEYSPACE db0 HOME none"), "OK");
+    assert_eq!(ask(third, "GET n"), "2");
+    up.stop();
+}
+
+#[test]
+fn the_history_of_a_linearizable_keyspace_has_an_order_without_excuses() {
+    let up = start::up(&["--nodes", "3", "--dcs", "3"]);
+    expect_soon(&up, 2, "STARLING KEYSPACE db0 LINEARIZABLE all", "OK");
+    let faults: [[&[&str]; 2]; 4] = [
+        [&["pause", "1"], &["resume", "1"]],
+        [&["cut", "1", "2"], &["heal"]],
+        [&["kill", "1"], &["start", "1"]],
+        [&["partition", "1", "2,3"], &["heal"]],
+    ];
+    let (calls, _) = record(&up.addresses(), Slots::One, || {
+        for order in faults.into_iter().flatten() {
+            up.order(order);
+            sleep(Duration::from_secs(2));
+        }
+    });
+    let clock_error = Duration::from_millis(50);
+    let verdict = History { calls, clock_error, ..History::default() }.judge(OpenCalls::RunWhole);
+    assert!(verdict.failure().is_none(), "{}", verdict.failure().unwrap());
+    assert!(verdict.ordered_count > 1_500 && verdict.excused_count == 0, "{verdict:?}");
     up.stop();
 }

@@ -55,9 +55,13 @@ impl Race {
     }
 }
 
-/// Runs two clients at each of three nodes while something happens to the cluster, and judges their
-/// history. The first node is the primary at the start; its clients may wait with it.
-pub(crate) fn race(addresses: &[SocketAddr], slots: Slots, happen: impl FnOnce()) {
+/// Runs two clients at each of three nodes while something happens to the cluster. Returns their
+/// calls, and when it began.
+pub(crate) fn record(
+    addresses: &[SocketAddr],
+    slots: Slots,
+    happen: impl FnOnce(),
+) -> (Vec<Call>, Duration) {
     assert!(Client::connect(addresses[0]).unwrap().call(&["INCR", "ready"]).is_ok());
     let (jobs, calls, is_over) = Default::default();
     let race = &Race { start: now(), slots, jobs, calls, is_over };
@@ -75,7 +79,12 @@ pub(crate) fn race(addresses: &[SocketAddr], slots: Slots, happen: impl FnOnce()
         race.is_over.store(true, Ordering::Relaxed);
         happened.unwrap()
     });
-    let mut calls = std::mem::take(&mut *race.calls.lock().unwrap());
+    (std::mem::take(&mut *race.calls.lock().unwrap()), happened_at)
+}
+
+/// Judges such a history. The first node is the primary at the start; its clients may wait with it.
+pub(crate) fn race(addresses: &[SocketAddr], slots: Slots, happen: impl FnOnce()) {
+    let (mut calls, happened_at) = record(addresses, slots, happen);
     for call in &mut calls {
         // Only the first node may find itself without a majority.
         call.is_unordered = call.node == 1 && call.ended > Some(happened_at);

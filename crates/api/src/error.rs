@@ -135,8 +135,17 @@ pub enum CallError {
     HomeAway,
     /// A transaction uses keyspaces with different homes, or a script has selected one whose home
     /// is elsewhere. This call has written nothing.
-    #[error("a command, transaction or script cannot use keyspaces with different homes")]
+    #[error(
+        "a command, transaction or script cannot use keyspaces with different homes, or a \
+         linearizable one together with another"
+    )]
     OtherHome,
+    /// A linearizable keyspace has no leader with a majority in reach. Nothing was written.
+    #[error("no majority for this linearizable keyspace is in reach; nothing was written")]
+    NoMajority,
+    /// A transaction in a linearizable keyspace has used several shards. Nothing was written.
+    #[error("Keys in request don't hash to the same slot")]
+    OtherShard,
     /// No responding owner has all that the session has read or written. Nothing was written.
     #[error("this session has seen operations that no reachable owner has yet; try again")]
     SessionAhead,
@@ -207,6 +216,8 @@ coded_enum!(CallError {
     60 => AfterUnanswered,
     61 => HomeAway,
     62 => OtherHome,
+    63 => NoMajority,
+    64 => OtherShard,
 });
 
 impl CallError {

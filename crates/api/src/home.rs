@@ -3,7 +3,7 @@
 use cells::Keyspace;
 use codec::{coded_enum, coded_struct};
 
-use crate::{Call, KEYSPACE_COUNT, Operation};
+use crate::{Call, KEYSPACE_COUNT, Operation, ShardOperation};
 
 /// Where a keyspace's calls run.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,8 +12,21 @@ pub struct Home {
     pub datacenter: String,
     /// What the others do while they cannot reach it.
     pub away: Away,
+    /// Whether a majority of the owners there agrees on each call before it is applied anywhere.
+    pub is_linearizable: bool,
 }
-coded_struct!(Home { datacenter, away });
+coded_struct!(Home { datacenter, away, is_linearizable });
+
+impl Home {
+    /// In place of a datacenter's name: the owners of all datacenters agree.
+    pub const ALL: &str = "all";
+
+    /// Whether it is no single datacenter.
+    #[must_use]
+    pub fn is_everywhere(&self) -> bool {
+        self.is_linearizable && self.datacenter == Self::ALL
+    }
+}
 
 /// What a datacenter does with calls whose home it cannot reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +121,9 @@ impl Call {
             Operation::Batch(batch) => {
                 let checked = batch.checks.iter().map(|check| check.keyspace);
                 batch.parts.iter().map(|part| part.keyspace).chain(checked).collect()
+            }
+            Operation::OnShard { operation: ShardOperation::Clear { keyspaces }, .. } => {
+                keyspaces.iter().copied().collect()
             }
             _ => Keyspaces::of(self.keyspace),
         }

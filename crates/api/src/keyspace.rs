@@ -158,11 +158,15 @@ impl Consistency {
 
 /// The consistency of every keyspace at one node, shared by all its clients.
 #[derive(Default)]
-pub struct KeyspaceConsistency([Cell<Consistency>; KEYSPACE_COUNT as usize]);
+pub struct KeyspaceConsistency {
+    options: [Cell<Consistency>; KEYSPACE_COUNT as usize],
+    /// The keyspaces that are linearizable.
+    pub linearizable: Cell<crate::Keyspaces>,
+}
 
 impl fmt::Debug for KeyspaceConsistency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.iter().map(Cell::get)).finish()
+        f.debug_list().entries(self.options.iter().map(Cell::get)).finish()
     }
 }
 
@@ -181,7 +185,7 @@ impl KeyspaceConsistency {
     }
 
     fn cell(&self, keyspace: Keyspace) -> Option<&Cell<Consistency>> {
-        self.0.get(usize::try_from(keyspace.0.checked_sub(1)?).ok()?)
+        self.options.get(usize::try_from(keyspace.0.checked_sub(1)?).ok()?)
     }
 }
 

@@ -124,7 +124,7 @@ impl Clients {
 
     pub(crate) fn set_homes(&self, keyspaces: Vec<node::KeyspaceStatus>) {
         let homes = keyspaces.into_iter().filter_map(|one| Some((one.keyspace, one.home?)));
-        self.hub.homes.replace(homes.collect());
+        self.hub.set_homes(homes.collect());
     }
 
     /// Records when the node starts a request, for latency statistics.

@@ -110,13 +110,29 @@ pub(crate) fn idempotency_key(routed: &RoutedRequest<'_>) -> Result<Option<Vec<u
     Ok(Some(raw.clone()))
 }
 
+/// Whether the keyspace of a request is linearizable, so that its strings have entity tags.
+pub(crate) fn is_linearizable(routed: &RoutedRequest<'_>) -> bool {
+    keyspace(routed).is_ok_and(|it| routed.default_consistency.linearizable.get().contains(it))
+}
+
+/// Reads the version that a key must have for a write: 0 if it must not exist.
+pub(crate) fn precondition(routed: &RoutedRequest<'_>) -> Result<Option<i64>, Problem> {
+    let headers = ["if-match", "if-none-match", "if-unmodified-since"];
+    let refusal = |why| Problem::new(NO_PRECONDITIONS, why);
+    let version = |tag: &str| tag.trim().strip_prefix('"')?.strip_suffix('"')?.parse::<u64>().ok();
+    match headers.map(|name| routed.request.header(name)) {
+        [None, None, None] => Ok(None),
+        _ if !is_linearizable(routed) => Err(refusal("the keyspace is not linearizable")),
+        [None, Some(tag), None] if tag.trim() == "*" => Ok(Some(0)),
+        [Some(tag), None, None] if let Some(version @ 1..) = version(&tag) => {
+            Ok(Some(i64::try_from(version).unwrap_or(i64::MAX)))
+        }
+        _ => Err(refusal("expected `If-Match` with one ETag of this key, or `If-None-Match: *`")),
+    }
+}
+
 /// Reads the causal context of a write. Without one, it supersedes all visible versions.
 pub(crate) fn context(routed: &RoutedRequest<'_>) -> Result<Option<SealedContext>, Problem> {
-    for name in ["if-match", "if-none-match", "if-unmodified-since"] {
-        if routed.request.header(name).is_some() {
-            return Err(Problem::new(NO_PRECONDITIONS, format!("the request has `{name}`")));
-        }
-    }
     let Some(raw) = routed.request.header("starling-context") else { return Ok(None) };
     let context = raw.trim().parse();
     context.map(Some).map_err(|error| Problem::new(BAD_CONTEXT, format!("{error}")))

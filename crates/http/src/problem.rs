@@ -89,15 +89,17 @@ problems! {
          be kept for repeats.";
     IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "The idempotency key was reused",
         "Nothing was written. Give each request an Idempotency-Key of its own.";
+    PRECONDITION_FAILED = "precondition-failed", 412, "The key is not as the condition says",
+        "Nothing was written. Read the key again, for its value and its ETag.";
     TOO_LARGE = "too-large", 413, "A size limit was exceeded",
         "Nothing was written.";
     HEAD_TOO_LARGE = "head-too-large", 431, "The request line and headers are too long",
         "Send fewer or shorter headers.";
     INTERNAL = "internal", 500, "The node failed",
         "See the node's log. A write may have been applied.";
-    NO_PRECONDITIONS = "no-preconditions", 501, "Conditional writes are not supported",
-        "Nothing was written. Send the context of your read in Starling-Context: concurrent \
-         writes are then kept as siblings.";
+    NO_PRECONDITIONS = "no-preconditions", 501, "This condition is not supported",
+        "Nothing was written. Use a linearizable keyspace, or send the context of your read in \
+         Starling-Context: concurrent writes are then kept as siblings.";
     NOT_UNDERSTOOD = "not-understood", 501, "The request uses an unsupported HTTP feature",
         "Send the body with its length, or chunked.";
     BUSY = "busy", 503, "The node is overloaded",
@@ -271,10 +273,11 @@ impl From<CallError> for Problem {
             | CallError::TooManyElements
             | CallError::Text(_)
             | CallError::StringTooLong => Self::new(TOO_LARGE, detail),
-            CallError::OtherHome => Self::new(BAD_REQUEST, detail),
-            CallError::NoOwner | CallError::NoPrimary | CallError::HomeAway => {
-                Self::new(NO_OWNER, detail).with_header("Retry-After", "1")
-            }
+            CallError::OtherHome | CallError::OtherShard => Self::new(BAD_REQUEST, detail),
+            CallError::NoOwner
+            | CallError::NoPrimary
+            | CallError::HomeAway
+            | CallError::NoMajority => Self::new(NO_OWNER, detail).with_header("Retry-After", "1"),
             CallError::NoRights => Self::new(NO_RIGHTS, detail).with_header("Retry-After", "1"),
             CallError::BoundedUnordered | CallError::NotForBounded { .. } => {
                 Self::new(NOT_FOR_BOUNDED, detail)

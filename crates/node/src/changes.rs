@@ -83,6 +83,17 @@ impl Changes {
         }
     }
 
+    /// Takes what the running call has said, until it is known to have happened.
+    pub(crate) fn take_said(&mut self) -> Vec<KeyChange> {
+        self.said_size = 0;
+        std::mem::take(&mut self.said)
+    }
+
+    /// Queues what was taken.
+    pub(crate) fn add_said(&mut self, said: Vec<KeyChange>) {
+        self.queue.extend(said.into_iter().map(|change| (None, change)));
+    }
+
     /// Queues a change that no call at this node has made.
     pub(crate) fn add(&mut self, keyspace: Keyspace, key: Vec<u8>, kind: ChangeKind) {
         self.queue.push_back((None, KeyChange { keyspace, key, kind, origin: None }));

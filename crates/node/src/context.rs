@@ -67,6 +67,9 @@ pub(crate) struct Context<S: ?Sized = dyn Store> {
     pub(crate) handouts: Handouts,
     pub(crate) ledger: Ledger,
     pub(crate) withdrawn: Withdrawn,
+    /// While a call runs on a trial: the rows that it has changed, and the earliest time.
+    pub(crate) overlay: Option<storage::Overlay>,
+    pub(crate) not_before: Millis,
     pub(crate) counts: Counts,
     /// Set by the test suite only.
     pub(crate) mutation: Option<Mutation>,
@@ -190,7 +193,7 @@ impl Context {
 
     /// Returns cluster time.
     pub(crate) fn time(&self) -> Millis {
-        self.time_at(self.now)
+        self.time_at(self.now).max(self.not_before)
     }
 
     pub(crate) fn time_at(&self, now: Instant) -> Millis {

@@ -5,6 +5,7 @@
 //! and [`acknowledgements`] answers once enough owners have what it wrote.
 
 mod acknowledgements;
+mod agreement;
 mod arrivals;
 mod call;
 pub(crate) mod calls;
@@ -48,6 +49,7 @@ use crate::context::Context;
 use crate::event::TransactionId;
 use crate::mutation::Mutation;
 use crate::primaries::Primaries;
+use agreement::Groups;
 use arrivals::Arrivals;
 use call::IncomingCall;
 use calls::Calls;
@@ -77,6 +79,7 @@ pub(crate) struct Coordinator {
     pub(crate) homing: Homing,
     arrivals: Arrivals,
     moves: Moves,
+    pub(crate) groups: Groups,
     pub(crate) disk_reads: DiskReads,
     pub(crate) primaries: Primaries,
     pub(crate) sessions: Sessions,
@@ -113,6 +116,7 @@ impl Coordinator {
             self.homing.next_deadline(cx),
             self.arrivals.next_deadline(),
             self.moves.next_deadline(cx),
+            self.groups.next_deadline().filter(|_| !self.is_in_transaction()),
             Some(self.next_deadline_in_transaction(cx)),
         ];
         deadlines.into_iter().flatten().min()
@@ -150,7 +154,8 @@ impl Coordinator {
         let (count, bytes) = self.forwards.load();
         let (held_count, held_bytes) = self.pipelines.load();
         let (cold_count, cold_bytes) = self.disk_reads.load();
-        let (early_count, early_bytes) = self.arrivals.load();
+        let (early, agreeing) = (self.arrivals.load(), self.groups.load());
+        let (early_count, early_bytes) = (early.0 + agreeing.0, early.1 + agreeing.1);
         let limits = &cx.config.coordination;
         let waiting_count = self.parked.len() + self.rights.waiting_count() + self.doubts.len();
         self.calls.waiting.len() + count + waiting_count + held_count + cold_count + early_count

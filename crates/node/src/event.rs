@@ -180,6 +180,8 @@ pub(crate) enum Requester {
     Gathering(TransactionId),
     /// What moves the rights of a bounded counter.
     Mover(u64),
+    /// The leader of a shard of a linearizable keyspace.
+    Group(u64),
 }
 
 /// Where a call's reply goes, its deadline, and what the reply promises.

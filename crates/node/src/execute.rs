@@ -36,6 +36,7 @@ use crate::handouts::note_handouts;
 use crate::mutation::Mutation;
 use crate::mutation::calls::{call_time, is_pretended, mutated_call, unearned_event};
 use crate::primaries::Primaries;
+use crate::trial::Rows;
 use batches::{execute_batch, version};
 use bounded::{Accounting, accounting};
 use contexts::Contexts;
@@ -122,6 +123,9 @@ impl<'a> Inputs<'a> {
             Operation::Stream(one) => {
                 Self::Stream(one, stream_replication(cx, primaries, (shard, call.keyspace), one)?)
             }
+            Operation::Bounded(_) if cx.overlay.is_some() => {
+                return Err(CallError::NotForBounded { what: "a linearizable keyspace".into() });
+            }
             Operation::Bounded(one) => {
                 Self::Bounded(one, accounting(cx, primaries, (shard, kind), call, one)?)
             }
@@ -156,7 +160,8 @@ fn execute_on_key(
         return Err(CallError::TooManyElements);
     }
     let group = replica.lend_group();
-    let mut reader = replica.reader_over(&mut cx.store, key, read_time, group)?;
+    let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
+    let mut reader = replica.reader_over(&mut *rows, key, read_time, group)?;
     reader.set_budget(elements_max as u64);
     let budget = reader.budget_left().unwrap_or(0);
     let (mut is_uneven, mut said) = (false, ChangeKinds::new());
@@ -226,7 +231,13 @@ fn commit(
         ReplicaKind::Owned => cx.replicas.get_mut(shard),
         ReplicaKind::Fallback => cx.fallbacks.replica_mut(shard),
     };
-    let ops = mint(replica.ok_or(CallError::NoOwner)?, &mut cx.store, time, key, draft);
+    let ops = mint(
+        replica.ok_or(CallError::NoOwner)?,
+        &mut *Rows::of(&mut cx.store, &mut cx.overlay),
+        time,
+        key,
+        draft,
+    );
     let ops = ops.map_err(|error| replica_error(&error))?;
     before.inspect(|before| say(cx, (shard, key), *before, &said));
     Ok(ops)

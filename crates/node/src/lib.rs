@@ -34,6 +34,7 @@ mod requests;
 mod shard_set;
 mod startup;
 mod time;
+mod trial;
 mod withdrawn;
 
 pub use anti_entropy::exchange::ExchangeCounts;
@@ -82,3 +83,4 @@ pub use report::trace::{Trace, TracedVersion};
 pub use time::Clocks;
 pub use time::cluster_clock::{ClockAgreement, ClockStatus, SavedTime};
 pub use time::notice::ClockNotice;
+pub use trial::is_group_actor;

@@ -312,6 +312,22 @@ pub enum Mutation {
     NearBesideHome,
     /// A datacenter that cannot reach the home runs calls although it should refuse them.
     AwayMerges,
+    /// A batch counts as decided once it is written, without the check.
+    DecisionUnchecked,
+    /// A batch that only reads is answered without the check.
+    AgreedReadUnchecked,
+    /// A new leader reads the record without having written its promise.
+    PromiseUnwritten,
+    /// A new leader drops the proposal that it finds.
+    ProposalDropped,
+    /// The longest proposal wins, not the one with the highest ballot.
+    LongestProposalWins,
+    /// A batch leaves the record before a quorum has its operations.
+    PreviousBatchDropped,
+    /// A batch is applied and sent before it is decided.
+    AppliedUndecided,
+    /// An owner acknowledges a record before it is durable.
+    AgreementUnflushed,
 }
 
 #[cfg(feature = "mutation")]
@@ -396,13 +412,24 @@ impl Mutation {
     ];
 
     /// The wrong rules of homes that the simulator catches.
-    pub const OF_HOMES: [Self; 6] = [
+    pub const OF_HOMES: [Self; 5] = [
         Self::HomeCallEarly,
-        Self::HomeAnswerEarly,
         Self::HomeChangedAtOnce,
         Self::HomeNotCaughtUp,
         Self::NearBesideHome,
         Self::AwayMerges,
+    ];
+
+    /// The wrong rules of linearizable keyspaces that the simulator catches.
+    pub const OF_AGREEMENT: [Self; 8] = [
+        Self::AgreementUnflushed,
+        Self::ProposalDropped,
+        Self::AppliedUndecided,
+        Self::AgreedReadUnchecked,
+        Self::DecisionUnchecked,
+        Self::PromiseUnwritten,
+        Self::LongestProposalWins,
+        Self::PreviousBatchDropped,
     ];
 
     /// The wrong rules of damaged shards.

@@ -103,6 +103,7 @@ impl Node<dyn Store> {
 
     fn route(&mut self, event: Event) {
         let (now, is_woken) = (self.cx.now, matches!(event, Event::Woken));
+        self.coordinator.groups.forget_trials();
         if !self.holds_view() {
             apply_ordered_change(&mut self.cx);
             self.run_effects();

@@ -15,6 +15,7 @@ use wire::{After, ShardDot, ShardId};
 
 use crate::context::Context;
 use crate::mutation::Mutation;
+use crate::trial::is_group_actor;
 
 /// How long a cause is waited for that another node of this datacenter has minted.
 const NEAR_MS: u64 = 10;
@@ -118,6 +119,12 @@ impl Context {
     #[inline]
     pub(crate) fn take_causes(&mut self, shard: u16, last: Dot) -> After {
         let mut after = self.order.causes(shard);
+        if is_group_actor(last.actor) {
+            // Another leader may send the same dots, so they cannot stand for what this node has.
+            after.retain(|cause| cause.shard.0 != shard || cause.dot.actor != last.actor);
+            self.order.note(shard, last);
+            return after;
+        }
         for cause in &after {
             self.order.news[usize::from(cause.shard.0)].clear();
         }
@@ -140,8 +147,8 @@ impl Context {
     /// Makes the next units come after all that is here: the last one no longer stands for that.
     pub(crate) fn renew_causes(&mut self) {
         let (is_one_scope, count) = (self.topology.is_one_scope(), self.topology.shard_count());
-        let is_widened = is_one_scope && !self.order.was_one_scope && !self.order.news.is_empty();
-        if is_widened {
+        // When the scope narrows, units that are on their way still name causes in other shards.
+        if is_one_scope != self.order.was_one_scope && !self.order.news.is_empty() {
             self.note_unordered();
         }
         let order = &mut self.order;

@@ -100,7 +100,7 @@ pub struct ClientHub {
     /// How far causal order holds at this node, for `INFO`; the driver keeps it current.
     pub causal_order: Cell<&'static str>,
     /// The keyspaces that have a home.
-    pub homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
+    pub(crate) homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
     /// The wrong rule that a test has enabled.
     #[cfg(feature = "mutation")]
     pub mutation: Cell<Option<Mutation>>,
@@ -133,6 +133,13 @@ impl ClientHub {
     #[must_use]
     pub fn new(default_consistency: Rc<KeyspaceConsistency>, memory: Rc<MemoryBudget>) -> Self {
         Self { default_consistency, memory, causal_order: Cell::new("cluster"), ..Self::default() }
+    }
+
+    /// Sets the keyspaces that have a home, or are linearizable.
+    pub fn set_homes(&self, homes: BTreeMap<cells::Keyspace, api::Home>) {
+        let linearizable = homes.iter().filter(|(_, home)| home.is_linearizable);
+        self.default_consistency.linearizable.set(linearizable.map(|(it, _)| *it).collect());
+        self.homes.replace(homes);
     }
 
     #[cfg(feature = "mutation")]

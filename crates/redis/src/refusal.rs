@@ -110,9 +110,11 @@ pub(crate) fn write_failure(error: &CallError, writer: &mut Writer<'_>) {
         }
         CallError::NoRights => writer.error_fmt(format_args!("NORIGHTS {error}")),
         CallError::Full { .. } => writer.error_fmt(format_args!("OOM {error}")),
+        CallError::OtherShard => writer.error_fmt(format_args!("CROSSSLOT {error}")),
         CallError::OtherHome => writer.error_fmt(format_args!("CROSSHOME {error}")),
         CallError::SessionAhead
         | CallError::HomeAway
+        | CallError::NoMajority
         | CallError::AfterUnanswered
         | CallError::Text(TextError::ContextAhead) => {
             writer.error_fmt(format_args!("TRYAGAIN {error}"));

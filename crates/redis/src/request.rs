@@ -30,6 +30,13 @@ pub(crate) struct Request<'t, 'w> {
 }
 
 impl<'t> Request<'t, '_> {
+    /// Whether commands may use any keys together. Each shard of a linearizable keyspace has an
+    /// order of its own.
+    pub(crate) fn has_one_order(&self) -> bool {
+        let linearizable = self.session.hub.default_consistency.linearizable.get();
+        self.view.has_one_primary && !linearizable.contains(self.session.keyspace())
+    }
+
     /// Runs one operation, and replies in a common shape or continues.
     pub(crate) fn call(
         &self,

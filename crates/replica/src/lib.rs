@@ -44,3 +44,4 @@ pub use tracking::changed_keys::ChangedKey;
 pub use tracking::conflicts::{Conflict, Conflicts};
 pub use write::apply::Applied;
 pub use write::pending_clears::Clear;
+pub use write::trial::{decode_op, encode_op};

@@ -8,4 +8,5 @@ mod expiry_horizon;
 mod mint;
 pub(crate) mod overwrite;
 pub(crate) mod pending_clears;
+pub(crate) mod trial;
 pub(crate) mod undo;

@@ -146,9 +146,10 @@ impl World<'_> {
             (call.ended, call.replies) = (Some(since_start(self.now)), replies.to_vec());
         }
         self.applications.promises.was_unordered = self.was_unordered_since(begun);
-        self.applications.promises.was_primaryless =
-            self.may_be_unordered(begun) || !self.order.history.losses.is_empty();
-        // Message loss never stops, so recovery needs only its last reply to succeed.
+        self.applications.promises.was_primaryless = self.may_be_unordered(begun)
+            || !self.order.history.losses.is_empty()
+            || self.data_loss_count > 0 && self.setup.flush != storage::FlushPolicy::Always;
+        // Recovery needs only its last reply to succeed.
         let is_last_enough = matches!(job, Job::Recover | Job::Ordered(_));
         let mut needed = replies.iter().skip(if is_last_enough { commands.len() - 1 } else { 0 });
         if replies.len() == commands.len()

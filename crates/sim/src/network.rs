@@ -180,9 +180,9 @@ impl Network {
         *held = held.saturating_add_signed(by_ms);
     }
 
-    /// Lets no message be late from now on; the usual delays and the noise remain.
+    /// Lets no message be late or lost from now on; the usual delays and the other noise remain.
     pub(crate) const fn end_stalls(&mut self) {
-        self.has_stalls = false;
+        (self.has_stalls, self.noise.lost_permille) = (false, 0);
     }
 
     /// Drops the messages in flight between two nodes that reconnect.

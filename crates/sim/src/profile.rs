@@ -15,7 +15,8 @@ use crate::actions::Mix;
 use crate::faults::DEFAULT_FAULTS;
 use crate::setup::{Delay, Noise, Setup};
 use applications::{
-    applications, connections, editors, failover, homes, large, ordeal, sellout, sessions, stock,
+    applications, connections, editors, failover, homes, large, linearizable, ordeal, sellout,
+    sessions, stock,
 };
 
 /// A generator of setups.
@@ -28,7 +29,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -52,6 +53,7 @@ impl Profile {
         Self { name: "large", draw: large },
         Self { name: "truncated", draw: truncated },
         Self { name: "homes", draw: homes },
+        Self { name: "linearizable", draw: linearizable },
     ];
 
     /// Finds a profile by name.

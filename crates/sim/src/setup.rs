@@ -96,6 +96,8 @@ pub struct Setup {
     pub workload: Workload,
     /// Whether applications use keyspaces with homes, which move.
     pub has_homes: bool,
+    /// Whether the keyspace that they share is linearizable.
+    pub is_linearizable: bool,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
     /// Where single calls run.
@@ -182,6 +184,11 @@ impl Setup {
     /// Whether the cluster is founded with one primary of everything in each datacenter.
     pub(crate) fn has_one_primary(&self) -> bool {
         !self.coordination.spreads_primaries && self.owner_count() as usize == self.node_count()
+    }
+
+    /// Whether any one datacenter can be lost, and a majority of the owners is left.
+    pub(crate) fn has_spare_datacenter(&self) -> bool {
+        self.owner_counts().all(|count| 2 * count < self.owner_count())
     }
 
     /// How many nodes there are.
@@ -300,6 +307,7 @@ impl Default for Setup {
             scripts: false,
             workload: Workload::Calls,
             has_homes: false,
+            is_linearizable: false,
             levels: vec![(consistency.read, consistency.write)],
             order: consistency.order,
             staleness: Vec::new(),

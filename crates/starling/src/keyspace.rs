@@ -41,13 +41,16 @@ pub(crate) struct Keyspace {
     #[arg(long, value_name = "KIND", requires = "name")]
     atomicity: Option<String>,
     /// The datacenter that runs its calls for all, so that they have one order; or `none`
-    #[arg(long, value_name = "DATACENTER", requires = "name")]
+    #[arg(long, value_name = "DATACENTER", requires = "name", group = "order")]
     home: Option<String>,
+    /// Have each call decided by a majority of the copies in this datacenter, or in `all`
+    #[arg(long, value_name = "DATACENTER", requires = "name", group = "order")]
+    linearizable: Option<String>,
     /// What other datacenters do while they cannot reach the home: `refuse` (default) or `merge`
     #[arg(long, value_name = "KIND", requires = "home")]
     away: Option<String>,
     /// Change the home although nodes do not answer; any that still run keep the old one
-    #[arg(long, requires = "home")]
+    #[arg(long, requires = "order")]
     force: bool,
     #[command(flatten)]
     address: NodeAddress,
@@ -66,9 +69,10 @@ impl Keyspace {
             let words = ["STARLING", "KEYSPACE", name].into_iter().chain(words);
             client.call(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         }
-        if let Some(home) = &self.home {
+        let kind = if self.home.is_some() { "HOME" } else { "LINEARIZABLE" };
+        if let Some(home) = self.home.as_ref().or(self.linearizable.as_ref()) {
             let away = self.away.iter().flat_map(|away| ["AWAY", away]);
-            let words = ["STARLING", "KEYSPACE", name, "HOME", home].into_iter().chain(away);
+            let words = ["STARLING", "KEYSPACE", name, kind, home].into_iter().chain(away);
             let words = words.chain(self.force.then_some("FORCE"));
             client.call(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         }
@@ -109,9 +113,8 @@ fn read_map(reply: &Reply) -> anyhow::Result<Map<String, Value>> {
 
 fn table(all: &Map<String, Value>) -> Table {
     let mut columns = vec!["keyspace", "read", "write", "staleness", "atomicity"];
-    if all.values().any(|settings| settings["home"].is_string()) {
-        columns.extend(["home", "away"]);
-    }
+    let is_set = |column: &&str| all.values().any(|settings| settings[column].is_string());
+    columns.extend(["home", "away", "linearizable"].into_iter().filter(is_set));
     let mut table = Table::new(&columns);
     let number = |name: &str| name.trim_start_matches("db").parse::<u32>().unwrap_or_default();
     let mut names: Vec<&String> = all.keys().collect();

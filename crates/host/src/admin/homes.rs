@@ -23,7 +23,7 @@ impl Shared {
         let now = self.platform.now();
         let begun = self.node.borrow_mut().change_home(now, keyspace, home, is_forced);
         let chosen = begun.map_err(|error| match error {
-            HomeError::UnknownDatacenter { .. } => format!("ERR {error}"),
+            HomeError::UnknownDatacenter { .. } | HomeError::NoThird(_) => format!("ERR {error}"),
             _ => format!("TRYAGAIN {error}"),
         })?;
         self.inbox.push(Event::Woken);
@@ -60,6 +60,7 @@ pub(super) fn describe(status: KeyspaceStatus) -> KeyspaceHome {
     KeyspaceHome {
         name: keyspace_name(status.keyspace),
         away: status.home.as_ref().map(|home| home.away.name()),
+        is_linearizable: status.home.as_ref().is_some_and(|home| home.is_linearizable),
         home: status.home.map(|home| home.datacenter),
         state: status.state.name(),
         awaited: status.awaited.iter().map(|node| node.0).collect(),

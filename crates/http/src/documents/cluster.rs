@@ -53,6 +53,8 @@ pub struct KeyspaceHome {
     pub name: String,
     /// The datacenter that runs its calls; null if each runs its own.
     pub home: Option<String>,
+    /// Whether a majority there agrees on each call. The home may then be `all`.
+    pub is_linearizable: bool,
     /// What the others do while they cannot reach it: `refuse` or `merge`.
     pub away: Option<&'static str>,
     /// Where this node's calls run. Only a primary knows that the home is away.

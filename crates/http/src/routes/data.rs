@@ -1,8 +1,8 @@
 //! The routes for strings, as raw bytes or as a document with every live version.
 
 use api::{
-    Batch, Call, CallError, Lifetime, Operation, Outcome, SealedContext, SetCondition, Sibling,
-    Siblings, StringOperation,
+    Batch, Call, CallError, Check, Lifetime, Operation, Outcome, SealedContext, SetCondition,
+    Sibling, Siblings, StringOperation,
 };
 
 use super::{batch, collections};
@@ -12,8 +12,8 @@ use crate::parameter::{
 };
 use crate::problem::{
     BAD_CONTEXT, BAD_PARAMETER, BAD_REQUEST, BAD_SESSION, BUSY, INTERNAL, NO_OWNER,
-    NO_PRECONDITIONS, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, Problem, SESSION_AHEAD,
-    TOO_LARGE, TOO_MANY_VERSIONS, TOO_STALE, UNANSWERED, WRONG_TYPE,
+    NO_PRECONDITIONS, NO_SUCH_KEY, NO_SUCH_KEYSPACE, NOT_ENOUGH_REPLICAS, PRECONDITION_FAILED,
+    Problem, SESSION_AHEAD, TOO_LARGE, TOO_MANY_VERSIONS, TOO_STALE, UNANSWERED, WRONG_TYPE,
 };
 use crate::request::Method;
 use crate::response::Response;
@@ -82,6 +82,7 @@ pub(crate) const ROUTES: &[Route] = &[
             BAD_PARAMETER,
             BAD_CONTEXT,
             NO_PRECONDITIONS,
+            PRECONDITION_FAILED,
             WRONG_TYPE,
             TOO_MANY_VERSIONS,
             TOO_LARGE,
@@ -106,6 +107,7 @@ pub(crate) const ROUTES: &[Route] = &[
             BAD_PARAMETER,
             BAD_CONTEXT,
             NO_PRECONDITIONS,
+            PRECONDITION_FAILED,
             WRONG_TYPE,
             BAD_SESSION,
             NO_SUCH_KEYSPACE,
@@ -131,8 +133,12 @@ pub(crate) enum ResponseFormat {
         /// The key, to be shown.
         key: Vec<u8>,
     },
+    /// The same as raw bytes, with its version as the entity tag.
+    Tagged,
     /// 204 No Content.
     Done,
+    /// The same, unless a condition has failed.
+    Conditional,
     /// A JSON object with the numeric result of each operation, under these names.
     Numbers(Vec<Number>),
     /// The content of a collection, as this function shows it.
@@ -162,10 +168,33 @@ pub(crate) enum Part {
 }
 
 fn get(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
-    if !routed.request.prefers("application/json") {
+    if routed.request.prefers("application/json") {
+        return versions(routed);
+    }
+    if !parameter::is_linearizable(routed) {
         return one(routed, Operation::Get, ResponseFormat::Bytes);
     }
-    versions(routed)
+    let parts = vec![part(routed, Operation::Get)?, part(routed, Operation::Version)?];
+    one(routed, Operation::Batch(Batch::of(parts)), ResponseFormat::Tagged)
+}
+
+fn part(routed: &RoutedRequest<'_>, operation: Operation) -> Result<api::Part, Problem> {
+    Ok(api::Part {
+        keyspace: parameter::keyspace(routed)?,
+        key: routed.value(1).to_vec(),
+        operation,
+    })
+}
+
+/// The step for a write, under the request's condition if it has one.
+fn write(routed: &RoutedRequest<'_>, operation: Operation) -> Result<Step, Problem> {
+    let Some(version) = parameter::precondition(routed)? else {
+        return one(routed, operation, ResponseFormat::Done);
+    };
+    let part = part(routed, operation)?;
+    let checks = vec![Check { keyspace: part.keyspace, key: part.key.clone(), version }];
+    let batch = Batch { checks, ..Batch::of(vec![part]) };
+    one(routed, Operation::Batch(batch), ResponseFormat::Conditional)
 }
 
 fn versions(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -182,7 +211,7 @@ fn put(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         Some(context) => resolve(Some(value), lifetime, context),
         None => Operation::Set { value, lifetime, condition: SetCondition::Always },
     };
-    one(routed, operation, ResponseFormat::Done)
+    write(routed, operation)
 }
 
 fn delete(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
@@ -190,7 +219,7 @@ fn delete(routed: &RoutedRequest<'_>) -> Result<Step, Problem> {
         Some(context) => resolve(None, Lifetime::Forever, context),
         None => Operation::Delete,
     };
-    one(routed, operation, ResponseFormat::Done)
+    write(routed, operation)
 }
 
 fn resolve(value: Option<Vec<u8>>, lifetime: Lifetime, context: SealedContext) -> Operation {
@@ -245,7 +274,13 @@ impl ResponseFormat {
     pub(crate) fn finish(self, outcomes: Vec<Outcome>) -> Result<Response, Problem> {
         // Several changes of one key were sent as one batch call.
         let outcomes = match (&self, outcomes.as_slice()) {
-            (Self::Numbers(_) | Self::Content(_), [Outcome::Batch(parts)]) => parts.clone(),
+            (
+                Self::Numbers(_) | Self::Content(_) | Self::Tagged | Self::Conditional,
+                [Outcome::Batch(parts)],
+            ) => parts.clone(),
+            (Self::Conditional, [Outcome::Nothing]) => {
+                return Err(Problem::new(PRECONDITION_FAILED, "the key has another version"));
+            }
             _ => outcomes,
         };
         // In a batch, each request fails separately.
@@ -254,7 +289,7 @@ impl ResponseFormat {
             return Err(error.clone().into());
         }
         match self {
-            Self::Done => Ok(match outcomes.into_iter().next() {
+            Self::Done | Self::Conditional => Ok(match outcomes.into_iter().next() {
                 Some(Outcome::Value(context)) => {
                     Response::empty(204).with(CONTEXT.name, SealedContext(context).to_string())
                 }
@@ -263,6 +298,12 @@ impl ResponseFormat {
             Self::Bytes => match outcomes.into_iter().next() {
                 Some(Outcome::Value(bytes)) => {
                     Ok(Response::new(200, BYTES.name, bytes).with("Vary", "Accept"))
+                }
+                _ => Err(no_such_key()),
+            },
+            Self::Tagged => match outcomes[..] {
+                [_, Outcome::Integer(version)] => {
+                    Ok(Self::Bytes.finish(outcomes)?.with("ETag", format!("\"{version}\"")))
                 }
                 _ => Err(no_such_key()),
             },

@@ -9,6 +9,8 @@
 //! Invariant: unless a change was forced, no datacenter runs a call under the new choice while a
 //! node may still run one under the old, or before it has what those calls have written.
 
+use std::collections::BTreeSet;
+
 use api::{Away, Call, CallOrder, Home, Keyspaces};
 use causality::NodeId;
 use cells::Keyspace;
@@ -25,7 +27,7 @@ use crate::mutation::Mutation;
 pub(crate) struct Homes {
     /// The keyspaces that have a home, or are moving.
     pub(crate) homed: Keyspaces,
-    /// Of those, the ones that are not at home in this datacenter.
+    /// Of those, the ones that are linearizable, or not at home in this datacenter.
     pub(crate) foreign: Keyspaces,
     /// Of those, the ones whose change of home is not complete.
     pub(crate) moving: Keyspaces,
@@ -38,6 +40,8 @@ pub(crate) enum Place<'a> {
     Anywhere,
     Here,
     Afar(&'a str, Away),
+    /// The leader of its group: in this datacenter, or with `None` in the first that is in reach.
+    Agreed(Keyspace, Option<&'a str>),
     /// None, until a change of home is complete.
     Moving,
     /// None: its keyspaces have different homes.
@@ -55,6 +59,12 @@ pub enum HomeError {
         /// Those of the members.
         known: String,
     },
+    /// A keyspace that all datacenters agree on would stop with the loss of one.
+    #[error(
+        "datacenter `{0}` has half of the copies or more, so its loss would stop the keyspace: \
+         name one datacenter in place of `all`, or add a third"
+    )]
+    NoThird(String),
     /// A member might go on running the keyspace.
     #[error(
         "node {} does not answer, and may still run calls on this keyspace: wait for it, or add \
@@ -81,7 +91,9 @@ impl Homes {
             if is_moving || home.is_some() {
                 homes.homed.insert(*keyspace);
             }
-            if is_moving || home.is_some_and(|home| home.datacenter != datacenter) {
+            if is_moving
+                || home.is_some_and(|home| home.datacenter != datacenter || home.is_linearizable)
+            {
                 homes.foreign.insert(*keyspace);
             }
         }
@@ -108,8 +120,19 @@ impl Context {
         if !used.intersection(moving).is_empty() {
             return Place::Moving;
         }
+        let linearizable = |keyspace| {
+            Some((keyspace, self.home_of(keyspace).filter(|home| home.is_linearizable)?))
+        };
+        if let Some((keyspace, home)) = used.iter().find_map(linearizable) {
+            return match call.keyspaces() == Keyspaces::of(keyspace) {
+                true => {
+                    Place::Agreed(keyspace, (!home.is_everywhere()).then_some(&home.datacenter))
+                }
+                false => Place::Several,
+            };
+        }
         let mut homes = used.iter().filter_map(|keyspace| self.home_of(keyspace));
-        let Some(Home { datacenter, away }) = homes.next() else { return Place::Anywhere };
+        let Some(Home { datacenter, away, .. }) = homes.next() else { return Place::Anywhere };
         let strictest = |away: Away, other: &Home| {
             (other.datacenter == *datacenter).then(|| away.min(other.away))
         };
@@ -128,6 +151,12 @@ impl Context {
     pub(crate) fn is_only_writer(&self, keyspace: Keyspace) -> bool {
         !self.membership.homes.foreign.contains(keyspace)
             && self.home_of(keyspace).is_some_and(|home| home.away == Away::Refuse)
+    }
+
+    /// The datacenters that have members, by name.
+    pub(crate) fn datacenter_names(&self) -> BTreeSet<&str> {
+        let members = self.membership.roster.view.members().filter(|member| !member.state.is_out());
+        members.map(|member| member.datacenter.as_str()).collect()
     }
 
     pub(crate) fn datacenter_of(&self, node: NodeId) -> Option<&str> {
@@ -158,8 +187,9 @@ pub(crate) fn awaited<'a>(
         // A roster that has a choice has the members in it.
         let Some(member) = roster.view.get(*node) else { return true };
         let home = record.choice.home.as_ref();
-        let may_write = home
-            .is_none_or(|home| home.datacenter == member.datacenter || home.away == Away::Merge);
+        let may_write = home.is_none_or(|home| {
+            home.datacenter == member.datacenter || home.away == Away::Merge || home.is_everywhere()
+        });
         let last = if may_write { MoveStep::CaughtUp } else { MoveStep::Stopped };
         !member.state.is_out() && *step < last
     })
@@ -185,17 +215,19 @@ pub(crate) fn change_home(
     }
     let mut roster = cx.membership.roster.clone();
     let before = roster.homes.get(&keyspace).map(|it| it.choice.clone()).unwrap_or_default();
-    if before.home == home && !(is_forced && cx.membership.homes.moving.contains(keyspace)) {
+    // A forced choice is made anew: a linearizable keyspace then goes on with what is left of it.
+    if before.home == home && !is_forced {
         return Ok(before);
     }
     let me = cx.config.me;
     let (answering, silent): (Vec<_>, Vec<_>) =
         cx.other_members().chain([me]).partition(|node| *node == me || cx.is_responsive(*node));
-    if let Some(Home { datacenter: name, .. }) = &home {
+    if home.as_ref().is_some_and(Home::is_everywhere) {
+        check_majorities(cx)?;
+    } else if let Some(Home { datacenter: name, .. }) = &home {
         let is_there = |node: &NodeId| cx.datacenter_of(*node) == Some(name);
-        if !answering.iter().chain(&silent).any(is_there) {
-            let known = answering.iter().chain(&silent).filter_map(|node| cx.datacenter_of(*node));
-            let known = Vec::from_iter(std::collections::BTreeSet::from_iter(known)).join(", ");
+        if !cx.datacenter_names().contains(name.as_str()) {
+            let known = Vec::from_iter(cx.datacenter_names()).join(", ");
             return Err(HomeError::UnknownDatacenter { name: name.clone(), known });
         }
         let is_same = before.home.as_ref().is_some_and(|home| home.datacenter == *name);
@@ -213,4 +245,19 @@ pub(crate) fn change_home(
     roster.homes.insert(keyspace, HomeRecord { choice: choice.clone(), steps });
     cx.membership.ordered = Some(roster);
     Ok(choice)
+}
+
+/// Checks that a majority of each shard's owners is left when one of several datacenters is lost.
+fn check_majorities(cx: &Context) -> Result<(), HomeError> {
+    for owners in (0..cx.topology.shard_count()).map(|shard| cx.topology.owners(shard)) {
+        for owner in owners.iter() {
+            let count = owners.iter().filter(|other| other.datacenter == owner.datacenter).count();
+            if count < owners.len() && 2 * count >= owners.len() {
+                return Err(HomeError::NoThird(
+                    cx.datacenter_of(owner.node).unwrap_or_default().into(),
+                ));
+            }
+        }
+    }
+    Ok(())
 }

@@ -279,6 +279,24 @@ impl Coordinator {
         self.lose(cx, owner, lost);
     }
 
+    /// Routes the reads again that wait for a silent node of a home.
+    pub(super) fn repeat_home_reads(&mut self, cx: &mut Context) {
+        let silent = cx.linked_peers().into_iter().filter(|it| !cx.is_heard_within(*it, SILENT_MS));
+        for node in Vec::from_iter(silent) {
+            let may_repeat = |request: &wire::RequestId| {
+                self.forwards.out.get(*request).is_some_and(
+                    |Forwarded { role, incoming, .. }| {
+                        matches!(role, Role::Home(_))
+                            && !incoming.call.operation.is_write()
+                            && !self.pipelines.is_before_write(incoming.requester)
+                    },
+                )
+            };
+            let lost = self.forwards.sent_to(node).filter(may_repeat).collect();
+            self.lose(cx, node, lost);
+        }
+    }
+
     fn lose(&mut self, cx: &mut Context, owner: NodeId, lost: Vec<wire::RequestId>) {
         for request in lost {
             let Some(mut forwarded) = self.forwards.remove(request) else { continue };

@@ -36,8 +36,8 @@ enum Purpose {
     Session(Box<IncomingCall>, AckPolicy),
     /// So many held calls of the pipeline in which the reads are in flight.
     Pipeline(usize),
-    /// This datacenter becomes the home of a keyspace.
-    Home,
+    /// This datacenter becomes the home of a keyspace, and needs this shard.
+    Home(u16),
 }
 
 impl Coordinator {
@@ -87,30 +87,29 @@ impl Coordinator {
         self.gatherings.insert(id, Gathering { level: Level::One, reads_left, purpose });
     }
 
-    /// Starts to fetch whole shards, each at its level.
+    /// Starts to fetch a whole shard.
     pub(super) fn gather_for_home(
         &mut self,
         cx: &mut Context,
-        reads: Vec<(u16, Level)>,
+        shard: u16,
+        read: Level,
     ) -> TransactionId {
-        let (id, reads_left) = (self.transactions.new_id(), reads.len());
-        for (shard, read) in reads {
-            let call = Call {
-                keyspace: Keyspace::OWN,
-                key: Vec::new(),
-                read,
-                write: read,
-                session: None,
-                staleness: None,
-                order: CallOrder::Near,
-                operation: read_of_shard(shard),
-            };
-            let (requester, deadline) = (Requester::Gathering(id), cx.deadline());
-            let one = IncomingCall::new(requester, shard, call, Needs::Nothing, deadline);
-            self.read_and_run(cx, one, read, AckPolicy::All);
-        }
-        let purpose = Purpose::Home;
-        self.gatherings.insert(id, Gathering { level: Level::One, reads_left, purpose });
+        let call = Call {
+            keyspace: Keyspace::OWN,
+            key: Vec::new(),
+            read,
+            write: read,
+            session: None,
+            staleness: None,
+            order: CallOrder::Near,
+            operation: read_of_shard(shard),
+        };
+        let id = self.transactions.new_id();
+        let one =
+            IncomingCall::new(Requester::Gathering(id), shard, call, Needs::Nothing, cx.deadline());
+        self.read_and_run(cx, one, read, AckPolicy::All);
+        let purpose = Purpose::Home(shard);
+        self.gatherings.insert(id, Gathering { level: read, reads_left: 1, purpose });
         id
     }
 
@@ -171,8 +170,8 @@ impl Coordinator {
         }
         let read_at = Some(gathering.level);
         match (gathering.purpose, outcome) {
-            (Purpose::Home, outcome) => {
-                self.moves.end_read(cx.now, id, !matches!(outcome, Outcome::Failed(_)));
+            (Purpose::Home(shard), outcome) => {
+                self.moves.end_read(cx.now, (shard, id), !matches!(outcome, Outcome::Failed(_)));
             }
             (
                 Purpose::Transaction(incoming, _) | Purpose::Session(incoming, _),

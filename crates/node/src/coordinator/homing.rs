@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::{Away, Call, CallError, CallOrder};
+use api::{Away, Call, CallError, CallOrder, Home};
 use causality::{Dot, Instant, NodeId};
 use wire::{Causes, ControlMessage, HomeProbe};
 
@@ -35,6 +35,9 @@ const SLOW_MS: u64 = 1_500;
 
 /// After how long without an answer the home is away: longer than a failover there.
 const AWAY_MS: u64 = 3_000;
+
+/// After how long the next datacenter leads a linearizable keyspace. Too soon costs only time.
+const SUCCEEDED_MS: u64 = 1_300;
 
 /// What this node, as primary, knows of the homes in other datacenters.
 #[derive(Debug, Default)]
@@ -90,13 +93,44 @@ impl Homing {
         }
     }
 
+    /// The same for a linearizable keyspace, which only a primary leads.
+    pub(super) fn route_to_leader(
+        &self,
+        cx: &Context,
+        shard: u16,
+        home: Option<&str>,
+        local: Route,
+    ) -> Route {
+        match (home, local) {
+            (_, Route::Near) => Route::Later,
+            (Some(home), _) if home != cx.config.datacenter => {
+                self.route(cx, shard, (home, Away::Refuse), local)
+            }
+            (None, Route::Here) => {
+                let owners = cx.topology.all_owners(shard).iter();
+                let in_reach = owners.filter(|owner| cx.is_reachable(owner.node));
+                let earlier = in_reach.filter_map(|owner| cx.datacenter_of(owner.node));
+                let earlier = earlier.filter(|name| **name < *cx.config.datacenter);
+                match earlier.filter(|name| !self.is_silent(cx, name, shard, SUCCEEDED_MS)).min() {
+                    Some(home) => self.route(cx, shard, (home, Away::Refuse), local),
+                    None => Route::Here,
+                }
+            }
+            _ => local,
+        }
+    }
+
     fn presence(&self, home: &str, shard: u16) -> Option<Presence> {
         self.presence.get(home)?.get(usize::from(shard)).copied()
     }
 
-    /// Silence counts only while this node asks and listens: not across a long script.
     pub(crate) fn is_away(&self, cx: &Context, home: &str, shard: u16) -> bool {
-        self.presence(home, shard).is_some_and(|it| it.since.plus(AWAY_MS) <= self.probed_at)
+        self.is_silent(cx, home, shard, AWAY_MS)
+    }
+
+    /// Silence counts only while this node asks and listens: not across a long script.
+    fn is_silent(&self, cx: &Context, home: &str, shard: u16, span_ms: u64) -> bool {
+        self.presence(home, shard).is_some_and(|it| it.since.plus(span_ms) <= self.probed_at)
             && cx.now < self.probed_at.plus(FRESH_MS)
     }
 
@@ -152,7 +186,16 @@ impl Coordinator {
         }
         let was_deaf = self.homing.probed_at.plus(FRESH_MS) <= cx.now || self.is_in_transaction();
         let homes = cx.membership.homes.foreign.iter().filter_map(|keyspace| cx.home_of(keyspace));
-        let mut homes: BTreeSet<String> = homes.map(|home| home.datacenter.clone()).collect();
+        let names = |home: &Home| match home.is_everywhere() {
+            true => cx
+                .datacenter_names()
+                .into_iter()
+                .filter(|name| **name < *cx.config.datacenter)
+                .map(str::to_owned)
+                .collect(),
+            false => vec![home.datacenter.clone()],
+        };
+        let mut homes: BTreeSet<String> = homes.flat_map(names).collect();
         homes.remove(&cx.config.datacenter);
         let Self { homing, primaries, .. } = self;
         homing.probed_at = cx.now;
@@ -174,6 +217,8 @@ impl Coordinator {
         }
         asked.retain(|node, _| cx.is_reachable(*node));
         asked.into_iter().for_each(|(to, shards)| homing.probe(cx, to, shards));
+        self.repeat_home_reads(cx);
+        self.review_groups(cx);
     }
 
     pub(crate) fn on_home_request(&mut self, cx: &mut Context, from: NodeId, mut probe: HomeProbe) {
@@ -217,7 +262,9 @@ impl Coordinator {
             Place::Anywhere | Place::Here => true,
             // A primary waits until it knows whether the home is away.
             Place::Afar(_, Away::Merge) => !self.primaries.leads(cx.now, incoming.shard),
-            Place::Afar(_, Away::Refuse) | Place::Moving | Place::Several => false,
+            Place::Afar(_, Away::Refuse) | Place::Agreed(..) | Place::Moving | Place::Several => {
+                false
+            }
         }
     }
 }
@@ -227,7 +274,9 @@ impl Coordinator {
 pub(super) fn may_run_here(cx: &Context, call: &Call) -> bool {
     match cx.place_of(call) {
         Place::Anywhere => true,
-        Place::Here | Place::Afar(_, Away::Merge) => call.order == CallOrder::Primary,
+        Place::Here | Place::Afar(_, Away::Merge) | Place::Agreed(..) => {
+            call.order == CallOrder::Primary
+        }
         Place::Afar(..) => call.order == CallOrder::Primary && cx.is_mutated(Mutation::AwayMerges),
         Place::Moving | Place::Several => false,
     }
@@ -246,6 +295,7 @@ pub(super) fn routing_error(cx: &Context, call: &Call) -> CallError {
     match cx.place_of(call) {
         Place::Anywhere | Place::Here => CallError::NoPrimary,
         Place::Afar(..) | Place::Moving => CallError::HomeAway,
+        Place::Agreed(..) => CallError::NoMajority,
         Place::Several => CallError::OtherHome,
     }
 }

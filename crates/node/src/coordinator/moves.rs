@@ -30,14 +30,20 @@ pub(super) struct Moves {
     due: Instant,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum Stage {
     /// Transactions that were admitted before may still write.
     Begun,
     /// Calls up to this request may still be acknowledged.
     Draining(RequestId),
-    Reading(TransactionId),
-    Read,
+    /// The shards that have not been fetched yet.
+    Reading(BTreeMap<u16, Read>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Read {
+    Due(Instant),
+    Begun(TransactionId),
 }
 
 impl Moves {
@@ -45,11 +51,15 @@ impl Moves {
         (!cx.membership.homes.moving.is_empty()).then_some(self.due)
     }
 
-    /// Notes the end of a new home's reads.
-    pub(super) fn end_read(&mut self, now: Instant, id: TransactionId, is_complete: bool) {
-        for (_, stage) in self.open.values_mut().filter(|(_, it)| *it == Stage::Reading(id)) {
-            *stage = if is_complete { Stage::Read } else { Stage::Begun };
-            self.due = if is_complete { now } else { now.plus(READ_AGAIN_MS) };
+    /// Notes the end of a read of a shard.
+    pub(super) fn end_read(&mut self, now: Instant, read: (u16, TransactionId), is_complete: bool) {
+        for (_, stage) in self.open.values_mut() {
+            if let Stage::Reading(left) = stage
+                && left.get(&read.0) == Some(&Read::Begun(read.1))
+            {
+                left.remove(&read.0);
+                left.extend((!is_complete).then(|| (read.0, Read::Due(now.plus(READ_AGAIN_MS)))));
+            }
         }
     }
 }
@@ -59,6 +69,7 @@ impl Coordinator {
         self.moves.due = cx.now;
         self.moves.open.retain(|keyspace, _| cx.membership.homes.moving.contains(*keyspace));
         self.primaries.schedule_now();
+        self.groups.wake_all();
     }
 
     /// Makes the steps that are possible now.
@@ -72,8 +83,8 @@ impl Coordinator {
         }
         for keyspace in cx.membership.homes.moving.iter() {
             let record = cx.membership.roster.homes[&keyspace].clone();
-            let known = self.moves.open.get(&keyspace).filter(|(it, _)| *it == record.choice);
-            let stage = known.map_or(Stage::Begun, |(_, stage)| *stage);
+            let known = self.moves.open.remove(&keyspace).filter(|(it, _)| *it == record.choice);
+            let stage = known.map_or(Stage::Begun, |(_, stage)| stage);
             let stage = self.advance_move(cx, keyspace, &record, stage);
             self.moves.open.insert(keyspace, (record.choice, stage));
         }
@@ -93,40 +104,42 @@ impl Coordinator {
                 if self.calls.oldest().is_none_or(|oldest| last < oldest) {
                     take_step(cx, keyspace, MoveStep::Stopped);
                 }
-                stage
+                Stage::Draining(last)
             }
-            (Some(MoveStep::Asked), _) if !self.transactions.may_write(keyspace) => {
+            (Some(MoveStep::Asked), _)
+                if !self.transactions.may_write(keyspace) && !self.groups.has(keyspace) =>
+            {
                 Stage::Draining(cx.new_request())
             }
-            (Some(MoveStep::Stopped), Stage::Begun | Stage::Draining(_)) if have_all_stopped => {
-                self.catch_up(cx, record)
+            (Some(MoveStep::Stopped), Stage::Reading(mut left)) => {
+                self.catch_up(cx, record, &mut left);
+                if left.is_empty() {
+                    take_step(cx, keyspace, MoveStep::CaughtUp);
+                }
+                Stage::Reading(left)
             }
-            (Some(MoveStep::Stopped), Stage::Read) => {
-                take_step(cx, keyspace, MoveStep::CaughtUp);
-                stage
-            }
-            _ => stage,
+            (Some(MoveStep::Stopped), _) if have_all_stopped => Stage::Reading(
+                cx.replicas.shards().map(|shard| (shard, Read::Due(cx.now))).collect(),
+            ),
+            (_, stage) => stage,
         }
     }
 
     /// Starts to fetch what other owners have. A shard that is not served is fetched anyway.
-    fn catch_up(&mut self, cx: &mut Context, record: &HomeRecord) -> Stage {
+    fn catch_up(&mut self, cx: &mut Context, record: &HomeRecord, left: &mut BTreeMap<u16, Read>) {
         let is_forced = record.choice.is_forced;
         let levels = if is_forced { &LEVELS[..] } else { &LEVELS[..SAFE_LEVELS_COUNT] };
-        let answers =
-            |node| cx.is_reachable(node) && (!is_forced || record.steps.contains_key(&node));
-        let read = |shard| {
-            let owners = cx.topology.owners(shard);
+        left.retain(|shard, _| cx.serves(*shard) && !cx.is_mutated(Mutation::HomeNotCaughtUp));
+        for (shard, read) in left {
+            let owners = cx.topology.owners(*shard);
+            let answers =
+                |node| cx.is_reachable(node) && (!is_forced || record.steps.contains_key(&node));
             let is_met = |level: &&Level| Requirement::new(**level, &owners).can_be_met(answers);
-            Some((shard, *levels.iter().find(is_met)?))
-        };
-        let served = cx.replicas.shards().filter(|shard| cx.serves(*shard));
-        match served.map(read).collect::<Option<Vec<_>>>() {
-            None => Stage::Begun,
-            Some(reads) if reads.is_empty() || cx.is_mutated(Mutation::HomeNotCaughtUp) => {
-                Stage::Read
+            if matches!(*read, Read::Due(due) if due <= cx.now)
+                && let Some(level) = levels.iter().find(is_met)
+            {
+                *read = Read::Begun(self.gather_for_home(cx, *shard, *level));
             }
-            Some(reads) => Stage::Reading(self.gather_for_home(cx, reads)),
         }
     }
 }

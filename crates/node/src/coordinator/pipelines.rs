@@ -302,6 +302,7 @@ const fn is_unavailable(outcome: &Outcome) -> bool {
                 | CallError::Unanswered
                 | CallError::NoPrimary
                 | CallError::HomeAway
+                | CallError::NoMajority
                 | CallError::SessionAhead
                 | CallError::TooStale { .. }
         )

@@ -14,6 +14,7 @@ use super::homing::may_run_here;
 use super::read_plan::{last_resort_ms, leaf_hash, scope_of};
 use super::routing::can_run;
 use super::sessions::{Needs, Touch};
+use crate::cluster::homes::Place;
 use crate::cluster::levels::{AckPolicy, Nodes, Requirement};
 use crate::context::Context;
 use crate::event::{ReplyTo, Requester};
@@ -131,6 +132,11 @@ impl Coordinator {
         let request = cx.new_request();
         if let Phase::Reading { call, scope, plan, .. } = &mut waiting.phase {
             **plan = self.calls.plan_read(cx, shard, *scope, &waiting.requirement);
+            // A group must not wait for a datacenter that has just been lost.
+            if matches!(waiting.reply_to.requester, Requester::Group(_)) {
+                plan.asked.append(&mut plan.reserve);
+                (plan.first_count, plan.hedge_at) = (plan.asked.len(), None);
+            }
             plan.local_hash = leaf_hash(cx, shard, call);
             // Equal versions say nothing about one that arrives before the call runs.
             plan.is_exact = matches!(waiting.reply_to.requester, Requester::Gathering(_))
@@ -211,7 +217,7 @@ pub(super) fn read_phase_level(
     call: &Call,
     ack_policy: AckPolicy,
 ) -> Level {
-    if call.operation.is_blind() {
+    if call.operation.is_blind() || matches!(cx.place_of(call), Place::Agreed(..)) {
         return Level::One;
     }
     let level = read_level(cx, shard, call);

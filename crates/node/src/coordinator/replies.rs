@@ -71,6 +71,11 @@ impl Coordinator {
                 self.forwards.answer_peer(cx, requester, outcome, is_sloppy);
             }
             Requester::Gathering(id) => self.on_gathered(cx, id, outcome),
+            Requester::Group(id) => {
+                let outcome =
+                    if is_sloppy { Outcome::Failed(CallError::NoMajority) } else { outcome };
+                self.on_group_answer(cx, id, outcome);
+            }
             Requester::Mover(id) => self.rights.answered(id, outcome),
             Requester::Transaction(id) => {
                 if let Some(reply) = self.transactions.end_part(id, outcome, is_sloppy) {

@@ -125,6 +125,7 @@ impl Coordinator {
         let route = match cx.place_of(&incoming.call) {
             Place::Anywhere | Place::Here => local,
             Place::Afar(home, away) => self.homing.route(cx, incoming.shard, (home, away), local),
+            Place::Agreed(_, home) => self.homing.route_to_leader(cx, incoming.shard, home, local),
             Place::Moving => Route::Later,
             Place::Several => Route::Nowhere,
         };
@@ -385,7 +386,7 @@ fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
     let mode = match route {
         Route::Primary(node) | Route::Home(node) if may_join_sequence(cx, incoming) => {
             match cx.place_of(call) {
-                Place::Afar(..) => Mode::ProxiedSequence(node),
+                Place::Afar(..) | Place::Agreed(..) => Mode::ProxiedSequence(node),
                 _ => Mode::Sequence(node),
             }
         }
@@ -396,7 +397,7 @@ fn access(cx: &Context, incoming: &IncomingCall, route: Route) -> Access {
 }
 
 /// Whether a call is kept in order with those of its session on all keys. Beyond the datacenter,
-/// that would cost a round trip for each call.
+/// or with agreement, that would cost a round trip for each call.
 #[inline]
 pub(super) fn has_one_order(cx: &Context, IncomingCall { shard, call, .. }: &IncomingCall) -> bool {
     let is_local = |level| is_met_by_primary(cx, *shard, level);
@@ -404,6 +405,7 @@ pub(super) fn has_one_order(cx: &Context, IncomingCall { shard, call, .. }: &Inc
         && is_local(call.read)
         && is_local(call.write)
         && cx.topology.has_same_candidates()
+        && !matches!(cx.place_of(call), Place::Agreed(..))
 }
 
 /// Whether a call may travel behind others. Reads that need no order among themselves are quicker

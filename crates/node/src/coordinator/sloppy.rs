@@ -9,6 +9,7 @@ use super::homing::{may_run_here, routing_error};
 use super::sessions::Needs;
 use super::writes::{lack_of_space, refusal};
 use super::{Coordinator, local_ack_policy};
+use crate::cluster::homes::Place;
 use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{FallbackNode, Requirement};
 use crate::context::Context;
@@ -29,7 +30,7 @@ impl Coordinator {
         if cx.has_unfinished_writes() {
             return self.fail(requester, CallError::Busy);
         }
-        if !may_run_here(cx, call) {
+        if !may_run_here(cx, call) || matches!(cx.place_of(call), Place::Agreed(..)) {
             return self.fail(requester, routing_error(cx, call));
         }
         // A write is accepted anyway: it becomes a sibling of what its session has seen.

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use api::{Call, CallError, Keyspaces, Level, Operation, Outcome, SessionId};
+use api::{Call, CallError, CallOrder, Keyspaces, Level, Operation, Outcome, SessionId};
 use cells::{Keyspace, OwnedOp};
 use smallvec::SmallVec;
 
@@ -47,8 +47,12 @@ struct Admitted {
     /// The shard of its call, and the replicas that it runs on.
     at: (u16, ReplicaKind),
     is_run_as_primary: bool,
-    /// The keyspaces that it may not write: it was not routed by their homes.
+    /// The request of the group on whose trial it runs.
+    group: Option<u64>,
+    /// The keyspaces by whose homes it was not routed. It may only read them, if it accepts stale
+    /// reads.
     foreign: Keyspaces,
+    is_ordered: bool,
     /// The shards that it has read or written.
     used: SmallVec<[u16; 8]>,
     /// What it has written, by message and shard.
@@ -166,9 +170,6 @@ impl Admitted {
         if call.keyspace == Keyspace::OWN {
             return admit_call(cx, shard, call);
         }
-        if !self.foreign.is_empty() && !call.keyspaces().intersection(self.foreign).is_empty() {
-            self.refusal.get_or_insert(CallError::OtherHome);
-        }
         let size_max = WRITTEN_SIZE_MAX * if call.operation.needs_room() { 1 } else { 4 };
         if self.refusal.is_none() && self.written_size > size_max {
             self.refusal = Some(CallError::TooLarge { what: "what a transaction writes".into() });
@@ -231,7 +232,9 @@ impl Coordinator {
             id,
             at,
             is_run_as_primary: reply_to.ack_policy == AckPolicy::WithPrimary,
+            group: if let Requester::Group(id) = reply_to.requester { Some(id) } else { None },
             foreign: cx.membership.homes.foreign.difference(call.keyspaces()),
+            is_ordered: call.order == CallOrder::Primary && call.staleness.is_none(),
             used: SmallVec::new(),
             written: BTreeMap::new(),
             written_size: 0,
@@ -247,6 +250,16 @@ impl Coordinator {
     /// Runs one call of the current transaction on the local replica.
     pub(crate) fn run_in_transaction(&mut self, cx: &mut Context, call: &Call) -> Outcome {
         let running = self.transactions.admitted.front_mut().expect("a transaction is running");
+        // Scripts are stored outside the order of a keyspace.
+        if let Some(id) = running.group.filter(|_| !call.keyspaces().is_empty()) {
+            return self.try_in_transaction(cx, id, call);
+        }
+        if !running.foreign.is_empty()
+            && !call.keyspaces().intersection(running.foreign).is_empty()
+            && (running.is_ordered || call.operation.is_write())
+        {
+            return Outcome::Failed(running.refusal.insert(CallError::OtherHome).clone());
+        }
         let at = match (shard_of_call(cx, call), running.at) {
             (None, _) => return Outcome::Failed(CallError::EmptyKey),
             (Some(shard), at @ (own, ReplicaKind::Fallback)) if shard == own => at,
@@ -346,6 +359,7 @@ impl Coordinator {
         if running.finality != Finality::Final && running.is_irrevocable(cx) {
             running.written.keys().for_each(|(_, shard)| self.settle_shard(cx, *shard));
         }
+        running.group.inspect(|id| self.groups.keep_said(cx, *id));
         self.note_used(cx, (reply_to.requester, session), &running);
         let Admitted { at: (own, kind), written, level, is_deposed, finality, rests_on, .. } =
             running;

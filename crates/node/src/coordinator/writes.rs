@@ -16,10 +16,11 @@ use super::fast_path::execute_point;
 use super::replies::Queued;
 use super::sessions::Touch;
 use super::tentative::{rests_on_tentative, settle_under, tentatively};
+use crate::cluster::homes::Place;
 use crate::cluster::levels::{AckPolicy, FallbackNode, Requirement, meet_level};
 use crate::context::Context;
 use crate::effect::{Effect, Write};
-use crate::event::ReplyTo;
+use crate::event::{ReplyTo, Requester};
 use crate::execute::execute;
 use crate::execute::outcomes::Executed;
 use crate::fallbacks::{OpRef, ReplicaKind};
@@ -37,6 +38,10 @@ impl Coordinator {
         shard: u16,
         call: &Call,
     ) -> bool {
+        if let Place::Agreed(keyspace, _) = cx.place_of(call) {
+            self.join_group(cx, (keyspace, shard), reply_to, call);
+            return false;
+        }
         if let Err(error) = admit_call(cx, shard, call) {
             self.sessions.touch(call.session, shard, Touch::Read);
             self.fail(reply_to.requester, error);
@@ -95,7 +100,7 @@ impl Coordinator {
         if is_strict {
             reply_to.ack_policy = AckPolicy::WithPrimary;
         }
-        let may_fall_back = is_changed && !is_strict;
+        let may_fall_back = is_changed && !is_strict && !matches!(requester, Requester::Group(_));
         let fallback_nodes = if may_fall_back { fallback_nodes(cx, shard) } else { Vec::new() };
         let is_alone = cx.topology.others(shard).is_empty() && fallback_nodes.is_empty();
         if is_changed {

@@ -16,6 +16,7 @@ use super::outcomes::{Executed, stored_count};
 use crate::context::Context;
 use crate::fallbacks::ReplicaKind;
 use crate::primaries::Primaries;
+use crate::trial::{Rows, is_group_actor};
 
 /// The most cells hashed into a key's version; a larger key uses the hash of the shard's clock.
 const CELLS_MAX: usize = 4_096;
@@ -153,7 +154,8 @@ pub(super) fn version(
         ReplicaKind::Fallback => cx.fallbacks.replica(shard),
     };
     let replica = replica.ok_or(CallError::NoOwner)?;
-    let mut reader = replica.reader(&mut cx.store, key, time)?;
+    let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
+    let mut reader = replica.reader(&mut *rows, key, time)?;
     // Cells may outlive their key: reset counters and expired data.
     if !key::exists(&mut reader)? {
         return Ok(0);
@@ -175,6 +177,10 @@ pub(super) fn version(
         count += 1;
         Ok(if count < CELLS_MAX { ReadControl::Continue } else { ReadControl::Stop })
     })?;
+    if count >= CELLS_MAX && is_group_actor(replica.actor()) {
+        // The clock changes with each batch, for the group's record.
+        return Ok(replica.next_dot().counter.cast_signed());
+    }
     if count >= CELLS_MAX {
         return Ok((replica::clock_hash(&replica.whole_clock()) >> 1).max(1).cast_signed());
     }

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use crate::context::Context;
 use crate::primaries::Primaries;
+use crate::trial::Rows;
 
 /// What an operation says it has changed, in order. It counts only if the operation succeeds.
 pub(crate) type ChangeKinds = SmallVec<[ChangeKind; 8]>;
@@ -79,5 +80,6 @@ pub(super) fn is_visible(draft: &Draft) -> bool {
 
 fn exists(cx: &mut Context, shard: u16, key: KeyAddress<'_>, at: fn(&Context) -> Millis) -> bool {
     let at = at(cx);
-    cx.replicas.get(shard).is_some_and(|replica| replica.exists(&mut cx.store, key, at) == Ok(true))
+    let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
+    cx.replicas.get(shard).is_some_and(|replica| replica.exists(&mut *rows, key, at) == Ok(true))
 }

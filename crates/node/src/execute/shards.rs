@@ -14,6 +14,7 @@ use storage::Store;
 use super::keys::type_of;
 use super::outcomes::{Executed, mint, replica_error};
 use crate::context::Context;
+use crate::trial::Rows;
 
 /// The most keys that one call looks at.
 const KEYS_MAX: u32 = 4_096;
@@ -32,20 +33,21 @@ pub(super) fn execute_on_shard(
 ) -> Result<Executed, CallError> {
     let now = cx.time();
     let replica = cx.replicas.get_mut(shard).ok_or(CallError::NoOwner)?;
+    let mut rows = Rows::of(&mut cx.store, &mut cx.overlay);
     let outcome = match operation {
         ShardOperation::Keys { from, count_max } => {
-            let (keys, next) = walk(replica, &mut cx.store, now, keyspace, *from, *count_max)?;
+            let (keys, next) = walk(replica, &mut *rows, now, keyspace, *from, *count_max)?;
             Outcome::Keys { keys, next }
         }
         ShardOperation::Count => {
-            let count = replica.count_keys(&mut cx.store, keyspace, now);
+            let count = replica.count_keys(&mut *rows, keyspace, now);
             let count = count.map_err(|error| replica_error(&error))?;
             Outcome::Integer(i64::try_from(count).unwrap_or(i64::MAX))
         }
         ShardOperation::Clear { keyspaces } => {
             let (mut ops, history) = (Vec::new(), cx.topology.history());
             for keyspace in keyspaces {
-                let cleared = clear(replica, &mut cx.store, now, *keyspace, history)?;
+                let cleared = clear(replica, &mut *rows, now, *keyspace, history)?;
                 if !cleared.is_empty() {
                     cx.changes.say(KeyAddress { keyspace: *keyspace, key: &[] }, ChangeKind::Other);
                 }

@@ -37,7 +37,8 @@ pub(super) fn stream_replication(
     operation: &StreamOperation,
 ) -> Result<StreamReplication, CallError> {
     let is_primary = primaries.leads(cx.now, shard);
-    let is_alone = cx.topology.is_sole_owner(shard);
+    // A trial sees only what is agreed, or will be with its own batch.
+    let is_alone = cx.topology.is_sole_owner(shard) || cx.overlay.is_some();
     let is_only_primary = is_primary
         && (cx.is_only_writer(keyspace)
             || cx.topology.all_owners(shard).iter().all(|owner| owner.is_local));

@@ -142,6 +142,11 @@ impl Node<dyn Store> {
                 .forwards
                 .next_deadline(&self.cx)
                 .is_some_and(|due| due <= self.cx.now)
+            || self
+                .coordinator
+                .groups
+                .next_deadline()
+                .is_some_and(|due| due <= self.cx.now && !self.coordinator.is_in_transaction())
             || self.coordinator.rights.next_deadline().is_some_and(|due| due <= self.cx.now)
     }
 }

@@ -73,6 +73,9 @@ impl Node<dyn Store> {
     pub(super) fn run_deferred(&mut self) {
         let Deferred { messages, linked, has_tasks, has_round, .. } =
             std::mem::take(&mut self.deferred);
+        if !messages.is_empty() || has_round || has_tasks {
+            self.coordinator.groups.forget_trials();
+        }
         linked.into_iter().for_each(|peer| self.compare_with(peer));
         let waited_ms = self.cx.waited_ms;
         for (from, message, arrived) in messages {

@@ -18,6 +18,7 @@ use crate::fetch::{Fetch, Fetched, UNAWAITED};
 use crate::mutation::Mutation;
 use crate::replication::hints::replay::hint_delay_ms;
 use crate::startup::on_history_request;
+use crate::trial::is_group_actor;
 
 impl Node<dyn Store> {
     /// Routes a peer's message. Stale responses are ignored.
@@ -123,7 +124,9 @@ impl Node<dyn Store> {
         }
         coordinator.settle_applied(cx, from, batch);
         let last = replication.settle_write(cx, from, request);
-        if let Some(last) = last.filter(|_| outcome == Outcome::Applied) {
+        if let Some(last) =
+            last.filter(|last| outcome == Outcome::Applied && !is_group_actor(last.actor))
+        {
             coordinator.primaries.note_acknowledged(from, shard.0, last);
         }
         coordinator.count_acknowledgement(cx, from, batch, outcome != Outcome::Unordered);

@@ -70,7 +70,6 @@ impl<S: Store + 'static> Node<S> {
         let peers = membership.others(config.me);
         let peers = peers.into_iter().map(|peer| (peer, Peer::default())).collect();
         let unstable = replicas.shards().collect();
-
         let cx = Context {
             now,
             out: Outbox::default(),
@@ -91,6 +90,8 @@ impl<S: Store + 'static> Node<S> {
             unfinished: BTreeMap::new(),
             order: Order::default(),
             handouts: Handouts::default(),
+            overlay: None,
+            not_before: Millis(0),
             ledger: Ledger::default(),
             withdrawn: Withdrawn::default(),
             changes: Changes::default(),

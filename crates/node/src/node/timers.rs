@@ -78,6 +78,8 @@ const BY_DEADLINE: &[Task] = &[
     |Node { coordinator, cx, .. }| coordinator.time_out(cx),
     |Node { coordinator, cx, .. }| coordinator.time_out_forwards(cx),
     |Node { coordinator, cx, .. }| coordinator.inquire(cx),
+    // Last, so that a trial is still fresh when the driver runs a transaction on it.
+    |Node { coordinator, cx, .. }| coordinator.advance_groups(cx),
 ];
 
 /// Those of them that go on while a transaction that has written is suspended.

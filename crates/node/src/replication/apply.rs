@@ -13,6 +13,7 @@ use crate::fallbacks::late::apply_late;
 use crate::mutation::Mutation;
 use crate::order::Cause;
 use crate::primaries::Primaries;
+use crate::trial::is_of_agreement;
 
 /// Applies all parts of a unit or none, and acknowledges each. Only a replica that is damaged or
 /// absent is left out.
@@ -47,6 +48,11 @@ pub(super) fn apply_unit(
                 outcome => outcome,
             }
         };
+        if part.ops.last().is_some_and(is_of_agreement)
+            && !cx.is_mutated(Mutation::AgreementUnflushed)
+        {
+            cx.store.require_flush();
+        }
         cx.emit(Effect::Applied { shard });
         cx.emit(Effect::Acknowledge { origin, batch: part.batch(), outcome });
     }

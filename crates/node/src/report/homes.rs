@@ -88,6 +88,12 @@ impl Node<dyn Store> {
             let state = match homes.foreign.contains(keyspace) {
                 false => HomeState::Here,
                 true if homes.moving.contains(keyspace) => HomeState::Moving,
+                true if home.is_some_and(|it| {
+                    it.is_everywhere() || it.datacenter == cx.config.datacenter
+                }) =>
+                {
+                    HomeState::Here
+                }
                 true if home.is_some_and(is_away) => HomeState::Away,
                 true => HomeState::Afar,
             };

@@ -16,6 +16,7 @@ mod doubts;
 mod exchange;
 mod hedges;
 mod hints;
+mod homes;
 mod hostile_peers;
 mod incarnations;
 mod ledger;

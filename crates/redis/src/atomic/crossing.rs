@@ -130,7 +130,7 @@ fn refuse_or_count(
     request: &Request<'_, '_>,
     example: impl FnOnce() -> String,
 ) -> Result<(), Refusal> {
-    if !request.view.has_one_primary {
+    if !request.has_one_order() {
         return Err(CROSSSLOT);
     }
     let mut crossings = request.session.hub.crossings.borrow_mut();

@@ -41,7 +41,7 @@ pub(crate) fn send_script(
     }
     let shard = |key: &[u8]| shard_of(key, request.view.shard_count);
     let other = || keys.iter().skip(1).find(|key| shard(key) != shard(first));
-    let place = (!request.view.has_one_primary).then(|| shard(first));
+    let place = (!request.has_one_order()).then(|| shard(first));
     if let Some(other) = place.and_then(|_| other()) {
         let text = b"CROSSSLOT Keys in request don't hash to the same slot: '";
         return Err(Refusal::owned([text, first, b"' and '", other, b"'"].concat()));

@@ -58,6 +58,7 @@ struct Planner<'r, 't, 'w> {
     /// The units that are being filled, and the index of the first piece that needs them.
     units: Units,
     first: usize,
+    spans_all: bool,
     needs_room: bool,
     replies_size: usize,
     /// A command has run here that no refusal can undo.
@@ -118,6 +119,7 @@ pub(crate) fn exec(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 impl<'r, 't, 'w> Planner<'r, 't, 'w> {
     fn new(request: &'r mut Request<'t, 'w>, queue: &Queue, home: Option<u16>) -> Self {
         Self {
+            spans_all: request.has_one_order(),
             request,
             pieces: VecDeque::with_capacity(queue.count() + 1),
             units: Units::new(),
@@ -130,12 +132,8 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
         }
     }
 
-    const fn spans_all(&self) -> bool {
-        self.request.view.has_one_primary
-    }
-
     fn place(&self, command: &Command, args: &[&[u8]]) -> Option<Place> {
-        match self.spans_all() {
+        match self.spans_all {
             true => Some(None),
             false if self.home.is_some() && (runs_script(command) || !is_of_data(command)) => {
                 Some(self.home)
@@ -149,7 +147,7 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
     }
 
     fn place_of_key(&self, key: &[u8]) -> Place {
-        (!self.spans_all()).then(|| shard_of(key, self.request.view.shard_count))
+        (!self.spans_all).then(|| shard_of(key, self.request.view.shard_count))
     }
 
     /// The unit of a place, with the request to fill it from.
@@ -185,7 +183,7 @@ impl<'r, 't, 'w> Planner<'r, 't, 'w> {
                 Piece::Replied(reply)
             }
             // It looks at data after all, as `CLUSTER COUNTKEYSINSLOT` does.
-            Some((calls, _)) if !calls.is_empty() && self.spans_all() => {
+            Some((calls, _)) if !calls.is_empty() && self.spans_all => {
                 return self.send(None, command, args);
             }
             Some((calls, pending)) if pending.is_last_round() && calls.iter().all(is_of_key) => {

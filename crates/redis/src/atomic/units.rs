@@ -271,7 +271,7 @@ fn sends_itself(command: &Command) -> bool {
 
 fn place_of_request(request: &Request<'_, '_>) -> Option<Place> {
     let Request { command, args, .. } = *request;
-    if request.view.has_one_primary {
+    if request.has_one_order() {
         return Some(None);
     }
     shard_of_command(request, command, args).map(Some)

@@ -192,7 +192,11 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         write_map(&describe(hub, keyspace), request.writer);
         return Ok(Step::Reply);
     }
-    if args.iter().step_by(2).any(|word| is_keyword(word, "home") || is_keyword(word, "away")) {
+    if args
+        .iter()
+        .step_by(2)
+        .any(|word| ["home", "away", "linearizable"].iter().any(|it| is_keyword(word, it)))
+    {
         return change_home(keyspace, args);
     }
     let changes = pairs(args)?;
@@ -202,22 +206,28 @@ fn keyspace(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 
 fn describe(hub: &ClientHub, keyspace: Keyspace) -> Vec<(&'static str, String)> {
     let mut settings = hub.default_consistency.of(keyspace).describe().to_vec();
-    if let Some(Home { datacenter, away }) = hub.homes.borrow().get(&keyspace) {
-        settings.extend([("home", datacenter.clone()), ("away", away.name().to_owned())]);
+    match hub.homes.borrow().get(&keyspace).cloned() {
+        Some(home) if home.is_linearizable => settings.push(("linearizable", home.datacenter)),
+        Some(home) => {
+            settings.extend([("home", home.datacenter), ("away", home.away.name().into())]);
+        }
+        None => {}
     }
     settings
 }
 
 fn change_home(keyspace: Keyspace, args: &[&[u8]]) -> Result<Step, Refusal> {
     const USAGE: Refusal = Refusal::text(
-        "ERR syntax error: use `HOME datacenter [AWAY refuse|merge] [FORCE]` or `HOME none \
-         [FORCE]`, without other settings",
+        "ERR syntax error: use `HOME datacenter [AWAY refuse|merge]`, `LINEARIZABLE \
+         datacenter|all` or `HOME none`, perhaps with FORCE, and without other settings",
     );
     let (args, is_forced) = match args {
         [rest @ .., last] if args.len() > 2 && is_keyword(last, "force") => (rest, true),
         _ => (args, false),
     };
+    let is_linearizable = is_keyword(args[0], "linearizable");
     let (name, away) = match args {
+        [_, name] if is_linearizable => (name, Some(Away::Refuse)),
         [home, ..] if !is_keyword(home, "home") => return Err(USAGE),
         [_, name] if is_keyword(name, "none") => (name, None),
         [_, name] => (name, Some(Away::Refuse)),
@@ -226,7 +236,9 @@ fn change_home(keyspace: Keyspace, args: &[&[u8]]) -> Result<Step, Refusal> {
         }
         _ => return Err(USAGE),
     };
-    let home = away.map(|away| Home { datacenter: String::from_utf8_lossy(name).into(), away });
+    let is_all = is_linearizable && is_keyword(name, Home::ALL);
+    let datacenter = if is_all { Home::ALL.into() } else { String::from_utf8_lossy(name).into() };
+    let home = away.map(|away| Home { datacenter, away, is_linearizable });
     Ok(Step::Query(Query::ChangeHome { keyspace, home, is_forced }))
 }
 

@@ -1,7 +1,7 @@
 //! Applications whose keyspace has a home, while an operator keeps moving it.
 //!
 //! - `db0` refuses when its home is away. All datacenters use the same keys there, and the history
-//!   of all must have one order.
+//!   of all must have one order. If it is linearizable, only lost disks excuse anything.
 //! - `db1` has no home. It holds the data of the jobs that are queued in `db0`: a worker that has a
 //!   job finds its data.
 //! - `db2` merges when its home is away, and is moved by force. Its accounts must still add up.
@@ -16,6 +16,8 @@ use crate::setup::Setup;
 pub(super) enum HomeJob {
     /// Moves `db0` to a datacenter.
     Move(usize),
+    /// Makes `db0` linearizable in a datacenter, or in all.
+    Agree(Option<usize>),
     /// Moves `db2` to a datacenter, or takes its home away.
     Force(Option<usize>),
     Enqueue(usize),
@@ -35,7 +37,15 @@ impl Homes {
     /// Draws a job; `None` leaves it to the other applications.
     pub(super) fn draw(&self, rng: &mut Rng, number: usize, setup: &Setup) -> Option<HomeJob> {
         let datacenter = rng.usize(..setup.datacenters.len());
+        let agree = HomeJob::Agree(
+            (rng.u8(..4) == 0 || !setup.has_spare_datacenter()).then_some(datacenter),
+        );
         match rng.u32(..600) {
+            _ if !self.is_set && setup.is_linearizable => {
+                Some(HomeJob::Agree((!setup.has_spare_datacenter()).then_some(0)))
+            }
+            0 if setup.is_linearizable => Some(agree),
+            1 if setup.is_linearizable => None,
             _ if !self.is_set => Some(HomeJob::Move(0)),
             0 | 1 => Some(HomeJob::Move(datacenter)),
             2 => Some(HomeJob::Force(None)),
@@ -54,7 +64,7 @@ impl Homes {
         is_ordered: bool,
     ) -> Result<(), String> {
         match (job, replies) {
-            (HomeJob::Move(_), _) => self.is_set = true,
+            (HomeJob::Move(_) | HomeJob::Agree(_), _) => self.is_set = true,
             (HomeJob::Enqueue(number), _) if is_ordered => {
                 self.stored.insert(number.to_string());
             }
@@ -75,6 +85,8 @@ impl HomeJob {
         let [jobs, data] = if has_tags { ["{work}jobs", "{work}data"] } else { ["jobs", "data"] };
         match self {
             Self::Move(to) => format!("STARLING KEYSPACE db0 HOME dc{to}"),
+            Self::Agree(Some(to)) => format!("STARLING KEYSPACE db0 LINEARIZABLE dc{to}"),
+            Self::Agree(None) => "STARLING KEYSPACE db0 LINEARIZABLE all".to_owned(),
             Self::Force(Some(to)) => {
                 format!("STARLING KEYSPACE db2 HOME dc{to} AWAY merge FORCE")
             }

@@ -63,7 +63,7 @@ impl Job {
             Workload::Calls | Workload::Connections | Workload::Applications => {}
         }
         let (from, to, count) = (rng.u8(0..4), rng.u8(0..4), rng.u32(1..20));
-        promises.has_tags = !setup.has_one_primary();
+        promises.has_tags = !setup.has_one_primary() || setup.is_linearizable;
         let slots = if promises.has_tags { Slots::One } else { Slots::Many };
         promises.has_homes = setup.has_homes;
         if let Some(job) =

@@ -94,7 +94,7 @@ impl World<'_> {
             history.calls.extend(self.history.records().iter().filter_map(|one| self.call_of(one)));
         }
         let excuses = std::mem::take(&mut self.order.late).excuses();
-        for call in &mut history.calls {
+        for call in history.calls.iter_mut().filter(|_| !self.setup.is_linearizable) {
             // The calls of the older workloads do not spell their keys.
             call.may_merge = match self.setup.workload {
                 Workload::Calls => excuses.overlap(call),
@@ -118,6 +118,11 @@ impl World<'_> {
         let (setup, datacenter) = (self.setup, self.machines[at].datacenter);
         let is_near = |other: &&usize| self.machines[**other].datacenter == datacenter;
         let owner_count = setup.owner_counts().nth(datacenter).unwrap_or(0) as usize;
+        // A linearizable keyspace flushes under every policy.
+        let keeps_flushed = |fault: &&str| !["wipe", "restore", "rot", "members"].contains(fault);
+        if setup.is_linearizable && setup.faults.iter().all(keeps_flushed) {
+            return false;
+        }
         setup.faults.contains(&"restore")
             || setup.flush != FlushPolicy::Always
             || self.order.emptied.iter().filter(is_near).count() > owner_count / 2

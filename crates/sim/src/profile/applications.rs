@@ -76,6 +76,21 @@ pub(super) fn homes(rng: &mut Rng) -> Setup {
     }
 }
 
+/// The same with a linearizable keyspace, in one datacenter or in several.
+pub(super) fn linearizable(rng: &mut Rng) -> Setup {
+    let mut setup = homes(rng);
+    let datacenters =
+        [vec![3], vec![4], vec![1, 1, 1], vec![1, 1, 1], vec![2, 2, 1], vec![3, 3], vec![3, 3, 3]];
+    setup.datacenters.clone_from(pick(rng, &datacenters));
+    match setup.datacenters.contains(&1) {
+        true => setup.faults.retain(|fault| *fault != "members"),
+        false => setup.faults.extend((rng.u8(..4) == 0).then_some("members")),
+    }
+    let fault_every_ms = setup.fault_every_ms.map(|_| *pick(rng, &[600, 1_500, 3_000]));
+    let flush = *pick(rng, &[FlushPolicy::Always, FlushPolicy::Os]);
+    Setup { is_linearizable: true, flush, fault_every_ms, timeout_ms: 300_000, ..setup }
+}
+
 /// The same applications on three nodes, with many clients, while primaries keep changing.
 pub(super) fn failover(rng: &mut Rng) -> Setup {
     Setup {

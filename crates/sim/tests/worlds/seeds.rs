@@ -236,6 +236,11 @@ fn homes() {
 }
 
 #[test]
+fn linearizable() {
+    check("linearizable", 12, 40);
+}
+
+#[test]
 fn truncated() {
     check("truncated", 40, 40);
 }
@@ -374,6 +379,12 @@ fn named_seeds() {
         ("mixed", 446_669),
         // Sealing rounds restarted faster than exchanges ran, and blocked incoming operations.
         ("mixed", 465_950),
+        // A primary with a full disk passed a home's answer on without its causes.
+        ("homes", 170),
+        // A new home read all shards again whenever the read of one was lost.
+        ("homes", 700_262),
+        // A cluster was sharded while a unit was on its way that named a cause in another shard.
+        ("ordered", 700_845),
         // A failed start truncated a damaged last log record. The next start saw no damage and
         // reused dots.
         ("true_clocks", 453),

@@ -119,7 +119,11 @@ mod tests {
             peers: "h:2".into(),
         };
         let view = View::restore(members, PlacementVersion::V1, Epoch(4));
-        let home = Some(api::Home { datacenter: "a".into(), away: api::Away::Merge });
+        let home = Some(api::Home {
+            datacenter: "a".into(),
+            away: api::Away::Merge,
+            is_linearizable: false,
+        });
         let choice = crate::HomeChoice { revision: 2, home, is_forced: true };
         let record = HomeRecord { choice, steps: [(NodeId(1), crate::MoveStep::Stopped)].into() };
         let homes = [(Keyspace(2), record)].into();

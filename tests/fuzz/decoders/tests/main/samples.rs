@@ -201,7 +201,11 @@ fn roster(rng: &mut Rng) -> Roster {
     let contact =
         Contact { stamp: 1, incarnation: Incarnation(3), redis: "a:1".into(), peers: "a:2".into() };
     let contacts = members.iter().map(|member| (member.id, contact.clone())).collect();
-    let home = Some(api::Home { datacenter: "dc".into(), away: api::Away::Refuse });
+    let home = Some(api::Home {
+        datacenter: "dc".into(),
+        away: api::Away::Refuse,
+        is_linearizable: rng.bool(),
+    });
     let choice = wire::HomeChoice { revision: 1, home, is_forced: false };
     let steps = members.iter().map(|member| (member.id, wire::MoveStep::Stopped)).collect();
     let homes = [(cells::Keyspace(rng.u32(1..4)), wire::HomeRecord { choice, steps })].into();

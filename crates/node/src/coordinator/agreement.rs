@@ -1,0 +1,283 @@
+//! Linearizable keyspaces: Paxos over one shared register for each shard.
+//!
+//! A *group* is one shard of one such keyspace. Its leader runs the waiting calls on a trial, and
+//! has their operations decided before any node applies them. Owners decide nothing: they store
+//! and merge the group's [`record`], which is written and read at a quorum like any key.
+//!
+//! ```text
+//! take over  write a promise -> check -> fetch what precedes the proposal found -> decide it
+//! decide     write the proposal -> check -> apply, send and answer
+//! check      a quorum read, begun after the step before; a higher ballot ends the leadership
+//! ```
+//!
+//! Invariants: a replica applies only decided operations of a group's actor, and a leader runs a
+//! batch only on exactly those. A call is answered only after a check that began after it ran.
+
+mod batches;
+mod leading;
+mod record;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use api::{Call, CallError, Home, Level, Outcome};
+use causality::{Actor, HybridTime, Incarnation, Instant, Tag};
+use cells::{Keyspace, OwnedOp};
+use codec::Coded;
+use wire::HomeChoice;
+
+use super::Coordinator;
+use super::call::IncomingCall;
+use super::sessions::Needs;
+use crate::context::Context;
+use crate::event::{ReplyTo, Requester};
+use crate::primaries::route::Route;
+use crate::trial::{GROUP_NODE, RECORD_PREFIX};
+use batches::Batch;
+use record::Ballot;
+
+/// How often a group with waiting calls looks at their deadlines.
+const LOOK_EVERY_MS: u64 = 50;
+
+/// A keyspace and a shard.
+type GroupId = (Keyspace, u16);
+
+/// The groups that this node leads, or is about to.
+#[derive(Debug, Default)]
+pub(crate) struct Groups {
+    open: BTreeMap<GroupId, Box<Group>>,
+    /// The group of each request that has not been answered.
+    requests: BTreeMap<u64, GroupId>,
+    due: Option<Instant>,
+    /// The number and the bytes of the waiting calls.
+    load: (usize, usize),
+    has_trials: bool,
+}
+
+#[derive(Debug)]
+struct Group {
+    id: GroupId,
+    choice: HomeChoice,
+    actor: Actor,
+    level: Level,
+    key: Vec<u8>,
+    /// Each with its size.
+    waiting: VecDeque<(IncomingCall, usize)>,
+    stage: Stage,
+    /// The request that the stage waits for, and then its outcome.
+    request: Option<u64>,
+    answer: Option<Outcome>,
+    due: Option<Instant>,
+    stepped_down_at: Option<Instant>,
+    ballot: Ballot,
+    /// How many operations are decided, and the time of the last batch.
+    end: u64,
+    time: HybridTime,
+    /// The last of those, by the request that sends them; `None` once a quorum has them.
+    unconfirmed: VecDeque<(Option<u64>, Vec<OwnedOp>)>,
+    batch: Batch,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Does not lead. It takes over from `not_before` on: for a call, or at once if `is_eager`.
+    Following {
+        not_before: Instant,
+        is_eager: bool,
+    },
+    Promising,
+    CheckingPromise,
+    CatchingUp,
+    Leading,
+    /// A transaction of the batch is with the driver.
+    Running,
+    Proposing,
+    Checking,
+}
+
+impl Group {
+    fn new(cx: &Context, id @ (keyspace, shard): GroupId) -> Self {
+        let choice = cx.membership.roster.homes[&keyspace].choice.clone();
+        let is_everywhere = choice.home.as_ref().is_some_and(Home::is_everywhere);
+        // Two choices that were forced on both sides of a cut may have the same revision.
+        let [low, high, ..] = xxhash_rust::xxh3::xxh3_64(&choice.to_bytes()).to_le_bytes();
+        let revision = u32::try_from(choice.revision % (1 << 24)).expect("it has 24 bits");
+        let actor = Actor::new(GROUP_NODE, Incarnation(keyspace.0 << 24 | revision));
+        let mut keys = (0_u32..).map(|salt| format!("{RECORD_PREFIX}{}:{salt}", keyspace.0));
+        let key = keys.find(|key| cx.topology.shard_of(key.as_bytes()) == shard);
+        Self {
+            id,
+            choice,
+            actor: actor.with_tag(Tag(u16::from_le_bytes([low, high]))),
+            level: if is_everywhere { Level::Quorum } else { Level::LocalQuorum },
+            key: key.expect("some key is in every shard").into_bytes(),
+            waiting: VecDeque::new(),
+            stage: Stage::Following { not_before: cx.now, is_eager: true },
+            request: None,
+            answer: None,
+            due: Some(cx.now),
+            stepped_down_at: None,
+            ballot: Ballot::default(),
+            end: 0,
+            time: HybridTime::default(),
+            unconfirmed: VecDeque::new(),
+            batch: Batch::default(),
+        }
+    }
+}
+
+impl Groups {
+    pub(crate) const fn next_deadline(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(super) const fn load(&self) -> (usize, usize) {
+        self.load
+    }
+
+    pub(super) fn has(&self, keyspace: Keyspace) -> bool {
+        self.open.range((keyspace, 0)..=(keyspace, u16::MAX)).next().is_some()
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        for group in self.open.values_mut() {
+            (group.due, self.due) = (Some(Instant(0)), Some(Instant(0)));
+        }
+    }
+
+    /// Drops the trials, whose replicas may change now. A batch begins its trial again.
+    #[inline]
+    pub(crate) fn forget_trials(&mut self) {
+        if std::mem::take(&mut self.has_trials) {
+            self.open.values_mut().for_each(|group| group.batch.forget_trial());
+        }
+    }
+
+    /// Puts a group back that was taken out to be worked on.
+    fn keep(&mut self, group: Box<Group>) {
+        self.due = self.due.into_iter().chain(group.due).min();
+        self.open.insert(group.id, group);
+    }
+
+    fn new_request(&mut self, cx: &mut Context, group: &Group) -> (u64, Requester) {
+        let id = cx.new_request().0;
+        self.requests.insert(id, group.id);
+        (id, Requester::Group(id))
+    }
+
+    fn next_call(&mut self, group: &mut Group) -> Option<IncomingCall> {
+        let (incoming, size) = group.waiting.pop_front()?;
+        self.load = (self.load.0 - 1, self.load.1 - size);
+        Some(incoming)
+    }
+
+    fn count(&mut self, incoming: IncomingCall) -> (IncomingCall, usize) {
+        let size = incoming.call.to_bytes().len();
+        self.load = (self.load.0 + 1, self.load.1 + size);
+        (incoming, size)
+    }
+}
+
+impl Coordinator {
+    /// Makes a call wait for the next batch of its group.
+    pub(super) fn join_group(&mut self, cx: &Context, id: GroupId, reply_to: ReplyTo, call: &Call) {
+        let ReplyTo { requester, deadline, .. } = reply_to;
+        let incoming = IncomingCall::new(requester, id.1, call.clone(), Needs::Nothing, deadline);
+        let mut group = self.groups.open.remove(&id).unwrap_or_else(|| Group::new(cx, id).into());
+        group.waiting.push_back(self.groups.count(incoming));
+        let due = if group.request.is_none() { cx.now } else { cx.now.plus(LOOK_EVERY_MS) };
+        group.due = group.due.into_iter().chain([due]).min();
+        self.groups.keep(group);
+    }
+
+    /// Begins to lead the groups that have become this node's, so that what a lost leader has
+    /// answered is applied everywhere, and ends the others.
+    pub(super) fn review_groups(&mut self, cx: &Context) {
+        for keyspace in cx.membership.homes.foreign.iter() {
+            for id in (0..cx.topology.shard_count()).map(|shard| (keyspace, shard)) {
+                if self.should_lead(cx, id) != self.groups.open.contains_key(&id) {
+                    let mut group =
+                        self.groups.open.remove(&id).unwrap_or_else(|| Group::new(cx, id).into());
+                    group.due = Some(cx.now);
+                    self.groups.keep(group);
+                }
+            }
+        }
+    }
+
+    /// Who leads matters only for progress.
+    fn should_lead(&self, cx: &Context, (keyspace, shard): GroupId) -> bool {
+        let Some(home) = cx.home_of(keyspace).filter(|home| home.is_linearizable) else {
+            return false;
+        };
+        let home = (!home.is_everywhere()).then_some(home.datacenter.as_str());
+        self.primaries.leads(cx.now, shard)
+            && cx.serves(shard)
+            && !cx.membership.homes.moving.contains(keyspace)
+            && self.homing.route_to_leader(cx, shard, home, Route::Here) == Route::Here
+    }
+
+    /// Takes the outcome of one of a group's requests.
+    pub(super) fn on_group_answer(&mut self, cx: &mut Context, request: u64, outcome: Outcome) {
+        let id = self.groups.requests.remove(&request);
+        let Some(mut group) = id.and_then(|id| self.groups.open.remove(&id)) else { return };
+        if group.request != Some(request) {
+            group.note_sent(request, &outcome);
+            group.due = Some(cx.now);
+        } else if group.stage == Stage::Running {
+            // The driver goes on with the next transaction in the same turn.
+            group.request = None;
+            Self::end_tried(&mut group, outcome);
+            self.run_batch(cx, &mut group);
+        } else {
+            (group.request, group.answer, group.due) = (None, Some(outcome), Some(cx.now));
+        }
+        self.groups.keep(group);
+    }
+
+    /// Lets each group that is due make its next step.
+    pub(crate) fn advance_groups(&mut self, cx: &mut Context) {
+        if self.groups.due.is_none_or(|due| cx.now < due) || self.is_in_transaction() {
+            return;
+        }
+        self.groups.forget_trials();
+        let due = self.groups.open.values().filter(|it| it.due.is_some_and(|due| due <= cx.now));
+        for id in Vec::from_iter(due.map(|group| group.id)) {
+            let mut group = self.groups.open.remove(&id).expect("it is due");
+            group.due = None;
+            if self.advance_group(cx, &mut group) {
+                self.groups.open.insert(id, group);
+            }
+        }
+        self.groups.due = self.groups.open.values().filter_map(|group| group.due).min();
+    }
+
+    /// Returns whether the group is still this node's.
+    fn advance_group(&mut self, cx: &mut Context, group: &mut Group) -> bool {
+        while group.waiting.front().is_some_and(|(first, _)| cx.due(first.deadline) <= cx.now) {
+            let late = self.groups.next_call(group).expect("there is a first");
+            self.fail(late.requester, CallError::NoMajority);
+        }
+        if group.request.is_none()
+            && let Err(refusal) = self.end_step(cx, group)
+        {
+            self.step_down(cx, group, &refusal);
+        }
+        if group.request.is_none() {
+            let record = cx.membership.roster.homes.get(&group.id.0);
+            if !self.should_lead(cx, group.id) || record.is_none_or(|it| it.choice != group.choice)
+            {
+                while let Some(incoming) = self.groups.next_call(group) {
+                    self.park(cx, incoming);
+                }
+                return false;
+            }
+            if let Err(refusal) = self.begin_step(cx, group) {
+                self.step_down(cx, group, &refusal);
+            }
+        }
+        if !group.waiting.is_empty() {
+            group.due = group.due.into_iter().chain([cx.now.plus(LOOK_EVERY_MS)]).min();
+        }
+        true
+    }
+}

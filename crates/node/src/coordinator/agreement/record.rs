@@ -1,0 +1,77 @@
+//! The state of a group's agreement: one ordinary string, of which concurrent writes are siblings.
+//!
+//! Invariant: a write stores the merge of all versions that it supersedes, so what a replica has
+//! never shrinks.
+
+use api::Outcome;
+use causality::{Actor, HybridTime};
+use codec::{Coded, coded_struct};
+use wire::HomeChoice;
+
+use crate::context::Context;
+use crate::mutation::Mutation;
+
+/// Names one attempt to lead. A restarted node is another actor, so none is used twice.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ballot {
+    pub(super) count: u64,
+    pub(super) actor: Actor,
+}
+
+/// The end of the group's order, as a leader has proposed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Proposal {
+    pub(super) ballot: Ballot,
+    /// A quorum has so many operations before these, as ordinary ones.
+    pub(super) start: u64,
+    pub(super) ops: Vec<Vec<u8>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Record {
+    /// The choice that made the keyspace linearizable. A later one begins a new order.
+    pub(super) choice: HomeChoice,
+    pub(super) promised: Ballot,
+    pub(super) accepted: Proposal,
+    /// No later batch runs before this time, so a key that was seen expired stays so.
+    pub(super) time: HybridTime,
+    /// Makes each write a change.
+    pub(super) nonce: u64,
+}
+
+coded_struct!(Ballot { count, actor });
+coded_struct!(Proposal { ballot, start, ops });
+coded_struct!(Record { choice, promised, accepted, time, nonce });
+
+impl Proposal {
+    pub(super) const fn end(&self) -> u64 {
+        self.start + self.ops.len() as u64
+    }
+}
+
+impl Record {
+    /// Merges the versions that a read has found, as they count under a choice.
+    pub(super) fn of(cx: &Context, choice: &HomeChoice, read: &Outcome) -> Option<Self> {
+        let Outcome::Siblings(siblings) = read else { return None };
+        let mut merged = Self { choice: choice.clone(), ..Self::default() };
+        for version in &siblings.versions {
+            merged.merge(cx, Self::from_bytes(&version.value).ok()?);
+        }
+        Some(merged)
+    }
+
+    pub(super) fn merge(&mut self, cx: &Context, other: Self) {
+        let is_by_length = cx.is_mutated(Mutation::LongestProposalWins);
+        let rank = |it: &Proposal| ((!is_by_length).then_some(it.ballot), it.end(), it.start);
+        let time = self.time.max(other.time);
+        if self.choice < other.choice {
+            *self = other;
+        } else if self.choice == other.choice {
+            self.promised = self.promised.max(other.promised);
+            if rank(&self.accepted) < rank(&other.accepted) {
+                self.accepted = other.accepted;
+            }
+        }
+        self.time = time;
+    }
+}

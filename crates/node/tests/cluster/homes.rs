@@ -1,0 +1,131 @@
+//! Homes and linearizable keyspaces, in races that are too narrow for the simulator to find.
+
+use api::{Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, SetCondition};
+use causality::NodeId;
+use cells::Keyspace;
+use node::{Event, Mutation};
+
+use crate::net::{Net, call, id};
+
+const KEYSPACE: Keyspace = Keyspace(1);
+
+fn ordered(key: &str, operation: Operation) -> Call {
+    Call { keyspace: KEYSPACE, order: CallOrder::Primary, ..call(key, operation) }
+}
+
+fn set(key: &str, value: &str, lifetime: Lifetime) -> Call {
+    ordered(key, Operation::Set { value: value.into(), lifetime, condition: SetCondition::Always })
+}
+
+fn get(net: &mut Net, at: NodeId) -> Outcome {
+    net.ask(at, ordered("k", Operation::Get))
+}
+
+/// Starts a cluster whose keyspace is at home in the datacenter of node 1, or linearizable in all.
+fn start(datacenters: &[u32], seed: u64, is_linearizable: bool) -> Net {
+    let mut net = Net::start_with(datacenters, seed, |config| config.request_timeout_ms = 2_000);
+    net.run(2_000);
+    let datacenter = if is_linearizable { Home::ALL.into() } else { net.datacenter_of(id(1)) };
+    let (home, now) = (Home { datacenter, away: Away::Refuse, is_linearizable }, net.instant());
+    let chosen = net.nodes.get_mut(&id(1)).unwrap().change_home(now, KEYSPACE, Some(home), false);
+    net.event(id(1), Event::Woken);
+    net.run(2_000);
+    assert!(net.nodes.values().all(|node| node.home_choice(KEYSPACE) == chosen.clone().ok()));
+    net
+}
+
+#[test]
+fn an_answer_from_the_home_waits_for_a_majority_that_has_its_causes() {
+    let is_answered = |mutation| {
+        let mut net = start(&[1, 3], 1, false);
+        net.mutate(mutation);
+        let (now, shard) = (net.instant(), net.shard_of("k"));
+        let primary = net.nodes[&id(2)].primary_of(now, shard).unwrap();
+        let followers = || (2..=4).map(id).filter(|node| *node != primary);
+        followers().for_each(|node| net.starve(node, true));
+        net.ask(id(1), set("k", "job", Lifetime::Forever));
+        let request = net.ask_later(primary, ordered("k", Operation::Get));
+        net.run(200);
+        let is_answered = net.has_reply(request);
+        followers().for_each(|node| net.starve(node, false));
+        net.run(1_000);
+        assert!(net.has_reply(request));
+        is_answered
+    };
+    assert!(!is_answered(None));
+    assert!(is_answered(Some(Mutation::HomeAnswerUnconfirmed)));
+}
+
+#[test]
+fn a_client_finds_what_its_home_has_answered_in_its_own_datacenter() {
+    let is_stale = |mutation| {
+        let mut net = start(&[1, 1], 1, false);
+        net.mutate(mutation);
+        net.starve(id(2), true);
+        let request = net.ask_later(id(2), set("k", "v", Lifetime::Forever));
+        net.run(200);
+        net.has_reply(request) && net.ask(id(2), call("k", Operation::Get)) == Outcome::Nothing
+    };
+    assert!(!is_stale(None));
+    assert!(is_stale(Some(Mutation::HomeAnswerEarly)));
+}
+
+#[test]
+fn a_leader_that_is_cut_off_answers_no_read() {
+    let is_stale = |mutation| {
+        let mut net = start(&[1, 1, 1], 1, true);
+        net.ask(id(1), set("k", "old", Lifetime::Forever));
+        net.run(100);
+        net.mutate(mutation);
+        [2, 3].into_iter().for_each(|node| net.drop_between(id(1), id(node)));
+        net.run(2_000);
+        assert_eq!(net.ask(id(2), set("k", "new", Lifetime::Forever)), Outcome::Done);
+        get(&mut net, id(1)) == Outcome::Value("old".into())
+    };
+    assert!(!is_stale(None));
+    assert!(is_stale(Some(Mutation::AgreedReadUnchecked)));
+}
+
+#[test]
+fn a_majority_of_datacenters_goes_on_within_three_seconds_and_the_minority_refuses() {
+    let mut net = start(&[3, 3, 3], 1, true);
+    let increment = || ordered("k", Operation::Increment { by: 1 });
+    assert_eq!(net.ask(id(8), increment()), Outcome::Integer(1));
+    // The links stay up, so nothing tells the others.
+    (1..=3).for_each(|left| (4..=9).for_each(|right| net.drop_between(id(left), id(right))));
+    let read = net.ask_later(id(6), ordered("other", Operation::Get));
+    net.run(900);
+    let requests = [5, 8].map(|node| net.ask_later(id(node), increment()));
+    net.run(2_000);
+    let replies = net.take_replies();
+    assert!(replies.contains(&(read, Outcome::Nothing, false)), "a read is repeated: {replies:?}");
+    let replies = replies.into_iter().filter(|(request, ..)| requests.contains(request));
+    let outcomes: Vec<Outcome> = replies.map(|(_, outcome, _)| outcome).collect();
+    assert!(
+        outcomes.contains(&Outcome::Integer(2)) && outcomes.contains(&Outcome::Integer(3)),
+        "{outcomes:?}"
+    );
+    assert!(matches!(
+        get(&mut net, id(1)),
+        Outcome::Failed(CallError::NoMajority | CallError::Unanswered)
+    ));
+    net.stop_dropping();
+    net.run(5_000);
+    assert_eq!(get(&mut net, id(1)), Outcome::Value("3".into()));
+}
+
+#[test]
+fn a_write_takes_two_round_trips_and_a_read_one() {
+    let mut net = start(&[1, 1, 1], 1, true);
+    (1..=3).for_each(|node| net.slow_down(id(node), 200));
+    net.run(2_000);
+    let mut round_trips = |call| {
+        let before = net.now;
+        assert!(!matches!(net.ask(id(1), call), Outcome::Failed(_)));
+        let took_ms = net.now.0 - before.0;
+        net.run(1_000);
+        took_ms / 400
+    };
+    assert_eq!(round_trips(set("k", "v", Lifetime::Forever)), 2);
+    assert_eq!(round_trips(ordered("k", Operation::Get)), 1);
+}
