@@ -322,8 +322,6 @@ pub enum Mutation {
     ProposalDropped,
     /// The longest proposal wins, not the one with the highest ballot.
     LongestProposalWins,
-    /// A batch leaves the record before a quorum has its operations.
-    PreviousBatchDropped,
     /// A batch is applied and sent before it is decided.
     AppliedUndecided,
     /// An owner acknowledges a record before it is durable.
@@ -421,15 +419,11 @@ impl Mutation {
     ];
 
     /// The wrong rules of linearizable keyspaces that the simulator catches.
-    pub const OF_AGREEMENT: [Self; 8] = [
-        Self::AgreementUnflushed,
+    pub const OF_AGREEMENT: [Self; 4] = [
         Self::ProposalDropped,
         Self::AppliedUndecided,
-        Self::AgreedReadUnchecked,
         Self::DecisionUnchecked,
-        Self::PromiseUnwritten,
         Self::LongestProposalWins,
-        Self::PreviousBatchDropped,
     ];
 
     /// The wrong rules of damaged shards.

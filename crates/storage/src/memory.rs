@@ -19,6 +19,7 @@ pub struct MemoryStore {
     do_reads_fail: bool,
     is_log_too_large: bool,
     appended_count: u64,
+    required_flushes_count: u64,
     marks: Vec<u64>,
 }
 
@@ -40,6 +41,12 @@ impl MemoryStore {
     /// Makes reads of single rows fail, as on a bad sector, or succeed again.
     pub const fn fail_reads(&mut self, do_reads_fail: bool) {
         self.do_reads_fail = do_reads_fail;
+    }
+
+    /// How often a flush was required.
+    #[must_use]
+    pub const fn required_flushes_count(&self) -> u64 {
+        self.required_flushes_count
     }
 
     /// Makes the log count as too large from now on.
@@ -176,6 +183,10 @@ impl Store for MemoryStore {
             }
         }
         Ok(())
+    }
+
+    fn require_flush(&mut self) {
+        self.required_flushes_count += 1;
     }
 
     fn is_log_too_large(&self) -> bool {

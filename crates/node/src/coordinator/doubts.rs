@@ -10,14 +10,16 @@
 use std::collections::BTreeMap;
 
 use api::Call;
-use causality::{Instant, NodeId};
+use causality::{Clock, Dot, Instant, NodeId};
 use codec::{Coded, coded_enum};
-use wire::{Message, RequestId};
+use wire::{Causes, Message, RequestId};
 
 use super::Coordinator;
+use super::arrivals::Arrival;
 use super::envelope::{ForwardedAnswer, Role};
 use super::forwards::Forwarded;
 use super::receipts::{Basis, Receipt};
+use crate::cluster::homes::Place;
 use crate::cluster::levels::Nodes;
 use crate::context::Context;
 use crate::event::Requester;
@@ -27,6 +29,9 @@ use crate::primaries::UNANSWERED_MS;
 /// For how long after the former primary was last heard a receipt is looked for, and at least.
 const SEARCH_MS: u64 = 1_400;
 const SEARCH_MS_MIN: u64 = 100;
+
+/// How much longer that is in another datacenter, whose next primary must be found by a probe.
+const AFAR_MS: u64 = 1_000;
 
 /// How long a verdict on it is awaited: a little longer than a silent primary takes to be replaced.
 const VERDICT_MS: u64 = 1_250;
@@ -95,10 +100,20 @@ impl Doubts {
 }
 
 impl Doubt {
+    /// The datacenter in which the write was to run, if that is another.
+    fn home<'a>(&self, cx: &'a Context) -> Option<&'a str> {
+        cx.datacenter_of(self.former).filter(|_| matches!(self.forwarded.role, Role::Home(_)))
+    }
+
     /// The other owners that can be asked.
     fn witnesses(&self, cx: &Context) -> Nodes {
         let owners = cx.topology.owners(self.forwarded.incoming.shard);
-        let near = owners.iter().filter(|owner| owner.is_local).map(|owner| owner.node);
+        let home = self.home(cx);
+        let near = owners.iter().filter(|owner| match home {
+            Some(_) => cx.datacenter_of(owner.node) == home,
+            None => owner.is_local,
+        });
+        let near = near.map(|owner| owner.node);
         near.filter(|node| *node != self.former && cx.is_reachable(*node)).collect()
     }
 }
@@ -113,14 +128,25 @@ impl Coordinator {
     ) {
         let (requester, operation) =
             (forwarded.incoming.requester, &forwarded.incoming.call.operation);
-        let has_receipt = matches!(forwarded.role, Role::Primary(_)) && operation.is_write();
+        let is_afar = matches!(forwarded.role, Role::Home(_));
+        let has_receipt = (is_afar || matches!(forwarded.role, Role::Primary(_)))
+            && operation.is_write()
+            && !matches!(cx.place_of(&forwarded.incoming.call), Place::Agreed(..));
         if !has_receipt || matches!(requester, Requester::Mover(_)) {
             return self.give_up(cx, &forwarded);
         }
         let lost_at = cx.peers.get(&former).map_or(cx.now, |peer| peer.last_heard);
-        let deadline = lost_at.plus(SEARCH_MS).max(cx.now.plus(SEARCH_MS_MIN));
+        let deadline = lost_at
+            .plus(SEARCH_MS + if is_afar { AFAR_MS } else { 0 })
+            .max(cx.now.plus(SEARCH_MS_MIN));
         let (receipt, without) = (None, Nodes::new());
         let doubt = Doubt { forwarded, former, lost_at, deadline, receipt, without };
+        if is_afar && doubt.witnesses(cx).is_empty() {
+            return self.give_up(cx, &doubt.forwarded);
+        }
+        if is_afar {
+            self.forwards.keep_peer_waiting(cx, requester);
+        }
         self.doubts.open.insert(request.0, doubt);
     }
 
@@ -133,7 +159,11 @@ impl Coordinator {
         let (mut wanted, mut writes) = (BTreeMap::new(), BTreeMap::new());
         let mut unknown = Vec::new();
         for (request, doubt) in &self.doubts.open {
-            let primary = self.primaries.primary_of(cx.now, doubt.forwarded.incoming.shard);
+            let shard = doubt.forwarded.incoming.shard;
+            let primary = match doubt.home(cx) {
+                Some(home) => self.homing.primary_at(cx, home, shard),
+                None => self.primaries.primary_of(cx.now, shard),
+            };
             let primary = primary.filter(|node| cx.is_reachable(*node));
             let mut asked = doubt.witnesses(cx);
             match (primary, &doubt.receipt) {
@@ -155,7 +185,7 @@ impl Coordinator {
                 }
             }
         }
-        unknown.into_iter().for_each(|request| self.end_doubt(cx, request, false));
+        unknown.into_iter().for_each(|request| self.end_doubt(cx, request, None));
         for ((to, former, is_final), requests) in wanted {
             self.send_inquiry(cx, to, Inquiry::Wanted { former, is_final, requests });
         }
@@ -207,7 +237,7 @@ impl Coordinator {
             }
             Inquiry::Verdicts { verdicts } => {
                 for (request, is_inherited) in verdicts {
-                    self.end_doubt(cx, request, is_inherited);
+                    self.end_doubt(cx, request, is_inherited.then_some(from));
                 }
             }
         }
@@ -231,13 +261,42 @@ impl Coordinator {
         basis.written.iter().all(is_met).then_some(true)
     }
 
-    /// Answers a write from its receipt, if it has one that is true.
-    fn end_doubt(&mut self, cx: &mut Context, request: u64, is_true: bool) {
-        let Some(Doubt { forwarded, receipt, .. }) = self.doubts.open.remove(&request) else {
+    /// Answers a write from its receipt, if a primary has found that true.
+    fn end_doubt(&mut self, cx: &mut Context, request: u64, heir: Option<NodeId>) {
+        let Some(Doubt { mut forwarded, receipt, .. }) = self.doubts.open.remove(&request) else {
             return;
         };
-        match receipt.filter(|_| is_true) {
-            Some(Receipt { basis: Basis { written, .. }, outcome }) => {
+        match receipt.zip(heir) {
+            Some((Receipt { basis: Basis { written, .. }, outcome }, heir))
+                if matches!(forwarded.role, Role::Home(_)) =>
+            {
+                // Like any answer of a home, it waits until this datacenter has the write.
+                let last = |(shard, clock): &(u16, Clock)| {
+                    Vec::from_iter(
+                        clock.iter().map(|(actor, all)| (*shard, Dot::new(actor, all.highest()))),
+                    )
+                };
+                let causes: Causes = written.iter().flat_map(last).collect();
+                let (seen, read) = (None, Vec::new());
+                let answer = ForwardedAnswer {
+                    outcome,
+                    seen,
+                    written,
+                    read,
+                    is_sloppy: false,
+                    causes: causes.clone(),
+                };
+                forwarded.attempts = vec![(heir, cx.steady_time())];
+                self.forwards.insert(RequestId(request), forwarded);
+                self.forwards.wait_longer(cx, RequestId(request));
+                self.arrive(
+                    cx,
+                    heir,
+                    causes,
+                    Arrival::Answer(RequestId(request), Box::new(answer), 0),
+                );
+            }
+            Some((Receipt { basis: Basis { written, .. }, outcome }, _)) => {
                 // A receipt does not say what a transaction has read. That came here before it.
                 let Call { session, operation, .. } = &forwarded.incoming.call;
                 for shard in cx.replicas.shards().filter(|_| operation.spans_all()) {

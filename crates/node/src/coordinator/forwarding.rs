@@ -279,20 +279,21 @@ impl Coordinator {
         self.lose(cx, owner, lost);
     }
 
-    /// Routes the reads again that wait for a silent node of a home.
-    pub(super) fn repeat_home_reads(&mut self, cx: &mut Context) {
+    /// Stops waiting for silent nodes of homes: for reads, which can be repeated, and for writes
+    /// once another node is primary there.
+    pub(super) fn leave_silent_homes(&mut self, cx: &mut Context) {
         let silent = cx.linked_peers().into_iter().filter(|it| !cx.is_heard_within(*it, SILENT_MS));
         for node in Vec::from_iter(silent) {
-            let may_repeat = |request: &wire::RequestId| {
-                self.forwards.out.get(*request).is_some_and(
-                    |Forwarded { role, incoming, .. }| {
-                        matches!(role, Role::Home(_))
-                            && !incoming.call.operation.is_write()
-                            && !self.pipelines.is_before_write(incoming.requester)
-                    },
-                )
+            let is_lost = |Forwarded { role, incoming, .. }: &Forwarded| {
+                let home = cx.datacenter_of(node).unwrap_or_default();
+                let primary = self.homing.primary_at(cx, home, incoming.shard);
+                let may_repeat = !incoming.call.operation.is_write()
+                    && !self.pipelines.is_before_write(incoming.requester);
+                matches!(role, Role::Home(_))
+                    && (may_repeat || primary.is_some_and(|it| it != node))
             };
-            let lost = self.forwards.sent_to(node).filter(may_repeat).collect();
+            let sent = self.forwards.sent_to(node);
+            let lost = sent.filter(|it| self.forwards.out.get(*it).is_some_and(is_lost)).collect();
             self.lose(cx, node, lost);
         }
     }

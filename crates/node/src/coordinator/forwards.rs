@@ -283,10 +283,13 @@ impl Forwards {
     pub(crate) fn wait_longer(&mut self, cx: &mut Context, request: wire::RequestId) {
         let Some(mut forwarded) = self.remove(request) else { return };
         forwarded.incoming.deadline = cx.deadline();
-        self.peer_calls
-            .get(&forwarded.incoming.requester)
-            .inspect(|peer_call| keep_waiting(cx, peer_call));
+        self.keep_peer_waiting(cx, forwarded.incoming.requester);
         self.insert(request, forwarded);
+    }
+
+    /// Restarts the timeout of a call at the peer that it came from, if any.
+    pub(super) fn keep_peer_waiting(&self, cx: &mut Context, requester: Requester) {
+        self.peer_calls.get(&requester).inspect(|peer_call| keep_waiting(cx, peer_call));
     }
 
     /// The forwarded call that an answer belongs to.

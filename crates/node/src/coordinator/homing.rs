@@ -80,10 +80,8 @@ impl Homing {
     ) -> Route {
         let merges = away == Away::Merge || cx.is_mutated(Mutation::AwayMerges);
         match local {
-            Route::Here => match self.presence(home, shard) {
-                Some(Presence { primary: Some(node), since }) if cx.now < since.plus(FRESH_MS) => {
-                    Route::Home(node)
-                }
+            Route::Here => match self.primary_at(cx, home, shard) {
+                Some(node) => Route::Home(node),
                 _ if !self.is_away(cx, home, shard) => Route::Later,
                 _ if merges => Route::Here,
                 _ => Route::Nowhere,
@@ -118,6 +116,11 @@ impl Homing {
             }
             _ => local,
         }
+    }
+
+    /// The primary of a shard in a home, if it has answered lately.
+    pub(super) fn primary_at(&self, cx: &Context, home: &str, shard: u16) -> Option<NodeId> {
+        self.presence(home, shard).filter(|it| cx.now < it.since.plus(FRESH_MS))?.primary
     }
 
     fn presence(&self, home: &str, shard: u16) -> Option<Presence> {
@@ -217,7 +220,7 @@ impl Coordinator {
         }
         asked.retain(|node, _| cx.is_reachable(*node));
         asked.into_iter().for_each(|(to, shards)| homing.probe(cx, to, shards));
-        self.repeat_home_reads(cx);
+        self.leave_silent_homes(cx);
         self.review_groups(cx);
     }
 

@@ -116,7 +116,7 @@ impl Receipts {
 }
 
 impl Coordinator {
-    /// Issues the receipt of a write, if a node of this datacenter has forwarded it to its primary.
+    /// Issues the receipt of a write, if a peer has forwarded it to this node as primary.
     pub(super) fn issue_receipt(
         &mut self,
         cx: &Context,
@@ -126,7 +126,9 @@ impl Coordinator {
         outcome: &Outcome,
     ) {
         let peer_call = self.forwards.peer_calls.get(&reply_to.requester);
-        let Some(peer_call) = peer_call.filter(|call| cx.topology.is_near(call.from)) else {
+        let Some(peer_call) =
+            peer_call.filter(|call| call.at_home.is_some() || cx.topology.is_near(call.from))
+        else {
             return;
         };
         if reply_to.ack_policy != AckPolicy::WithPrimary || outcome.size() > SIZE_MAX / 4 {

@@ -4,6 +4,7 @@ use api::{Away, Call, CallError, CallOrder, Home, Lifetime, Operation, Outcome, 
 use causality::NodeId;
 use cells::Keyspace;
 use node::{Event, Mutation};
+use wire::Message;
 
 use crate::net::{Net, call, id};
 
@@ -128,4 +129,59 @@ fn a_write_takes_two_round_trips_and_a_read_one() {
     };
     assert_eq!(round_trips(set("k", "v", Lifetime::Forever)), 2);
     assert_eq!(round_trips(ordered("k", Operation::Get)), 1);
+}
+
+#[test]
+fn an_owner_flushes_what_it_agrees_to() {
+    let flushes_count = |mutation| {
+        let mut net = start(&[1, 1, 1], 1, true);
+        net.mutate(mutation);
+        let count =
+            |net: &mut Net| net.nodes.get_mut(&id(2)).unwrap().store_mut().required_flushes_count();
+        let before = count(&mut net);
+        net.ask(id(1), set("k", "v", Lifetime::Forever));
+        net.run(100);
+        count(&mut net) - before
+    };
+    assert_eq!(flushes_count(None), 2, "the record, and the decided operation");
+    assert_eq!(flushes_count(Some(Mutation::AgreementUnflushed)), 0);
+}
+
+/// Node 1 leads, and node 3 hears it. Node 2 hears only node 3, and so takes over.
+#[test]
+fn two_leaders_give_no_number_twice() {
+    let is_right = |seed, mutation| {
+        let mut net = start(&[1, 1, 1], seed, true);
+        net.mutate(mutation);
+        net.cut(id(1), id(2));
+        for round in 0..600 {
+            net.ask_later(id(1 + round % 2), ordered("k", Operation::Increment { by: 1 }));
+            let pause_ms = net.random(1..20);
+            net.run(pause_ms);
+        }
+        net.run(3_000);
+        let number =
+            |(_, outcome, _)| if let Outcome::Integer(n) = outcome { Some(n) } else { None };
+        let numbers: Vec<i64> = net.take_replies().into_iter().filter_map(number).collect();
+        assert!(mutation.is_some() || numbers.len() > 300, "they take turns: {}", numbers.len());
+        numbers.iter().collect::<std::collections::BTreeSet<_>>().len() == numbers.len()
+    };
+    assert!((0..10).all(|seed| is_right(seed, None)));
+    assert!(!(0..30).all(|seed| is_right(seed, Some(Mutation::PromiseUnwritten))));
+}
+
+#[test]
+fn a_write_from_afar_gets_its_true_reply_when_the_primary_of_the_home_dies() {
+    let mut net = start(&[3, 1], 1, false);
+    let (now, shard) = (net.instant(), net.shard_of("k"));
+    let primary = net.nodes[&id(1)].primary_of(now, shard).unwrap();
+    let request = net.ask_later(id(4), ordered("k", Operation::Increment { by: 1 }));
+    let is_answer =
+        |(_, _, message): &(_, _, Message)| matches!(message, Message::Forwarded { .. });
+    while !net.in_flight().any(is_answer) {
+        net.run(1);
+    }
+    net.kill(primary);
+    net.run(3_000);
+    assert_eq!(net.take_replies(), [(request, Outcome::Integer(1), false)]);
 }

@@ -18,6 +18,8 @@ pub(super) enum HomeJob {
     Move(usize),
     /// Makes `db0` linearizable in a datacenter, or in all.
     Agree(Option<usize>),
+    /// Begins a new order in `db0`, after a majority has lost its disks.
+    Renew,
     /// Moves `db2` to a datacenter, or takes its home away.
     Force(Option<usize>),
     Enqueue(usize),
@@ -27,7 +29,8 @@ pub(super) enum HomeJob {
 #[derive(Debug, Default)]
 pub(super) struct Homes {
     /// Whether `db0` has got its first home.
-    pub(super) is_set: bool,
+    is_set: bool,
+    pub(super) is_renewed: bool,
     /// The jobs that were queued after their data was stored, and those that were found without it.
     stored: BTreeSet<String>,
     bare: BTreeSet<String>,
@@ -65,6 +68,7 @@ impl Homes {
     ) -> Result<(), String> {
         match (job, replies) {
             (HomeJob::Move(_) | HomeJob::Agree(_), _) => self.is_set = true,
+            (HomeJob::Renew, _) => self.is_renewed = true,
             (HomeJob::Enqueue(number), _) if is_ordered => {
                 self.stored.insert(number.to_string());
             }
@@ -87,6 +91,7 @@ impl HomeJob {
             Self::Move(to) => format!("STARLING KEYSPACE db0 HOME dc{to}"),
             Self::Agree(Some(to)) => format!("STARLING KEYSPACE db0 LINEARIZABLE dc{to}"),
             Self::Agree(None) => "STARLING KEYSPACE db0 LINEARIZABLE all".to_owned(),
+            Self::Renew => "STARLING KEYSPACE db0 LINEARIZABLE dc0 FORCE".to_owned(),
             Self::Force(Some(to)) => {
                 format!("STARLING KEYSPACE db2 HOME dc{to} AWAY merge FORCE")
             }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use histories::Jobs;
 
 use super::editors::Editors;
-use super::homes::Homes;
+use super::homes::{HomeJob, Homes};
 use super::jobs::Job;
 use super::large::Large;
 use super::sessions::Sessions;
@@ -133,6 +133,9 @@ impl Promises {
 
     /// The outstanding obligations: the client and job to run, and the message if they stay unmet.
     pub(super) fn left(&self, setup: &Setup) -> Vec<(u32, Job, String)> {
+        if setup.is_linearizable && self.has_lost_writes && !self.homes.is_renewed {
+            return vec![(u32::MAX, Job::Home(HomeJob::Renew), "FORCE never succeeded".to_owned())];
+        }
         let missed = |seen| self.appended.difference(seen).next().filter(|_| !self.has_lost_writes);
         let readers = self.read.iter().filter_map(|(client, (_, seen))| {
             Some((*client, Job::Read(0), format!("client {client} missed entry {}", missed(seen)?)))

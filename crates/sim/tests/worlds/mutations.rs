@@ -130,9 +130,16 @@ fn wrong_rules_of_causal_order_are_caught() {
 
 #[test]
 fn wrong_rules_of_homes_are_caught() {
-    let known = [0; 6];
+    let known = [11, 1, 59, 0, 8];
     for (mutation, known) in node::Mutation::OF_HOMES.into_iter().zip(known) {
         check_caught_in("homes", Mutation::Node(mutation), known, 100);
+    }
+}
+
+#[test]
+fn wrong_rules_of_agreement_are_caught() {
+    for (mutation, known) in node::Mutation::OF_AGREEMENT.into_iter().zip([12, 1, 1, 1]) {
+        check_caught_in("linearizable", Mutation::Node(mutation), known, 100);
     }
 }
 

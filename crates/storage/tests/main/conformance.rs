@@ -297,3 +297,21 @@ fn the_durable_store_agrees_with_the_model_on_a_real_disk() {
         run(&mut OnDisk::new(options, reopen), &mut rng, 600);
     }
 }
+
+#[test]
+fn a_required_flush_holds_replies_under_any_policy_and_only_once() {
+    let (disk, options) =
+        (SimDisk::new(1), Options { flush: FlushPolicy::Os, ..Options::default() });
+    let (mut store, _) = DurableStore::open(disk.process(), disk.process(), options).unwrap();
+    for (counter, is_required) in [(1, false), (2, true), (3, false)] {
+        store.append(7, EntryId { actor: 1, counter }, b"record").unwrap();
+        is_required.then(|| store.require_flush());
+        store.write_turn().unwrap();
+        let ticket = store.flush_ticket();
+        assert_eq!(store.flushed() < ticket, is_required);
+        let flush = store.begin_flush(Millis(0)).unwrap();
+        assert_eq!(flush.is_some(), is_required);
+        flush.into_iter().for_each(|flush| store.end_flush(flush.run()).unwrap());
+        assert!(store.flushed() >= ticket);
+    }
+}

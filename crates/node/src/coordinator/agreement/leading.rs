@@ -191,9 +191,6 @@ impl Coordinator {
         if applied < group.end || group.end + (group.batch.ops.len() as u64) < last {
             return Err(Setback::Outranked);
         }
-        if cx.is_mutated(Mutation::PreviousBatchDropped) {
-            group.unconfirmed.clear();
-        }
         let earlier = || group.unconfirmed.iter().flat_map(|(_, ops)| ops);
         let start = group.end - earlier().count() as u64;
         let ops = earlier().chain(&group.batch.ops).map(encode_op).collect();
