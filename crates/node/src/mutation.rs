@@ -410,13 +410,8 @@ impl Mutation {
     ];
 
     /// The wrong rules of homes that the simulator catches.
-    pub const OF_HOMES: [Self; 5] = [
-        Self::HomeCallEarly,
-        Self::HomeChangedAtOnce,
-        Self::HomeNotCaughtUp,
-        Self::NearBesideHome,
-        Self::AwayMerges,
-    ];
+    pub const OF_HOMES: [Self; 4] =
+        [Self::HomeChangedAtOnce, Self::HomeNotCaughtUp, Self::NearBesideHome, Self::AwayMerges];
 
     /// The wrong rules of linearizable keyspaces that the simulator catches.
     pub const OF_AGREEMENT: [Self; 4] = [

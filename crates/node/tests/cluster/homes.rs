@@ -58,6 +58,23 @@ fn an_answer_from_the_home_waits_for_a_majority_that_has_its_causes() {
 }
 
 #[test]
+fn a_job_does_not_reach_its_home_before_its_data() {
+    let is_early = |mutation| {
+        let mut net = start(&[1, 1], 1, false);
+        net.mutate(mutation);
+        net.starve(id(1), true);
+        let data = |call| Call { keyspace: Keyspace(2), ..call };
+        net.ask_later(id(2), data(set("k", "data", Lifetime::Forever)));
+        net.ask_later(id(2), set("k", "job", Lifetime::Forever));
+        net.run(200);
+        assert_eq!(net.ask(id(1), data(call("k", Operation::Get))), Outcome::Nothing);
+        get(&mut net, id(1)) != Outcome::Nothing
+    };
+    assert!(!is_early(None));
+    assert!(is_early(Some(Mutation::HomeCallEarly)));
+}
+
+#[test]
 fn a_client_finds_what_its_home_has_answered_in_its_own_datacenter() {
     let is_stale = |mutation| {
         let mut net = start(&[1, 1], 1, false);

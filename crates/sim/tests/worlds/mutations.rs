@@ -130,7 +130,7 @@ fn wrong_rules_of_causal_order_are_caught() {
 
 #[test]
 fn wrong_rules_of_homes_are_caught() {
-    let known = [11, 1, 59, 0, 8];
+    let known = [1, 59, 0, 8];
     for (mutation, known) in node::Mutation::OF_HOMES.into_iter().zip(known) {
         check_caught_in("homes", Mutation::Node(mutation), known, 100);
     }

@@ -121,6 +121,7 @@ impl Coordinator {
                 group.due = Some(not_before);
             }
             Stage::Following { .. } => {
+                check_majority(cx, group)?;
                 let count = self.local_record(cx, group)?.promised.count + 1;
                 group.ballot = Ballot { count, actor: cx.config.actor() };
                 if cx.is_mutated(Mutation::PromiseUnwritten) {
