@@ -10,20 +10,25 @@ use redis_rs::{Client, Connection, RedisResult, TypedCommands as _, cmd};
 /// Carts, stock and the contents of orders: every datacenter writes, and the writes merge.
 const MERGING: u8 = 0;
 
-/// Names, order numbers and the queue of orders: one order, kept by a home.
+/// Order numbers and the queue of orders: one order, kept by a home.
 const ORDERED: u8 = 1;
+
+/// User names: decided by a majority of the datacenters, whichever is lost.
+const AGREED: u8 = 2;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Starts one node in each of three datacenters, and gives the ordered keyspace its home.
+/// Starts one node in each of three datacenters, and chooses the kind of each keyspace.
 ///
 /// # Errors
-/// `starling` cannot be built, or refuses the home.
+/// `starling` cannot be built, or refuses a choice.
 pub fn start() -> anyhow::Result<Up> {
     let cluster = Up::start(&kit::binary()?, &["--nodes", "3", "--dcs", "3"]);
     let mut operator = connect(cluster.redis(1), MERGING)?;
     let home = ["KEYSPACE", &format!("db{ORDERED}"), "HOME", "dc1", "AWAY", "refuse"];
     cmd("STARLING").arg(&home).exec(&mut operator)?;
+    let majority = ["KEYSPACE", &format!("db{AGREED}"), "LINEARIZABLE", "all"];
+    cmd("STARLING").arg(&majority).exec(&mut operator)?;
     Ok(cluster)
 }
 
@@ -37,6 +42,7 @@ fn connect(node: SocketAddr, database: u8) -> RedisResult<Connection> {
 pub struct Shop {
     merging: Connection,
     ordered: Connection,
+    agreed: Connection,
 }
 
 /// An order as the warehouse gets it.
@@ -52,12 +58,16 @@ pub struct Order {
 impl Shop {
     /// Connects to a node.
     pub fn at(node: SocketAddr) -> RedisResult<Self> {
-        Ok(Self { merging: connect(node, MERGING)?, ordered: connect(node, ORDERED)? })
+        Ok(Self {
+            merging: connect(node, MERGING)?,
+            ordered: connect(node, ORDERED)?,
+            agreed: connect(node, AGREED)?,
+        })
     }
 
-    /// Takes a user name; false if it is taken. Refused while the home is out of reach.
+    /// Takes a user name; false if it is taken. Refused without a majority.
     pub fn sign_up(&mut self, name: &str) -> RedisResult<bool> {
-        self.ordered.set_nx(format!("user:{name}"), "")
+        self.agreed.set_nx(format!("user:{name}"), "")
     }
 
     /// Adds to the stock of an item. The datacenters share the rights to sell it.

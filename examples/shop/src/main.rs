@@ -8,7 +8,9 @@ use redis_rs::RedisResult;
 use shop::Shop;
 
 fn main() -> anyhow::Result<()> {
-    println!("Starting three datacenters. Names and orders have their home in dc1.\n");
+    println!(
+        "Starting three datacenters. Orders have their home in dc1, and names are linearizable.\n"
+    );
     let cluster = shop::start()?;
     let at = |node| Shop::at(cluster.redis(node));
     let (mut first, mut second, mut third) = (at(1)?, at(2)?, at(3)?);

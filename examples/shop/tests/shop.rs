@@ -56,7 +56,7 @@ fn names_are_unique_carts_merge_stock_holds_and_each_order_is_shipped_once() {
     for shop in &mut shops {
         until("the cart merges", seconds(30), || (shop.cart("ann").ok()?.len() == 3).then_some(()));
         until("the home is back", seconds(30), || {
-            (shop.sign_up("late") == Ok(false)).then_some(())
+            (shop.sign_up("late") == Ok(false) && shop.next_order() == Ok(None)).then_some(())
         });
     }
     let orders = everywhere(&mut shops, |at, shop| {
