@@ -179,7 +179,7 @@ function alerts(facts) {
     }
   }
   found.push(...lesser(facts, cut));
-  return found;
+  return found.sort((a, b) => (b.level === "bad") - (a.level === "bad"));
 }
 
 function lesser(facts, cut) {
@@ -258,7 +258,8 @@ function homes(facts) {
   return [...new Map(found.map((alert) => [alert.what, alert])).values()];
 }
 
-function homeAlert(node, { name, home, away, state, awaited, taken_twice: count }) {
+function homeAlert(node, keyspace) {
+  const { name, home, away, state, awaited, taken_twice: count } = keyspace;
   const here = node.datacenter;
   if (state === "moving") {
     return {
@@ -275,7 +276,8 @@ function homeAlert(node, { name, home, away, state, awaited, taken_twice: count 
       why: away === "merge" ? `${here} runs its calls itself: ids and jobs may repeat.`
         : `${here} refuses its calls with TRYAGAIN.`,
       what_to_do: `It ends when both have caught up. If ${home} is lost for good: ` +
-        `STARLING KEYSPACE ${name} HOME ${here} FORCE`,
+        `STARLING KEYSPACE ${name} ${keyspace.is_linearizable ? "LINEARIZABLE" : "HOME"} ` +
+        `${here} FORCE`,
     };
   }
   return home ? null : {
