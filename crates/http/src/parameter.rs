@@ -124,7 +124,7 @@ pub(crate) fn precondition(routed: &RoutedRequest<'_>) -> Result<Option<i64>, Pr
         [None, None, None] => Ok(None),
         _ if !is_linearizable(routed) => Err(refusal("the keyspace is not linearizable")),
         [None, Some(tag), None] if tag.trim() == "*" => Ok(Some(0)),
-        [Some(tag), None, None] if let Some(version @ 1..) = version(&tag) => {
+        [Some(tag), None, None] if let Some(version @ 1..) = version(tag) => {
             Ok(Some(i64::try_from(version).unwrap_or(i64::MAX)))
         }
         _ => Err(refusal("expected `If-Match` with one ETag of this key, or `If-None-Match: *`")),
