@@ -22,6 +22,7 @@ const PURE_CRATES: &[&str] = &[
     "merkle",
     "node",
     "placement",
+    "rdb",
     "redis",
     "replica",
     "resp",

@@ -4,6 +4,7 @@
 //! Invariant: a target panics only if the code under test panics or fails a round trip. Decoding
 //! errors are expected.
 
+mod dumps;
 pub mod hostile;
 mod link;
 mod plain;
@@ -23,6 +24,7 @@ pub const TARGETS: &[Target] = &[
     ("text_context", plain::text_context),
     ("resp_requests", plain::resp_requests),
     ("resp_replies", plain::resp_replies),
+    ("rdb_file", dumps::rdb_file),
     ("wire_stream", link::wire_stream),
     ("wire_message", link::wire_message),
     ("wire_news", link::wire_news),

@@ -109,6 +109,7 @@ target_tests!(
     text_context,
     resp_requests,
     resp_replies,
+    rdb_file,
     wire_stream,
     wire_message,
     wire_news,

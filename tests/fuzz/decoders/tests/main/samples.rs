@@ -23,6 +23,8 @@ pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
         "text_context" => text_context(rng),
         "resp_requests" => resp_requests(rng),
         "resp_replies" => resp_replies(rng),
+        "rdb_file" if rng.bool() => include_bytes!("dumps/redis-6.2.rdb").to_vec(),
+        "rdb_file" => include_bytes!("dumps/redis-8.8.rdb").to_vec(),
         "wire_stream" => wire_stream(rng),
         "wire_message" => wire_message(rng),
         "wire_news" => wire_news(rng),
