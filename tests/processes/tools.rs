@@ -6,7 +6,7 @@ use resp::Reply;
 use crate::start;
 
 /// Returns all texts and numbers of a reply that is no error, with blanks between them.
-fn say(client: &mut Client, line: &str) -> String {
+pub(crate) fn say(client: &mut Client, line: &str) -> String {
     fn flat(reply: &Reply) -> String {
         match reply {
             Reply::Array(all) => all.iter().map(flat).collect::<Vec<_>>().join(" "),
@@ -25,10 +25,7 @@ fn redis_insight_commands_work() {
     for line in ["SET k v EX 1000", "HSET h f v", "SADD s m", "EXPIRE s 3000", "XADD x 1 f v"] {
         say(client, line);
     }
-    // It treats these errors as "unsupported", and probes for module commands instead.
-    for args in [["SENTINEL", "masters"], ["MODULE", "LIST"]] {
-        assert!(client.call(&args).unwrap().is_error());
-    }
+    assert_eq!(say(client, "MODULE LIST"), "");
     assert_eq!(say(client, "COMMAND INFO json.get"), "");
     for (line, expected) in [
         ("CLIENT SETNAME redisinsight-browser", "OK"),

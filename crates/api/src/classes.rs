@@ -270,6 +270,7 @@ const fn of_stream(operation: &StreamOperation) -> Class {
         | O::ClaimIdle { .. } => (Removal, Content),
         O::Trim(_)
         | O::Delete(_)
+        | O::DeleteWith { .. }
         | O::SetLastId { .. }
         | O::MoveGroup { .. }
         | O::DestroyGroup(_)

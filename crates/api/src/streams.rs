@@ -3,8 +3,8 @@
 use causality::{Clock, NodeId};
 pub use cells::types::stream::{
     Claim, Claimed, Consumer, ConsumerInfo, Deliveries, Entry, GroupInfo, GroupStart, IdRange,
-    Keep, NAME_SIZE_MAX, NewId, Pending, PendingFilter, StreamCopy, StreamError, StreamId,
-    StreamInfo, Trim, Watermark,
+    Keep, NAME_SIZE_MAX, NewId, Pending, PendingFilter, References, StreamCopy, StreamError,
+    StreamId, StreamInfo, Trim, Watermark,
 };
 use codec::{coded_enum, coded_struct};
 
@@ -18,6 +18,9 @@ pub enum StreamOperation {
     Trim(Trim),
     /// Deletes entries. Returns the number that existed as `Integer`.
     Delete(Vec<StreamId>),
+    /// Deletes entries, or those that `group` acknowledges now. Returns `Integers`: for each id 1,
+    /// -1 if it is absent, or 2 if a group still needs it.
+    DeleteWith { ids: Vec<StreamId>, references: References, group: Option<Vec<u8>> },
     /// Sets the last id and, if given, the added count and highest deleted id. Returns `Done`.
     SetLastId { last: StreamId, added_count: Option<u64>, max_deleted: Option<StreamId> },
     /// Returns the number of entries as `Integer`.
@@ -89,6 +92,7 @@ coded_enum!(StreamOperation {
     22 => Groups { only, limit },
     23 => Copy,
     24 => Replace(copy),
+    25 => DeleteWith { ids, references, group },
 });
 
 /// Where a read starts.

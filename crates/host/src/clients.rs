@@ -59,6 +59,8 @@ pub(crate) struct Clients {
     last_id: Cell<u64>,
     open_calls: RefCell<OpenCalls>,
     left: Signal,
+    /// A client has sent `SHUTDOWN`.
+    pub(crate) stop: Signal,
     /// Clients that have sent something since the last turn.
     queue: RefCell<Vec<Rc<Client>>>,
     /// The work that clients may still cause before they must wait for the next turn.
@@ -82,6 +84,7 @@ impl Clients {
         if let Some(crate::mutation::Mutation::Redis(mutation)) = shared.platform.mutation() {
             hub.mutation.set(Some(mutation));
         }
+        hub.follow_primary(&view);
         let hub = Rc::new(hub);
         shared.metadata.parameters.follow_in(&hub);
         Rc::new_cyclic(|this| Self {
@@ -92,6 +95,7 @@ impl Clients {
             last_id: Cell::new(0),
             open_calls: RefCell::default(),
             left: Signal::default(),
+            stop: Signal::default(),
             queue: RefCell::default(),
             between_turns: Cell::default(),
             transactions: RefCell::default(),

@@ -136,6 +136,11 @@ impl Host {
         crate::http::repairs::accept(&self.shared, shard).status == 200
     }
 
+    /// Waits until a client sends `SHUTDOWN`.
+    pub async fn stop_requested(&self) {
+        self.clients.stop.notified().await;
+    }
+
     /// The first step of a stop: waits, with a timeout, until other nodes have replaced this one as
     /// primary.
     pub async fn hand_over(&self) {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use causality::{Incarnation, Instant, Millis, NodeId};
 use futures_lite::FutureExt as _;
 use node::{MemberStatus, Micros, SavedTime};
-use redis::CpuTime;
+use redis::ProcessUsage;
 use wire::Message;
 
 use crate::mutation::Mutation;
@@ -59,7 +59,7 @@ pub trait Platform: fmt::Debug {
     /// Writes one line to the node's log.
     fn log(&self, level: Level, what: &dyn fmt::Display);
     /// The id of the process, and the processor time that it has used if that is known.
-    fn process(&self) -> (u32, Option<CpuTime>);
+    fn process(&self) -> (u32, Option<ProcessUsage>);
     /// The wrong rule that a test has enabled.
     #[cfg(feature = "mutation")]
     fn mutation(&self) -> Option<Mutation> {

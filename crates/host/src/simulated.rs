@@ -15,7 +15,7 @@ use std::time::Duration;
 use causality::Millis;
 use fastrand::Rng;
 use node::Micros;
-use redis::CpuTime;
+use redis::ProcessUsage;
 
 use crate::platform::{Level, Platform, Task};
 use crate::signal::Signal;
@@ -197,7 +197,7 @@ impl Platform for SimPlatform {
         self.lines.borrow_mut().push((level, what.to_string()));
     }
 
-    fn process(&self) -> (u32, Option<CpuTime>) {
+    fn process(&self) -> (u32, Option<ProcessUsage>) {
         (0, None)
     }
 

@@ -17,7 +17,7 @@ use crate::replies::{self, Answer};
 use crate::{Flags, Function, Sha, allowed};
 
 /// The Redis version reported to scripts.
-const VERSION: (&str, u32) = ("7.2.4", 0x0007_0204);
+const VERSION: (&str, u32) = ("8.0.0", 0x0008_0000);
 
 /// What a library registers is copied out of Lua's memory.
 const FUNCTIONS_COUNT_MAX: usize = 10_000;
@@ -201,7 +201,7 @@ fn log(lua: &Lua, budget: &Budget, args: &MultiValue) -> mlua::Result<()> {
         return refused("ERR First argument must be a number (log level).");
     };
     let Some(level) = u8::try_from(level).ok().filter(|level| *level <= 3) else {
-        return refused("ERR Invalid debug level.");
+        return refused("ERR Invalid log level.");
     };
     budget.count(args.len() * VALUE_WORK + arguments_size(args)? / COPIED_SIZE);
     let words: Vec<Vec<u8>> = args.iter().skip(1).filter_map(replies::argument).collect();

@@ -258,7 +258,8 @@ local function explained(problem)
 end
 
 local allowed = host.allowed(own)
-local at_load = strict { redis = showing(strict(allowed.loading)) }
+local loading = showing(strict(allowed.loading))
+local at_load = strict { redis = loading, server = loading }
 for name, value in pairs(allowed._G) do
   globals[name] = value
 end
@@ -266,6 +267,8 @@ allowed._G, allowed.loading = nil, nil
 for name, contents in pairs(allowed) do
   globals[name] = showing(contents)
 end
+-- Valkey's name for it.
+globals.server = globals.redis
 
 local strings = getmetatable("")
 strings.__index, strings.__metatable = allowed.string, showing {__index = globals.string}

@@ -64,9 +64,9 @@ pub(crate) fn parse_symmetric(text: &[u8]) -> Result<i64, Refusal> {
     ))
 }
 
-/// Parses a float as `SORT` and score ranges do: leading spaces are allowed, and empty means 0.
-pub(crate) fn parse_float_leniently(text: &[u8], parse: fn(&[u8]) -> Option<f64>) -> Option<f64> {
-    if text.is_empty() { Some(0.0) } else { parse(text.trim_ascii_start()) }
+/// Parses a float as score ranges do: leading spaces are allowed, and empty means 0.
+pub(crate) fn parse_float_leniently(text: &[u8]) -> Option<f64> {
+    if text.is_empty() { Some(0.0) } else { cells::types::float::parse(text.trim_ascii_start()) }
 }
 
 pub(crate) type KeysAndRest<'a> = (&'a [&'a [u8]], &'a [&'a [u8]]);

@@ -81,6 +81,27 @@ impl ClusterView {
         self.nodes.iter().find(|node| node.id == id)
     }
 
+    /// The owners of a range, reachable ones first, so that clients fail over when the first is
+    /// down.
+    pub(crate) fn owners<'a>(
+        &'a self,
+        range: &'a SlotRange,
+    ) -> impl Iterator<Item = &'a ClusterNode> + use<'a> {
+        let known = || range.owners.iter().filter_map(|id| self.node(*id));
+        let is_up = |node: &&ClusterNode| node.liveness == Liveness::Up;
+        known().filter(is_up).chain(known().filter(move |node| !is_up(node)))
+    }
+
+    /// The node to which clients are sent for all keys, unless the cluster is sharded.
+    pub(crate) fn sole_primary(&self) -> Option<&ClusterNode> {
+        self.owners(self.ranges.first().filter(|_| self.has_one_primary)?).next()
+    }
+
+    /// The other members in this node's datacenter.
+    pub(crate) fn near_nodes_but(&self, id: NodeId) -> impl Iterator<Item = &ClusterNode> {
+        self.nodes.iter().filter(move |node| node.is_near && node.id != id)
+    }
+
     /// Returns whether a node is a member in this node's datacenter.
     #[must_use]
     pub fn is_near(&self, id: NodeId) -> bool {

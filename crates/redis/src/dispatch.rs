@@ -19,6 +19,7 @@ use crate::refusal::{BUSY_FUNCTION, BUSY_SCRIPT, Refusal};
 use crate::reply::unexpected_outcome;
 use crate::request::Request;
 use crate::row::Handler;
+use crate::session::export::ExportSteps;
 use crate::session::{ReplyMode, Session};
 use crate::step::Step;
 use crate::table::resolve;
@@ -101,6 +102,15 @@ fn start(
         }
     };
     session.note(command, now.instant);
+    let table = table();
+    if let Some(ExportSteps(next)) = session.export.clone() {
+        if !session.active_user().is_some_and(|user| user.is_unrestricted()) {
+            return Step::Close;
+        }
+        let request =
+            Request { session, command, args, now, view, table, writer, permissions: None };
+        return next(request.caller(), now, writer);
+    }
     let permissions = match admit(session, command, args, now) {
         Ok(permissions) => permissions,
         Err(refusal) => {
@@ -109,7 +119,6 @@ fn start(
         }
     };
     monitors::feed_monitors(session, args, now);
-    let table = table();
     run_or_queue(&mut Request { session, command, args, now, view, table, writer, permissions })
 }
 

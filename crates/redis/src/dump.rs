@@ -1,338 +1,267 @@
-//! The `DUMP` payload format: a value, a version and a checksum.
+//! Converts whole values to and from those of Redis's dumps, whose times are dates.
 //!
-//! Payloads are untrusted. Allocation is bounded by their size, and malformed ones give
-//! [`DumpError`].
+//! A text has a payload that only Starling reads. Everything else has Redis's own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::Score;
-use api::streams::StreamCopy;
+use api::streams::{ConsumerInfo, Entry, GroupInfo, Pending, StreamCopy, StreamId, StreamInfo};
+use api::{ANSWER_SIZE_MAX, CallError, Score};
+use causality::Millis;
 use cells::types::sketch::Sketch;
-use codec::{Coded, Reader};
+use cells::types::string::STRING_SIZE_MAX;
+use rdb::{Fault, Field, Payload, Value, hyperloglog};
 
+use crate::clock::Now;
+use crate::expiry::TimeFormat;
+use crate::memory::Charge;
+use crate::refusal::Refusal;
 use crate::whole_value::WholeValue;
 
-/// The RDB version of Redis 7.0.
-const VERSION: u16 = 10;
-
-const STRING: u8 = 0;
-const LIST: u8 = 1;
-const SET: u8 = 2;
-const MAP: u8 = 4;
-const ZSET: u8 = 5;
-const SKETCH: u8 = 200;
-const STREAM: u8 = 201;
-/// A map, followed by the expiries of its fields.
-const EXPIRING_MAP: u8 = 202;
+/// The kind of a text, which its bytes follow.
 const TEXT: u8 = 203;
-/// A function library, in `FUNCTION DUMP` only.
-const LIBRARY: u8 = 245;
 
-/// Why a payload is invalid.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DumpError {
-    /// The version or checksum is wrong.
-    Frame,
-    /// The body is malformed.
-    Body,
+const BAD_FORMAT: Refusal = Refusal::text("ERR Bad data format");
+
+impl From<rdb::FrameError> for Refusal {
+    fn from(error: rdb::FrameError) -> Self {
+        Self::generic(error)
+    }
 }
 
-pub(crate) fn encode(content: &WholeValue) -> Vec<u8> {
-    let mut out = Vec::new();
+impl From<rdb::Error> for Refusal {
+    fn from(error: rdb::Error) -> Self {
+        if matches!(error.fault, Fault::TooLong(_)) { too_large() } else { BAD_FORMAT }
+    }
+}
+
+fn too_large() -> Refusal {
+    CallError::TooLarge { what: "the value".into() }.into()
+}
+
+/// Returns the payload of `DUMP`.
+pub(crate) fn encode(content: WholeValue, now: Now) -> Result<Vec<u8>, Refusal> {
     match content {
-        WholeValue::String(value) | WholeValue::Bitmap(value) => {
-            out.push(STRING);
-            put_bytes(&mut out, value);
+        WholeValue::Text(text) => Ok(rdb::seal([&[TEXT], text.as_bytes()].concat())),
+        content => to_rdb(content, now).map(|value| rdb::payload(&value)),
+    }
+}
+
+/// Reads the payload of `RESTORE`. A packed or compressed one may hold far more than its size, so
+/// the value is charged as it grows.
+pub(crate) fn decode(
+    bytes: &[u8],
+    now: Now,
+    (charge, count_max): (&mut Charge, usize),
+) -> Result<WholeValue, Refusal> {
+    let payload = Payload::open(bytes)?;
+    if let [TEXT, text @ ..] = payload.body {
+        let text = String::from_utf8(text.to_vec()).ok().filter(|text| !text.is_empty());
+        return text.map(WholeValue::Text).ok_or(BAD_FORMAT);
+    }
+    let (mut whole, mut size, mut count) = (None::<Value>, 0, 0);
+    payload.value(bytes.len().max(STRING_SIZE_MAX), |part, _| {
+        (size, count) = (size + part.size(), count + part.count());
+        if count > count_max {
+            return Err(CallError::TooManyElements.into());
         }
-        WholeValue::Sketch(registers) => {
-            out.push(SKETCH);
-            put_bytes(&mut out, registers);
+        if size > ANSWER_SIZE_MAX {
+            return Err(too_large());
+        }
+        charge.resize(size)?;
+        part.append_to(&mut whole);
+        Ok(())
+    })?;
+    match whole {
+        Some(Value::Foreign(name)) => Err(Refusal::generic(format_args!(
+            "Bad data format: the value has the type {name}, which Starling does not have"
+        ))),
+        whole => whole.and_then(|value| from_rdb(value, now)).ok_or(BAD_FORMAT),
+    }
+}
+
+/// Returns the date of a moment in cluster time.
+pub(crate) fn date_of(time: Millis, now: Now) -> u64 {
+    TimeFormat::UNIX_MILLIS.to_reply(time, now).unsigned_abs()
+}
+
+fn time_of(date: u64, now: Now) -> Option<Millis> {
+    TimeFormat::UNIX_MILLIS.to_cluster_time(date.try_into().ok()?, now).ok()
+}
+
+/// Converts a value. A text becomes a string.
+pub(crate) fn to_rdb(content: WholeValue, now: Now) -> Result<Value, Refusal> {
+    Ok(match content {
+        WholeValue::String(bytes) | WholeValue::Bitmap(bytes) => Value::String(bytes),
+        WholeValue::Text(text) => Value::String(text.into_bytes()),
+        WholeValue::Sketch(bytes) => {
+            let sketch = Sketch::decode(&bytes).map_err(Refusal::generic)?;
+            Value::String(hyperloglog::string(sketch.registers()))
+        }
+        WholeValue::List(values) => Value::List(values),
+        WholeValue::Set(members) => Value::Set(members),
+        WholeValue::Zset(all) => {
+            Value::Zset(all.into_iter().map(|(member, score)| (member, score.get())).collect())
+        }
+        WholeValue::Map(pairs, expiries) => {
+            let fields = pairs.into_iter().map(|(name, value)| {
+                let expiry = expiries.get(&name).map(|at| date_of(*at, now));
+                Field { name, value, expiry }
+            });
+            Value::Hash(fields.collect())
         }
         WholeValue::Stream(copy) => {
-            out.push(STREAM);
-            copy.put(&mut out);
+            let (info, groups, entries) = copy.into_parts();
+            let state = Some(stream_state(&info, &groups, now));
+            Value::Stream(rdb::Stream { entries: stream_entries(entries, StreamId::ZERO)?, state })
         }
-        WholeValue::Text(text) => {
-            out.push(TEXT);
-            put_bytes(&mut out, text.as_bytes());
-        }
-        WholeValue::List(values) => put_all(&mut out, LIST, values),
-        WholeValue::Set(members) => put_all(&mut out, SET, members),
-        WholeValue::Map(pairs, expiries) => {
-            out.push(if expiries.is_empty() { MAP } else { EXPIRING_MAP });
-            put_size(&mut out, pairs.len());
-            for (field, value) in pairs {
-                put_bytes(&mut out, field);
-                put_bytes(&mut out, value);
-            }
-            if !expiries.is_empty() {
-                expiries.put(&mut out);
-            }
-        }
-        WholeValue::Zset(scored) => {
-            out.push(ZSET);
-            put_size(&mut out, scored.len());
-            for (member, score) in scored {
-                put_bytes(&mut out, member);
-                out.extend_from_slice(&score.get().to_le_bytes());
-            }
-        }
+    })
+}
+
+/// Converts the entries that follow the id `after`.
+pub(crate) fn stream_entries(
+    entries: Vec<Entry>,
+    after: StreamId,
+) -> Result<Vec<rdb::Entry>, Refusal> {
+    let ids = std::iter::once(after).chain(entries.iter().map(|entry| entry.id));
+    if !ids.is_sorted_by(|one, next| one < next) {
+        return Err(Refusal::text(
+            "ERR two datacenters have given entries of the stream the same id, which Redis cannot \
+             hold",
+        ));
     }
-    with_footer(out)
+    Ok(entries
+        .into_iter()
+        .map(|Entry { id, fields }| rdb::Entry { id: id.bits(), fields })
+        .collect())
 }
 
-/// Encodes the payload of `FUNCTION DUMP`.
-pub(crate) fn encode_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    let mut out = Vec::new();
-    for code in codes {
-        out.push(LIBRARY);
-        put_bytes(&mut out, code);
-    }
-    with_footer(out)
-}
-
-/// Decodes the payload of `FUNCTION RESTORE` into source texts.
-pub(crate) fn decode_libraries(bytes: &[u8]) -> Result<Vec<Vec<u8>>, DumpError> {
-    let (mut reader, mut codes) = (Reader::new(without_footer(bytes)?), Vec::new());
-    while let Ok(kind) = reader.byte() {
-        codes.push(take_bytes(&mut reader).filter(|_| kind == LIBRARY).ok_or(DumpError::Body)?);
-    }
-    Ok(codes)
-}
-
-/// Adds version and checksum.
-fn with_footer(mut out: Vec<u8>) -> Vec<u8> {
-    out.extend_from_slice(&VERSION.to_le_bytes());
-    let sum = crc64(&out);
-    out.extend_from_slice(&sum.to_le_bytes());
-    out
-}
-
-/// Checks version and checksum, and returns the body.
-fn without_footer(bytes: &[u8]) -> Result<&[u8], DumpError> {
-    let (summed, sum) = bytes.split_last_chunk().ok_or(DumpError::Frame)?;
-    let (body, version) = summed.split_last_chunk().ok_or(DumpError::Frame)?;
-    if u16::from_le_bytes(*version) > VERSION || crc64(summed) != u64::from_le_bytes(*sum) {
-        return Err(DumpError::Frame);
-    }
-    Ok(body)
-}
-
-/// Decodes a value. Empty collections are rejected.
-pub(crate) fn decode(bytes: &[u8]) -> Result<WholeValue, DumpError> {
-    let mut reader = Reader::new(without_footer(bytes)?);
-    let content = take_content(&mut reader).ok_or(DumpError::Body)?;
-    let is_empty = match &content {
-        WholeValue::List(values) | WholeValue::Set(values) => values.is_empty(),
-        WholeValue::Map(pairs, _) => pairs.is_empty(),
-        WholeValue::Zset(scored) => scored.is_empty(),
-        WholeValue::Text(text) => text.is_empty(),
-        WholeValue::String(_)
-        | WholeValue::Bitmap(_)
-        | WholeValue::Sketch(_)
-        | WholeValue::Stream(_) => false,
+/// Converts all of a stream but its entries. Each consumer must list all its pending entries.
+pub(crate) fn stream_state(info: &StreamInfo, groups: &[GroupInfo], now: Now) -> rdb::StreamState {
+    let consumer = |(name, consumer): (&Vec<u8>, &ConsumerInfo)| {
+        let pending = consumer.pending.iter().map(|Pending { id, delivered, count, .. }| {
+            rdb::Pending { id: id.bits(), delivered: date_of(*delivered, now), count: *count }
+        });
+        let (seen, active) = (date_of(consumer.seen, now), None);
+        rdb::Consumer { name: name.clone(), seen, active, pending: pending.collect() }
     };
-    if is_empty || !reader.is_empty() { Err(DumpError::Body) } else { Ok(content) }
+    let groups = groups.iter().map(|group| rdb::Group {
+        name: group.name.clone(),
+        last: group.last.bits(),
+        read_count: group.read_count,
+        consumers: group.consumers.iter().map(consumer).collect(),
+    });
+    rdb::StreamState {
+        length: info.length,
+        first: info.ends.as_ref().map_or(0, |(first, _)| first.id.bits()),
+        last: info.last.bits(),
+        max_deleted: info.max_deleted.bits(),
+        added_count: info.added_count,
+        groups: groups.collect(),
+    }
 }
 
-fn take_content(reader: &mut Reader<'_>) -> Option<WholeValue> {
-    Some(match reader.byte().ok()? {
-        STRING => WholeValue::String(take_bytes(reader)?),
-        SKETCH => {
-            WholeValue::Sketch(take_bytes(reader).filter(|bytes| Sketch::decode(bytes).is_ok())?)
+/// `None` for an empty collection, or one that has a name twice.
+fn from_rdb(value: Value, now: Now) -> Option<WholeValue> {
+    fn are_distinct<'a>(names: impl ExactSizeIterator<Item = &'a Vec<u8>>) -> bool {
+        names.len() == names.collect::<BTreeSet<_>>().len()
+    }
+    Some(match value {
+        Value::Stream(stream) => WholeValue::Stream(stream_from_rdb(stream, now)?),
+        _ if value.count() == 0 => return None,
+        Value::String(bytes) => match hyperloglog::registers(&bytes) {
+            Some(registers) => WholeValue::Sketch(Sketch::of_registers(registers)?.encode()),
+            None if bytes.len() > STRING_SIZE_MAX => WholeValue::Bitmap(bytes),
+            None => WholeValue::String(bytes),
+        },
+        Value::List(values) => WholeValue::List(values),
+        Value::Set(members) if are_distinct(members.iter()) => WholeValue::Set(members),
+        Value::Zset(all) if are_distinct(all.iter().map(|(member, _)| member)) => {
+            let scored = all.into_iter().map(|(member, score)| Some((member, Score::new(score)?)));
+            WholeValue::Zset(scored.collect::<Option<_>>()?)
         }
-        STREAM => WholeValue::Stream(Coded::read(reader).ok().filter(StreamCopy::is_valid)?),
-        TEXT => WholeValue::Text(String::from_utf8(take_bytes(reader)?).ok()?),
-        LIST => WholeValue::List(take_all(reader, take_bytes)?),
-        SET => {
-            let members = take_named(reader, |_| Some(()))?;
-            WholeValue::Set(members.into_iter().map(|(member, ())| member).collect())
+        Value::Hash(fields) if are_distinct(fields.iter().map(|field| &field.name)) => {
+            let (mut pairs, mut expiries) = (Vec::with_capacity(fields.len()), BTreeMap::new());
+            for Field { name, value, expiry } in fields {
+                if let Some(date) = expiry {
+                    expiries.insert(name.clone(), time_of(date, now)?);
+                }
+                pairs.push((name, value));
+            }
+            WholeValue::Map(pairs, expiries)
         }
-        MAP => WholeValue::Map(take_named(reader, take_bytes)?, BTreeMap::new()),
-        EXPIRING_MAP => WholeValue::Map(take_named(reader, take_bytes)?, Coded::read(reader).ok()?),
-        ZSET => WholeValue::Zset(take_named(reader, |reader| {
-            Score::new(f64::from_le_bytes(reader.array().ok()?))
-        })?),
         _ => return None,
     })
 }
 
-/// Reads names with their values, and rejects duplicate names.
-fn take_named<T>(
-    reader: &mut Reader<'_>,
-    take_value: fn(&mut Reader<'_>) -> Option<T>,
-) -> Option<Vec<(Vec<u8>, T)>> {
-    let elements = take_all(reader, |reader| Some((take_bytes(reader)?, take_value(reader)?)))?;
-    let names: BTreeSet<&[u8]> = elements.iter().map(|(name, _)| name.as_slice()).collect();
-    (names.len() == elements.len()).then_some(elements)
-}
-
-fn put_all(out: &mut Vec<u8>, kind: u8, items: &[Vec<u8>]) {
-    out.push(kind);
-    put_size(out, items.len());
-    items.iter().for_each(|item| put_bytes(out, item));
-}
-
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_size(out, bytes.len());
-    out.extend_from_slice(bytes);
-}
-
-/// Writes an RDB length: 6 bits, 14 bits, or a marker byte and 32 or 64 bits.
-fn put_size(out: &mut Vec<u8>, size: usize) {
-    match u32::try_from(size) {
-        Ok(size @ 0..0x40) => out.push(size.to_le_bytes()[0]),
-        Ok(size @ 0x40..0x4000) => {
-            let [_, _, high, low] = size.to_be_bytes();
-            out.extend_from_slice(&[0x40 | high, low]);
-        }
-        Ok(size) => {
-            out.push(0x80);
-            out.extend_from_slice(&size.to_be_bytes());
-        }
-        Err(_) => {
-            out.push(0x81);
-            out.extend_from_slice(&(size as u64).to_be_bytes());
-        }
-    }
-}
-
-fn take_size(reader: &mut Reader<'_>) -> Option<usize> {
-    let size = match reader.byte().ok()? {
-        size @ 0..0x40 => u64::from(size),
-        high @ 0x40..0x80 => u64::from(u16::from_be_bytes([high & 0x3f, reader.byte().ok()?])),
-        0x80 => u64::from(u32::from_be_bytes(reader.array().ok()?)),
-        0x81 => u64::from_be_bytes(reader.array().ok()?),
-        _ => return None,
-    };
-    usize::try_from(size).ok()
-}
-
-/// Reads a string, which Redis may have encoded as an integer of 1, 2 or 4 bytes.
-fn take_bytes(reader: &mut Reader<'_>) -> Option<Vec<u8>> {
-    let number = match reader.rest().first()? {
-        0xc0 => reader.array().map(|[_, byte]| i32::from(byte.cast_signed())),
-        0xc1 => reader.array().map(|[_, low, high]| i32::from(i16::from_le_bytes([low, high]))),
-        0xc2 => reader.array().map(|[_, bytes @ ..]: [u8; 5]| i32::from_le_bytes(bytes)),
-        _ => return take_size(reader).and_then(|size| reader.take(size).ok()).map(Vec::from),
-    };
-    Some(number.ok()?.to_string().into_bytes())
-}
-
-fn take_all<T>(
-    reader: &mut Reader<'_>,
-    take: impl Fn(&mut Reader<'_>) -> Option<T>,
-) -> Option<Vec<T>> {
-    // Every item takes at least one byte, which bounds the allocation.
-    let count = take_size(reader).filter(|count| *count <= reader.rest().len())?;
-    (0..count).map(|_| take(reader)).collect()
-}
-
-/// The CRC that Redis uses: Jones's polynomial, reflected, from zero.
-fn crc64(bytes: &[u8]) -> u64 {
-    const REFLECTED: u64 = 0x95ac_9329_ac4b_c9b5;
-    const TABLE: [u64; 256] = {
-        let mut table = [0; 256];
-        let mut byte = 0;
-        while byte < 256 {
-            let (mut sum, mut bit) = (byte as u64, 0);
-            while bit < 8 {
-                sum = sum >> 1 ^ if sum & 1 == 1 { REFLECTED } else { 0 };
-                bit += 1;
+fn stream_from_rdb(rdb::Stream { entries, state }: rdb::Stream, now: Now) -> Option<StreamCopy> {
+    let (state, id) = (state?, StreamId::from_bits);
+    let entries = entries.into_iter().map(|one| Entry { id: id(one.id), fields: one.fields });
+    let removed_count = state.added_count.saturating_sub(state.length);
+    let mut copy = StreamCopy::new(entries, id(state.last), id(state.max_deleted), removed_count);
+    for rdb::Group { name, last, read_count, consumers } in state.groups {
+        let mut converted = BTreeMap::new();
+        for rdb::Consumer { name, seen, active, pending } in consumers {
+            // Each pending entry takes a copy of the name.
+            if name.len() > api::streams::NAME_SIZE_MAX {
+                return None;
             }
-            table[byte] = sum;
-            byte += 1;
+            let pending = pending.into_iter().map(|one| {
+                let (delivered, consumer) = (time_of(one.delivered, now)?, name.clone());
+                Some(Pending { id: id(one.id), delivered, count: one.count, consumer })
+            });
+            let pending: Vec<_> = pending.collect::<Option<_>>()?;
+            let (seen, active) = (time_of(seen, now)?, active.and_then(|at| time_of(at, now)));
+            let pending_count = pending.len() as u64;
+            converted.insert(name, ConsumerInfo { seen, active, pending_count, pending });
         }
-        table
-    };
-    bytes.iter().fold(0, |sum, byte| {
-        let low = (sum & 0xff) as usize ^ usize::from(*byte);
-        TABLE[low] ^ sum >> 8
-    })
+        copy.add_group(name, (id(last), read_count), converted);
+    }
+    copy.is_valid().then_some(copy)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::memory::Account;
 
-    #[test]
-    fn the_checksum_matches_its_test_vector() {
-        assert_eq!(crc64(b"123456789"), 0xe9c6_d914_c4b8_d9ca);
+    const NOW: Now = Now { date: Millis(5_000), ..Now::at(Millis(1_000)) };
+
+    fn decoded(bytes: &[u8]) -> Result<WholeValue, Refusal> {
+        decode(bytes, NOW, (&mut Account::default().charge(), 5_000))
     }
 
     fn contents() -> Vec<WholeValue> {
         let long = |size: usize| vec![b'x'; size];
         let score = |value| Score::new(value).expect("a number");
+        let mut sketch = Sketch::default();
+        sketch.add(b"one");
         vec![
             WholeValue::String(Vec::new()),
-            WholeValue::String(long(63)),
-            WholeValue::String(long(64)),
             WholeValue::String(long(16_384)),
             WholeValue::Text("na\u{ef}ve \u{1f426}".to_owned()),
-            WholeValue::List(vec![long(1), long(1), Vec::new()]),
+            WholeValue::List(vec![long(1); 2_500]),
             WholeValue::Set((0_u8..100).map(|byte| vec![byte]).collect()),
-            WholeValue::Map(
-                vec![(b"f".to_vec(), b"v".to_vec()), (Vec::new(), long(70))],
-                BTreeMap::new(),
-            ),
-            WholeValue::Map(
-                vec![(long(1), long(2))],
-                BTreeMap::from([(long(1), causality::Millis(9))]),
-            ),
-            WholeValue::Zset(vec![
-                (b"m".to_vec(), score(-1.5)),
-                (b"n".to_vec(), score(f64::INFINITY)),
-            ]),
-            WholeValue::Sketch(Sketch::default().encode()),
+            WholeValue::Map(vec![(long(1), long(2)), (Vec::new(), long(70))], BTreeMap::new()),
+            WholeValue::Map(vec![(long(1), long(2))], BTreeMap::from([(long(1), Millis(9))])),
+            WholeValue::Zset(vec![(long(1), score(-1.5)), (long(2), score(f64::INFINITY))]),
+            WholeValue::Sketch(sketch.encode()),
         ]
     }
 
     #[test]
     fn dump_and_restore_round_trip() {
         for content in contents() {
-            assert_eq!(decode(&encode(&content)), Ok(content));
+            assert_eq!(decoded(&encode(content.clone(), NOW).unwrap()), Ok(content));
         }
     }
 
     #[test]
-    fn corruption_is_detected_at_any_offset() {
-        for content in contents().into_iter().filter(|one| encode(one).len() < 2_000) {
-            let whole = encode(&content);
-            for at in 0..whole.len() {
-                let mut broken = whole.clone();
-                broken[at] ^= 1;
-                assert!(decode(&broken).is_err(), "byte {at} of {content:?}");
-                assert!(decode(&whole[..at]).is_err(), "{at} bytes of {content:?}");
-            }
+    fn what_no_key_can_hold_is_refused() {
+        for value in [Value::Set(Vec::new()), Value::Set(vec![vec![1]; 2]), Value::List(Vec::new())]
+        {
+            assert_eq!(decoded(&rdb::payload(&value)), Err(BAD_FORMAT));
         }
-    }
-
-    #[test]
-    fn arbitrary_bytes_do_not_panic() {
-        let mut rng = fastrand::Rng::with_seed(1);
-        for _ in 0..20_000 {
-            let mut bytes: Vec<u8> = (0..rng.usize(..40)).map(|_| rng.u8(..)).collect();
-            if let Some(kind) = bytes.first_mut() {
-                *kind = [0, 1, 2, 4, 5, 200, 201, 202][rng.usize(..8)];
-            }
-            let _ = decode(&with_footer(bytes));
-        }
-    }
-
-    /// What Redis 7.0 dumps for numbers, and for an empty set that nothing could hold.
-    #[test]
-    fn integer_encoded_strings_are_read() {
-        for (dumped, number) in [
-            (&b"\0\xc0\xfb"[..], "-5"),
-            (b"\0\xc1\xe8\x03", "1000"),
-            (b"\0\xc2\x60\x79\xfe\xff", "-100000"),
-        ] {
-            assert_eq!(
-                decode(&with_footer(dumped.to_vec())),
-                Ok(WholeValue::String(number.into()))
-            );
-        }
-        let empty = encode(&WholeValue::Set(Vec::new()));
-        assert_eq!(decode(&empty), Err(DumpError::Body));
+        let too_many = rdb::payload(&Value::List(vec![Vec::new(); 5_001]));
+        assert_eq!(decoded(&too_many), Err(CallError::TooManyElements.into()));
     }
 }

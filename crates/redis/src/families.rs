@@ -6,6 +6,7 @@ mod acl;
 mod bitfield;
 mod bits;
 mod blocking;
+mod bloom;
 mod bounded;
 mod client;
 mod cluster;
@@ -29,8 +30,9 @@ mod matching;
 mod monitoring;
 mod objects;
 pub(crate) mod pubsub;
-mod scan_positions;
+pub(crate) mod scan_positions;
 mod scripts;
+mod sentinel;
 mod server;
 pub(crate) mod set_algebra;
 mod sets;
@@ -75,6 +77,7 @@ const FAMILIES: &[(Group, &[Row])] = &[
     (Group::Set, set_algebra::COMMANDS),
     (Group::Bitmap, bits::COMMANDS),
     (Group::Bitmap, bitfield::COMMANDS),
+    (Group::Bitmap, bloom::COMMANDS),
     (Group::HyperLogLog, hyperloglog::COMMANDS),
     (Group::List, lists::COMMANDS),
     (Group::List, lists::moves::COMMANDS),
@@ -102,6 +105,7 @@ const FAMILIES: &[(Group, &[Row])] = &[
     (Group::Server, config::COMMANDS),
     (Group::Server, monitoring::COMMANDS),
     (Group::Server, debug::COMMANDS),
+    (Group::Server, dumps::SERVER_COMMANDS),
     (Group::Server, keyspace::SERVER_COMMANDS),
     (Group::Server, objects::SERVER_COMMANDS),
     (Group::PubSub, pubsub::COMMANDS),
@@ -109,6 +113,7 @@ const FAMILIES: &[(Group, &[Row])] = &[
     (Group::Scripting, scripts::COMMANDS),
     (Group::Scripting, functions::COMMANDS),
     (Group::Cluster, cluster::COMMANDS),
+    (Group::Cluster, sentinel::COMMANDS),
     (Group::Starling, starling::COMMANDS),
 ];
 

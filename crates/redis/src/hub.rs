@@ -4,6 +4,7 @@
 //! persisted. Effects on other connections or nodes are queued as [`ClientAction`]s, which the
 //! driver takes after every command.
 
+pub(crate) mod appearance;
 mod blocking;
 pub(crate) mod channels;
 pub(crate) mod client_list;
@@ -40,7 +41,7 @@ use events::EventClasses;
 pub use settings::is_cluster_parameter;
 pub(crate) use settings::{SetError, Settings};
 use usage::Usage;
-pub use usage::{CpuTime, Eviction, ExpirySample};
+pub use usage::{Eviction, ExpirySample, ProcessUsage};
 use waiters::Waiters;
 
 /// An effect on other clients or nodes, performed by the driver.
@@ -66,6 +67,8 @@ pub enum ClientAction {
     Resume,
     /// Start following key changes: the first client has enabled tracking.
     FollowChanges,
+    /// Stop the node, as a signal does.
+    Stop,
 }
 
 /// How `CLIENT UNBLOCK` ends a wait.
@@ -101,6 +104,8 @@ pub struct ClientHub {
     pub causal_order: Cell<&'static str>,
     /// The keyspaces that have a home.
     pub(crate) homes: RefCell<BTreeMap<cells::Keyspace, api::Home>>,
+    /// The primary of all keys in this datacenter, and whether that is this node.
+    primary: RefCell<Option<(crate::cluster_view::ClusterNode, bool)>>,
     /// The wrong rule that a test has enabled.
     #[cfg(feature = "mutation")]
     pub mutation: Cell<Option<Mutation>>,

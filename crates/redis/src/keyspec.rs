@@ -92,7 +92,7 @@ impl Keys {
 }
 
 /// The indexes of the options of `XREAD` or `XREADGROUP`. The last is where `STREAMS` belongs.
-pub(crate) fn stream_options(args: &[&[u8]]) -> impl Iterator<Item = usize> {
+fn stream_options(args: &[&[u8]]) -> impl Iterator<Item = usize> {
     std::iter::successors(Some(1), |at| match args.get(*at)? {
         option if is_keyword(option, "streams") => None,
         option if is_keyword(option, "noack") => Some(at + 1),

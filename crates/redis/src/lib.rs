@@ -27,6 +27,7 @@ mod continuation;
 mod dispatch;
 mod dump;
 mod expiry;
+mod export;
 mod families;
 mod glob;
 mod hub;
@@ -63,7 +64,7 @@ pub use hub::crossings::Crossing;
 pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;
 pub use hub::{
-    ClientAction, ClientHub, CpuTime, Eviction, ExpirySample, Message, Push, UnblockReason,
+    ClientAction, ClientHub, Eviction, ExpirySample, Message, ProcessUsage, Push, UnblockReason,
     is_cluster_parameter,
 };
 pub use memory::{Account, Charge, MemoryBudget, MemoryLimits, OverBudget};

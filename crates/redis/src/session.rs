@@ -1,5 +1,6 @@
 //! The settings of one connection: protocol, keyspace, levels, names.
 
+pub(crate) mod export;
 pub(crate) mod login;
 pub(crate) mod tracking;
 pub(crate) mod transaction;
@@ -21,6 +22,7 @@ use crate::continuation::OnDoubt;
 use crate::hub::ClientHub;
 use crate::memory::Account;
 use crate::permissions::{Denials, Permissions};
+use crate::session::export::{ExportOptions, ExportSteps};
 use crate::session::login::Login;
 use crate::session::tracking::Caching;
 use crate::session::transaction::Transaction;
@@ -74,6 +76,10 @@ pub struct Session {
     user: Option<String>,
     /// The login whose password the driver is verifying.
     pub(crate) login: Option<Login>,
+    /// True if `INFO` has said so before the client asked for `CLUSTER NODES`.
+    pub(crate) was_told_standalone: Option<bool>,
+    pub(crate) export_options: ExportOptions,
+    pub(crate) export: Option<ExportSteps>,
     /// Seeds commands with random results.
     rng: fastrand::Rng,
 }
@@ -109,6 +115,9 @@ impl Session {
             guard,
             user: None,
             login: None,
+            export_options: ExportOptions::default(),
+            export: None,
+            was_told_standalone: None,
             rng: fastrand::Rng::with_seed(id.0 ^ now.0),
         }
     }
@@ -139,6 +148,19 @@ impl Session {
 
     pub(crate) fn account(&self) -> Ref<'_, Account> {
         self.info.account.borrow()
+    }
+
+    /// Returns the command that the driver must begin next, in place of any that the client sends.
+    #[must_use]
+    #[inline]
+    pub fn next_command(&self) -> Option<&'static [u8]> {
+        self.export.as_ref().map(|_| &b"sync"[..])
+    }
+
+    /// Whether the client is inside `MULTI`, or watches keys for one.
+    #[must_use]
+    pub fn is_in_transaction(&self) -> bool {
+        self.transaction.is_open() || self.transaction.is_watching()
     }
 
     /// Whether the client is in RESP2 subscriber mode.

@@ -5,7 +5,7 @@ use crate::refusal::Refusal;
 
 const BUCKETS_COUNT: usize = 1 << 10;
 
-/// Redis 7.2's commands that this release does not have, so that a gap is not mistaken for a typo.
+/// Redis 8's commands that this release does not have, so that a gap is not mistaken for a typo.
 /// A reason may follow the name.
 const ABSENT: &str = include_str!("absent.txt");
 
@@ -97,6 +97,9 @@ fn unknown(name: &[u8], rest: &[&[u8]]) -> Refusal {
         let colon = if reason.is_empty() { "" } else { ": " };
         let after = format!("': Redis has it, this release of Starling does not{colon}{reason}");
         return Refusal::quoting("ERR unknown command '", shown, &after);
+    }
+    if rest.is_empty() {
+        return Refusal::quoting("ERR unknown command '", shown, "'");
     }
     let mut text = [b"ERR unknown command '", shown, b"', with args beginning with: "].concat();
     let start = text.len();

@@ -166,6 +166,7 @@ async fn run_until_stopped(
         tokio::select! {
             () = links.displaced() => return Err(ServeError::InUse(config.me.0)),
             stopped = stop_requested(parent) => stopped?,
+            () = host.stop_requested() => config.log.info("a client has sent SHUTDOWN"),
         }
         config.log.info("stopping");
         host.hand_over().await;

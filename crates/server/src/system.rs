@@ -7,7 +7,7 @@ use std::time::Duration;
 use causality::Millis;
 use host::platform::{Level, Platform, Task};
 use node::Micros;
-use redis::CpuTime;
+use redis::ProcessUsage;
 use tokio::task::{spawn_blocking, spawn_local, yield_now};
 
 use crate::clock;
@@ -67,16 +67,19 @@ impl Platform for System {
         self.0.line(level, what);
     }
 
-    fn process(&self) -> (u32, Option<CpuTime>) {
-        (std::process::id(), cpu_time())
+    fn process(&self) -> (u32, Option<ProcessUsage>) {
+        (std::process::id(), process_usage())
     }
 }
 
 /// `None` if there is no `/proc`.
-fn cpu_time() -> Option<CpuTime> {
+fn process_usage() -> Option<ProcessUsage> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     // The program's name may contain spaces. `utime` is the twelfth field after it.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut next = || Some(fields.next()?.parse::<u64>().ok()? * TICK_MS);
-    Some(CpuTime { user_ms: next()?, system_ms: next()? })
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"));
+    let resident_size = resident?.trim().parse::<u64>().ok()? * 1024;
+    Some(ProcessUsage { user_ms: next()?, system_ms: next()?, resident_size })
 }

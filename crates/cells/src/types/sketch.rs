@@ -39,6 +39,20 @@ impl Default for Sketch {
 }
 
 impl Sketch {
+    /// Takes registers of a byte each; `None` if their number or one of them is wrong.
+    #[must_use]
+    pub fn of_registers(registers: Vec<u8>) -> Option<Self> {
+        let is_valid =
+            registers.len() == REGISTER_COUNT && registers.iter().all(|it| *it <= RANK_MAX);
+        is_valid.then(|| Self { registers: registers.into() })
+    }
+
+    /// Returns the registers.
+    #[must_use]
+    pub fn registers(&self) -> &[u8] {
+        &self.registers
+    }
+
     /// Adds an element; returns whether a register increased.
     pub fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur64a(element);

@@ -9,7 +9,7 @@
 //! StreamEntry   node 4 B | id 16 B, big-endian      dot of the entry before | fields and values
 //! StreamState   0                                   header
 //!               1 | group                           position
-//!               2 | size, group | consumer          when it was seen last
+//!               2 | size, group | consumer          when it was seen last, and got an entry
 //!               3 | size, group | id 16 B | 0 or 1  first delivery, or a later one
 //! StreamMark    0                                   trimmed entries that are still stored
 //!               1 | node 4 B                        fence
@@ -24,6 +24,7 @@ mod groups;
 mod id;
 mod info;
 mod pending;
+mod references;
 mod tracing;
 mod trimming;
 mod watermark;
@@ -44,6 +45,7 @@ pub use groups::{Consumer, GroupStart, NAME_SIZE_MAX};
 pub use id::{NewId, StreamId, Writers};
 pub use info::{ConsumerInfo, GroupInfo, StreamInfo};
 pub use pending::{Claim, Claimed, Deliveries, Pending, PendingFilter};
+pub use references::References;
 pub use tracing::{name_cell, show_version};
 use trimming::Trimmed;
 pub use trimming::{Keep, Trim, leaves_trimmed};

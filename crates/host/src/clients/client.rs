@@ -67,6 +67,7 @@ impl Client {
             session,
             has_ended: false,
             is_closing: false,
+            is_dismissed: false,
             waiting: None,
             wait: None,
             has_slow_request: false,

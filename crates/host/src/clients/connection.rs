@@ -25,6 +25,8 @@ use crate::platform::{Socket, Timer, unless};
 const READ_AHEAD_SIZE_MAX: usize = 64 * 1024;
 /// After this long without taking any output, a client counts as one that has stopped reading.
 const STUCK_TIME: Duration = Duration::from_millis(50);
+/// How long a stopping node waits for each client's next command, to close its connection after it.
+const DISMISSAL_TIME: Duration = Duration::from_millis(300);
 /// The timeout of the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -108,15 +110,21 @@ impl Clients {
 
     /// Stops taking commands, and waits until all replies are sent or `limit` has passed.
     pub(crate) async fn drain(&self, limit: Duration) {
-        for client in self.connected.borrow().values() {
-            client.close();
-        }
-        let gone = async {
+        let gone = async || {
             while !self.connected.borrow().is_empty() {
                 self.left.notified().await;
             }
         };
-        if self.shared.platform.timeout(limit, gone).await.is_none() {
+        // Closing at any moment fails the command that a busy client has just sent. Right behind a
+        // reply, its pool finds the connection closed before it sends the next, and opens another.
+        for client in self.connected.borrow().values() {
+            client.state.borrow_mut().is_dismissed = true;
+        }
+        self.shared.platform.timeout(DISMISSAL_TIME, gone()).await;
+        for client in self.connected.borrow().values() {
+            client.close();
+        }
+        if self.shared.platform.timeout(limit, gone()).await.is_none() {
             let count = self.connected.borrow().len();
             self.shared
                 .platform

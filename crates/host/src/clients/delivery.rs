@@ -110,6 +110,10 @@ impl Clients {
                 self.connected.borrow().values().for_each(|client| client.resume());
                 None
             }
+            ClientAction::Stop => {
+                self.stop.notify();
+                None
+            }
             ClientAction::FollowChanges => {
                 self.subscribe();
                 None
@@ -166,6 +170,7 @@ impl Clients {
         self.hub.keep_waiters_of(is_up);
         // Wake-ups may have been lost, and a new primary must learn who waits.
         self.hub.recheck_all();
+        self.hub.follow_primary(&view);
         *self.view.borrow_mut() = Rc::new(view);
         if self.hub.is_tracking() {
             self.subscribe();

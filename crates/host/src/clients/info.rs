@@ -12,8 +12,8 @@ const SAMPLING_MICROS: u64 = 2_000;
 
 impl Clients {
     pub(super) fn measure_for_info(&self, now: Now) {
-        let cpu_time = || self.shared.platform.process().1;
-        self.hub.measure(now.instant, cpu_time, |keyspace| self.sample(keyspace, now.time));
+        let process = || self.shared.platform.process().1;
+        self.hub.measure(now.instant, process, |keyspace| self.sample(keyspace, now.time));
     }
 
     fn sample(&self, keyspace: Keyspace, now: Millis) -> ExpirySample {

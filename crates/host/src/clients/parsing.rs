@@ -9,7 +9,7 @@ use std::rc::Rc;
 use node::Micros;
 use redis::{Now, Work};
 use resp::Parsed;
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 use super::Clients;
 use super::client::Client;
@@ -138,19 +138,23 @@ impl Client {
                 state.prefetch(clients, &input[position..]);
             }
             count += 1;
-            let (command, consumed) = match parser.parse(&input[position..]) {
-                Ok(Parsed::Command { command, consumed }) => (command, consumed),
-                Ok(Parsed::Incomplete { consumed, .. }) => {
-                    state.unparsed = Unparsed::Nothing;
-                    state.is_closing |= state.has_ended;
-                    return position + consumed;
-                }
-                Err(error) => {
-                    state.refuse(error);
-                    break;
-                }
+            let (args, consumed): (SmallVec<[&[u8]; 8]>, _) = match state.session.next_command() {
+                Some(name) => (smallvec![name], 0),
+                None => match parser.parse(&input[position..]) {
+                    Ok(Parsed::Command { command, consumed }) => {
+                        (command.iter().collect(), consumed)
+                    }
+                    Ok(Parsed::Incomplete { consumed, .. }) => {
+                        state.unparsed = Unparsed::Nothing;
+                        state.is_closing |= state.has_ended;
+                        return position + consumed;
+                    }
+                    Err(error) => {
+                        state.refuse(error);
+                        break;
+                    }
+                },
             };
-            let args: SmallVec<[&[u8]; 8]> = command.iter().collect();
             let has_more = position + consumed < input.len();
             let unsent_size = state.replies.unsent_size();
             if state.replies.is_settled() {
@@ -179,6 +183,8 @@ impl Client {
             let written = state.replies.unsent_size().saturating_sub(unsent_size);
             clients.work().spend_step(consumed + written, args.len() as u64 / 2);
             position += consumed;
+            state.is_closing |=
+                state.is_dismissed && !has_more && !state.session.is_in_transaction();
         }
         position
     }

@@ -22,6 +22,8 @@ pub(super) struct State {
     pub(super) has_ended: bool,
     /// No more commands are accepted. Open commands are still answered.
     pub(super) is_closing: bool,
+    /// The node is about to stop: the connection ends right behind its next reply.
+    pub(super) is_dismissed: bool,
     pub(super) waiting: Option<Waiting>,
     /// The id under which the node counts replicas for this client's `WAIT`.
     pub(super) wait: Option<u64>,

@@ -195,6 +195,12 @@ fn run_on_group(
         StreamOperation::Acknowledge { group, ids } => {
             count(stream.acknowledge(group, &distinct(ids), draft)?)
         }
+        StreamOperation::DeleteWith { ids, references, group } => {
+            let (replies, count) =
+                stream.delete_with(ids, (*references, group.as_deref()), draft)?;
+            said.extend((count > 0).then_some(ChangeKind::StreamDelete));
+            Outcome::Integers(replies)
+        }
         StreamOperation::Pending { group, filter } => {
             StreamOutcome::Pending(stream.pending(group, filter)?).into()
         }

@@ -16,7 +16,7 @@ use super::script_store::ScriptStore;
 use crate::refusal::Refusal;
 
 /// The limit on all libraries together, as [`size_of`] counts them.
-const LIBRARIES_SIZE_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const LIBRARIES_SIZE_MAX: usize = 16 * 1024 * 1024;
 
 /// What a function takes besides its name and description.
 const FUNCTION_SIZE: usize = 512;
@@ -138,7 +138,7 @@ pub(super) fn encode(library: &Library) -> Vec<u8> {
     stored.to_bytes()
 }
 
-pub(super) fn decode(name: &[u8], bytes: &[u8]) -> Option<Library> {
+pub(crate) fn decode(name: &[u8], bytes: &[u8]) -> Option<Library> {
     let (functions, code) = Stored::from_bytes(bytes).ok()?;
     let functions = functions.into_iter().map(|(name, (description, flags))| {
         Some(Function { name, description, flags: Flags::from_names(&flags)? })

@@ -13,7 +13,6 @@ use super::loading::{Loader, Loading, Sequel};
 use super::script_store::{SCRIPTS, ScriptStore};
 use super::scripts::{RunOptions, ScriptRef};
 use super::world::World;
-use crate::args::is_keyword;
 use crate::client_info::Database;
 use crate::clock::Now;
 use crate::cluster_view::ClusterView;
@@ -21,7 +20,6 @@ use crate::command::{Command, Flag};
 use crate::dispatch::run_executed;
 use crate::families::table;
 use crate::hub::crossings::example;
-use crate::keyspec::stream_options;
 use crate::monitors;
 use crate::permissions::Permissions;
 use crate::refusal::Refusal;
@@ -266,11 +264,6 @@ impl RunningScript {
         }
         if has(Flag::NoScript) {
             return Err(Refusal::text(NOT_ALLOWED));
-        }
-        let mut options = stream_options(args).filter_map(|at| args.get(at));
-        if command.name.starts_with("xread") && options.any(|word| is_keyword(word, "block")) {
-            let after = " command is not allowed with BLOCK option from scripts";
-            return Err(Refusal::quoting("ERR ", args[0], after));
         }
         let user = session.active_user().ok_or_else(|| Denial::Command(command.full_name()));
         let permissions = user.and_then(|user| session.authorize(user, command, args, now));

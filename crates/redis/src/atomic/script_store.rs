@@ -214,7 +214,7 @@ fn total(sizes: &BTreeMap<&str, usize>) -> usize {
 }
 
 /// A call on one of the maps.
-pub(super) fn call(key: &[u8], operation: Operation) -> Call {
+pub(crate) fn call(key: &[u8], operation: Operation) -> Call {
     Call {
         keyspace: Keyspace::OWN,
         key: key.to_vec(),

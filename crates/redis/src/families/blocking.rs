@@ -25,10 +25,9 @@ use crate::request::Request;
 use crate::row::{Row, row};
 use crate::step::Step;
 
-const POP: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking];
-const POP_FAST: &[Flag] = &[Flag::Write, Flag::NoScript, Flag::Blocking, Flag::Fast];
-const POP_SOME: &[Flag] = &[Flag::Write, Flag::Blocking];
-const MOVE: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::NoScript, Flag::Blocking];
+const POP: &[Flag] = &[Flag::Write, Flag::Blocking];
+const POP_FAST: &[Flag] = &[Flag::Write, Flag::Blocking, Flag::Fast];
+const MOVE: &[Flag] = &[Flag::Write, Flag::DenyOom, Flag::Blocking];
 const POP_ACCESS: &[&str] = &["RW", "access", "delete"];
 
 /// A pop tries up to this many keys one after the other, each a round trip to the primary. Of more
@@ -49,7 +48,7 @@ pub(crate) const LIST_COMMANDS: &[Row] = &[
         .keys(KEYS_BEFORE_TIMEOUT)
         .run(|request| pop_of_keys(request, PopKind::Element(ListEnd::Back))),
     row("blmpop", -5, "7.0.0", "Take elements of a list, or wait for some")
-        .flags(POP_SOME)
+        .flags(POP)
         .keys(Keys::counted(2, POP_ACCESS))
         .run(pop_lists),
     row("blmove", 6, "6.2.0", "Move an element between lists, or wait for one")
@@ -74,7 +73,7 @@ pub(crate) const ZSET_COMMANDS: &[Row] = &[
         .keys(KEYS_BEFORE_TIMEOUT)
         .run(|request| pop_of_keys(request, PopKind::Member(Order::Falling))),
     row("bzmpop", -5, "7.0.0", "Take members of a sorted set, or wait for some")
-        .flags(POP_SOME)
+        .flags(POP)
         .keys(Keys::counted(2, POP_ACCESS))
         .run(pop_zsets),
 ];
@@ -158,7 +157,9 @@ impl Blocking {
     fn parse(request: &Request<'_, '_>, text: &[u8]) -> Result<Self, Refusal> {
         let seconds =
             parse_float(text).ok_or(Refusal::text("ERR timeout is not a float or out of range"))?;
-        Ok(Self::of(request, millis_of(seconds).ok_or(Refusal::text("ERR timeout is negative"))?))
+        let text =
+            if seconds < 0.0 { "ERR timeout is negative" } else { "ERR timeout is out of range" };
+        Ok(Self::of(request, millis_of(seconds).ok_or(Refusal::text(text))?))
     }
 
     /// Starts waiting now; a timeout of 0 means for ever.

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use causality::Instant;
+
 use crate::args::{
     integer_in, is_keyword, keyword, lowercase, next_args, parse_integer, parse_name,
     parse_timeout_ms,
@@ -194,6 +196,8 @@ struct KillFilter<'a> {
     local: Option<&'a [u8]>,
     kind: Option<&'a [u8]>,
     user: Option<&'a [u8]>,
+    /// Only connections that are older, in seconds.
+    age: Option<u64>,
     skips_me: bool,
 }
 
@@ -207,6 +211,10 @@ impl<'a> KillFilter<'a> {
                     let refusal = Refusal::text("ERR client-id should be greater than 0");
                     filter.id = Some(ClientId(integer_in(value, 1..).ok_or(refusal)?));
                 }
+                b"maxage" => {
+                    let refusal = Refusal::text("ERR maxage should be greater than 0");
+                    filter.age = Some(integer_in(value, 1..).ok_or(refusal)?);
+                }
                 b"addr" => filter.peer = Some(value),
                 b"laddr" => filter.local = Some(value),
                 b"type" => filter.kind = Some(value),
@@ -219,9 +227,10 @@ impl<'a> KillFilter<'a> {
         Ok(filter)
     }
 
-    fn matches(&self, info: &ClientInfo, hub: &ClientHub) -> Result<bool, Refusal> {
+    fn matches(&self, info: &ClientInfo, hub: &ClientHub, now: Instant) -> Result<bool, Refusal> {
         let is_type = self.kind.map_or(Ok(true), |kind| is_of_type(info, hub, kind))?;
         Ok(is_type
+            && self.age.is_none_or(|age| now.since(info.since) / 1000 >= age)
             && self.id.is_none_or(|id| id == info.id)
             && self.peer.is_none_or(|peer| peer == info.peer.as_bytes())
             && self.local.is_none_or(|local| local == info.local.as_bytes())
@@ -246,7 +255,7 @@ fn kill(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let mut matched = Vec::new();
     for info in hub.clients.borrow().values() {
         let is_me = info.id == request.session.id;
-        if filter.matches(info, &hub)? && !(is_me && filter.skips_me) {
+        if filter.matches(info, &hub, request.now.instant)? && !(is_me && filter.skips_me) {
             matched.push(info.id);
         }
     }

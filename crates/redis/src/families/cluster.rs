@@ -12,12 +12,11 @@ use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName, SlotRang
 use crate::command::{Category, Flag};
 use crate::families::command_info::HELP;
 use crate::families::keyspace::{count_keys_in_slot, get_keys_in_slot};
+use crate::hub::appearance::Appearance;
 use crate::refusal::Refusal;
 use crate::request::Request;
-use crate::row::{ANYTIME_FAST, Row, row};
+use crate::row::{ANYTIME, ANYTIME_FAST, Row, row};
 use crate::step::{Query, Step};
-
-const STALE: &[Flag] = &[Flag::Stale];
 
 const fn subcommand(
     name: &'static str,
@@ -25,7 +24,7 @@ const fn subcommand(
     since: &'static str,
     summary: &'static str,
 ) -> Row {
-    row(name, arity, since, summary).flags(STALE)
+    row(name, arity, since, summary).flags(ANYTIME)
 }
 
 pub(crate) const COMMANDS: &[Row] = &[
@@ -53,7 +52,9 @@ pub(crate) const COMMANDS: &[Row] = &[
             .run(info),
         subcommand("keyslot", 3, "3.0.0", "Returns the hash slot of the specified key")
             .run(key_slot),
+        subcommand("links", 2, "7.0.0", "List the links to other nodes").run(links),
         subcommand("myid", 2, "3.0.0", "Return the node id").run(my_id),
+        subcommand("myshardid", 2, "7.2.0", "Return the id of the node's shard").run(my_shard_id),
         subcommand("nodes", 2, "3.0.0", "Get Cluster config for the node")
             .tips(&["nondeterministic_output"])
             .run(nodes),
@@ -125,7 +126,7 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let view = request.view;
     let assigned: u32 = view.ranges.iter().map(SlotRange::count).sum();
     let is_reachable =
-        |range: &&SlotRange| owners(view, range).any(|node| node.liveness == Liveness::Up);
+        |range: &&SlotRange| view.owners(range).any(|node| node.liveness == Liveness::Up);
     let reachable: u32 = view.ranges.iter().filter(is_reachable).map(SlotRange::count).sum();
     let state = if reachable == u32::from(SLOT_COUNT) { "ok" } else { "fail" };
     let masters =
@@ -147,7 +148,34 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     Ok(Step::Reply)
 }
 
+/// Names the nodes that own the same slots by the lowest id among them, which outlasts a failover.
+fn my_shard_id(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let ClusterView { me, ranges, .. } = request.view;
+    let own = ranges.iter().find(|range| range.owners.contains(me));
+    let lowest = own.and_then(|range| range.owners.iter().min()).unwrap_or(me);
+    request.writer.bulk(NodeName(*lowest).to_string().as_bytes());
+    Ok(Step::Reply)
+}
+
+/// Lists the reachable nodes, without what Redis says about its sockets.
+fn links(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let ClusterView { me, nodes, .. } = request.view;
+    let linked = nodes.iter().filter(|node| node.id != *me && node.liveness == Liveness::Up);
+    request.writer.array(linked.clone().count());
+    for node in linked {
+        request.writer.map(2);
+        request.writer.field("direction").bulk(b"to");
+        request.writer.field("node").bulk(NodeName(node.id).to_string().as_bytes());
+    }
+    Ok(Step::Reply)
+}
+
 fn nodes(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    // StackExchange.Redis asks this after `INFO`, and takes any answer for proof of a cluster.
+    let is_standalone = *request.session.was_told_standalone.get_or_insert(false);
+    if is_standalone && request.session.hub.appearance() != Appearance::Cluster {
+        return Err(Refusal::text("ERR This instance has cluster support disabled"));
+    }
     let text: String =
         request.view.nodes.iter().map(|node| node_line(request.view, node)).collect();
     request.writer.verbatim(*b"txt", text.as_bytes());
@@ -165,7 +193,7 @@ fn node_line(view: &ClusterView, node: &ClusterNode) -> String {
     let ClusterNode { id, host, port, peer_port, .. } = node;
     let name = NodeName(*id);
     let holds = |range: &&SlotRange| range.owners.contains(id);
-    let master = view.ranges.iter().find(holds).and_then(|range| owners(view, range).next());
+    let master = view.ranges.iter().find(holds).and_then(|range| view.owners(range).next());
     let master = master.filter(|_| ranges_led_by(view, *id).next().is_none());
     let role = if master.is_some() { "slave" } else { "master" };
     let of = master.map_or_else(|| "-".to_owned(), |master| NodeName(master.id).to_string());
@@ -180,7 +208,7 @@ fn slots(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let writer = &mut *request.writer;
     writer.array(request.view.ranges.len());
     for range in &request.view.ranges {
-        let owners: Vec<_> = owners(request.view, range).collect();
+        let owners: Vec<_> = request.view.owners(range).collect();
         writer.array(2 + owners.len());
         writer.integer(i64::from(range.first));
         writer.integer(i64::from(range.last));
@@ -214,7 +242,7 @@ fn shards(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         }
         request.writer.bulk(b"nodes");
         let owners: Vec<_> =
-            ranges.iter().take(1).flat_map(|one| owners(request.view, one)).collect();
+            ranges.iter().take(1).flat_map(|one| request.view.owners(one)).collect();
         request.writer.array(owners.len());
         for (index, node) in owners.into_iter().enumerate() {
             let role = if index == 0 { "master" } else { "replica" };
@@ -239,19 +267,9 @@ fn write_shard_node(node: &ClusterNode, role: &str, writer: &mut Writer<'_>) {
     writer.field("health").bulk(health.as_bytes());
 }
 
-/// The owners of a range, reachable ones first, so that clients fail over when the first is down.
-fn owners<'a>(
-    view: &'a ClusterView,
-    range: &'a SlotRange,
-) -> impl Iterator<Item = &'a ClusterNode> + use<'a> {
-    let known = || range.owners.iter().filter_map(|id| view.node(*id));
-    let is_up = |node: &&ClusterNode| node.liveness == Liveness::Up;
-    known().filter(is_up).chain(known().filter(move |node| !is_up(node)))
-}
-
 /// The ranges of which a node is reported as the master.
 fn ranges_led_by(view: &ClusterView, id: NodeId) -> impl Iterator<Item = &SlotRange> {
     view.ranges
         .iter()
-        .filter(move |range| owners(view, range).next().is_some_and(|one| one.id == id))
+        .filter(move |range| view.owners(range).next().is_some_and(|one| one.id == id))
 }

@@ -11,7 +11,7 @@ use api::{Operation, Outcome, Paged};
 use resp::DoubleText;
 
 use crate::continuation::{Next, Then};
-use crate::families::keyspace::{ScanOptions, parse_cursor};
+use crate::families::keyspace::{ONLY_HASHES, ScanOptions, parse_cursor};
 use crate::families::matching::{Filter, MATCHING_WORK};
 use crate::hub::{ClientHub, cursors_of};
 use crate::refusal::Refusal;
@@ -36,6 +36,7 @@ pub(super) const fn scan_row(name: &'static str, summary: &'static str) -> Row {
 struct Scan {
     key: Vec<u8>,
     of: Paged,
+    has_values: bool,
     filter: Filter,
     limit: u64,
     hub: Rc<ClientHub>,
@@ -48,10 +49,14 @@ pub(super) fn scan(request: &Request<'_, '_>, of: Paged) -> Result<Step, Refusal
     if options.kind.is_some() {
         return Err(Refusal::Syntax);
     }
+    if options.omits_values && of != Paged::Map {
+        return Err(ONLY_HASHES);
+    }
     let count = u64::try_from(options.count).unwrap_or(u64::MAX);
     let scan = Scan {
         key: key.to_vec(),
         of,
+        has_values: of != Paged::Set && !options.omits_values,
         filter: Filter::new(request, options.pattern)?,
         limit: count.clamp(PAGE_COUNT_MIN, PAGE_COUNT_MAX),
         hub: Rc::clone(&request.session.hub),
@@ -83,13 +88,17 @@ impl Scan {
             }
             let cursor =
                 last.map_or(0, |name| self.hub.cursors.borrow_mut().issue(&self.key, name));
+            // Redis returns a small sorted set in the order of its scores, and clients rely on it.
+            if let [Outcome::Scored(all)] = outcomes {
+                matching.sort_by_key(|(index, _)| all[*index].1);
+            }
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
-            writer.array(matching.len() * if matches!(self.of, Paged::Set) { 1 } else { 2 });
+            writer.array(matching.len() * if self.has_values { 2 } else { 1 });
             for (index, name) in matching {
                 writer.bulk(name);
                 match outcomes {
-                    [Outcome::Pairs(pairs)] => writer.bulk(&pairs[index].1),
+                    [Outcome::Pairs(pairs)] if self.has_values => writer.bulk(&pairs[index].1),
                     [Outcome::Scored(all)] => {
                         writer.bulk(DoubleText::new(all[index].1.get()).as_bytes());
                     }

@@ -38,11 +38,11 @@ pub(crate) const COMMANDS: &[Row] =
             subcommand("docs", -2, "7.0.0", "Get array of specific Redis command documentation")
                 .tips(&["nondeterministic_output_order"])
                 .run(docs),
-            subcommand("getkeys", -4, "2.8.13", "Extract keys given a full Redis command")
+            subcommand("getkeys", -3, "2.8.13", "Extract keys given a full Redis command")
                 .run(get_keys),
             subcommand(
                 "getkeysandflags",
-                -4,
+                -3,
                 "7.0.0",
                 "Extract keys and access flags given a full Redis command",
             )

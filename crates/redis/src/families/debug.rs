@@ -4,9 +4,11 @@
 //! Subcommands that change Redis's storage or replication are refused.
 
 use api::CallError;
+use causality::Millis;
 use resp::{Aggregate, Writer};
 
 use crate::args::{is_keyword, parse_float};
+use crate::clock::Now;
 use crate::continuation::{Next, Then, Wait};
 use crate::dump;
 use crate::families::blocking::millis_of;
@@ -53,10 +55,10 @@ fn sleep(request: &Request<'_, '_>, seconds: &[u8]) -> Result<Step, Refusal> {
 }
 
 fn object(request: &Request<'_, '_>, key: &[u8]) -> Result<Step, Refusal> {
-    let hub = std::rc::Rc::clone(&request.session.hub);
+    let (hub, now) = (std::rc::Rc::clone(&request.session.hub), request.now);
     let then = Then::write(move |outcomes, writer| {
         let content = StoredValue::read(outcomes)?.ok_or(CallError::NoSuchKey)?.content;
-        let (size, encoding) = (dump::encode(&content).len(), encoding_of(&content, &hub));
+        let (encoding, size) = (encoding_of(&content, &hub), dump::encode(content, now)?.len());
         // Values have no stable address; the field is there for clients that parse it.
         writer.simple(format!(
             "Value at:0x0 refcount:1 encoding:{encoding} serializedlength:{size} lru:0 \
@@ -72,24 +74,25 @@ fn digests(request: &Request<'_, '_>, keys: &[&[u8]]) -> Result<Step, Refusal> {
     let reads = keys.iter().map(|key| (key.to_vec(), KeyRef::of(request, key).read_all()));
     let then = Then::write(|outcomes, writer| {
         let values = outcomes.chunks(1).map(StoredValue::read).collect::<Result<Vec<_>, _>>()?;
-        writer.array(values.len());
-        for value in values {
-            writer.simple(value.map_or("0".repeat(40), |value| digest(value.content)));
-        }
+        let of =
+            |value: Option<StoredValue>| value.map_or(Ok("0".repeat(40)), |it| digest(it.content));
+        let digests = values.into_iter().map(of).collect::<Result<Vec<_>, _>>()?;
+        writer.array(digests.len());
+        digests.iter().for_each(|digest| writer.simple(digest));
         Ok(())
     });
     request.run_round(reads.collect(), then)
 }
 
-fn digest(mut content: WholeValue) -> String {
+fn digest(mut content: WholeValue) -> Result<String, Refusal> {
     match &mut content {
         WholeValue::Set(members) => members.sort_unstable(),
         WholeValue::Map(pairs, _) => pairs.sort_unstable(),
         _ => {}
     }
-    let bytes = dump::encode(&content);
+    let bytes = dump::encode(content, Now::at(Millis(0)))?;
     let sum = bytes.iter().rev().take(8).map(|byte| format!("{byte:02x}")).collect::<String>();
-    format!("{sum}{:024x}", bytes.len())
+    Ok(format!("{sum}{:024x}", bytes.len()))
 }
 
 /// Writes a reply.

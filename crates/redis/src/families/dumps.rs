@@ -1,18 +1,11 @@
-//! `DUMP` and `RESTORE`: a key as bytes.
-//!
-//! ```text
-//! type 1 B | content | format 2 B LE | CRC-64 of all before 8 B LE
-//! ```
-//!
-//! Payloads use Redis's plain RDB encodings where they exist, so Redis can restore them. Its packed
-//! encodings are rejected as bad data. A `HyperLogLog` has a type of its own.
+//! `DUMP` and `RESTORE`: a key as bytes. `SYNC`: all keys as a dump file.
 
 use api::{ChangeKind, Operation, Outcome};
+use rdb::Dialect;
 
 use crate::args::{lowercase, next_arg, parse_unsigned};
-use crate::command::Category;
-use crate::continuation::{Next, Then};
-use crate::dump;
+use crate::command::{Category, Flag};
+use crate::continuation::Then;
 use crate::expiry::TimeFormat;
 use crate::refusal::Refusal;
 use crate::reply::{check_failures, unexpected_outcome};
@@ -20,6 +13,7 @@ use crate::request::Request;
 use crate::row::{GROW, READ, Row, row};
 use crate::step::Step;
 use crate::whole_value::{KeyRef, StoredValue, checked_batch};
+use crate::{dump, export};
 
 pub(crate) const COMMANDS: &[Row] = &[
     row(
@@ -42,12 +36,57 @@ pub(crate) const COMMANDS: &[Row] = &[
     .categories(&[Category::Dangerous])
     .key(&["OW", "update"])
     .run(restore),
+    row("restore-asking", -4, "3.0.0", "The RESTORE that MIGRATE sends from a Redis Cluster")
+        .flags(GROW)
+        .categories(&[Category::Dangerous])
+        .key(&["OW", "update"])
+        .run(restore),
 ];
 
+const PRIVILEGED: &[Flag] = &[Flag::Admin, Flag::NoScript, Flag::NoMulti];
+
+pub(crate) const SERVER_COMMANDS: &[Row] = &[
+    row("replconf", -1, "3.0.0", "Say which dump SYNC is to send").flags(PRIVILEGED).run(configure),
+    row("sync", 1, "1.0.0", "Send a dump of all keys").flags(PRIVILEGED).run(sync),
+];
+
+fn configure(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let (pairs, []) = request.args_after_name().as_chunks() else { return Err(Refusal::Syntax) };
+    let options = &mut request.session.export_options;
+    for [name, value] in pairs {
+        match (&lowercase(name)[..], &lowercase(value)[..]) {
+            (b"capa", value) => options.takes_mark |= value == b"eof",
+            (b"rdb-only", value @ (b"0" | b"1")) => options.is_dump_only = value == b"1",
+            (b"rdb-dialect", b"redis") => options.dialect = Dialect::Redis,
+            (b"rdb-dialect", b"valkey") => options.dialect = Dialect::Valkey,
+            (b"rdb-without", b"field-expiry") => options.drops_field_expiry = true,
+            _ => return Err(Refusal::quoting("ERR Unrecognized REPLCONF option: ", name, "")),
+        }
+    }
+    request.ok()
+}
+
+fn sync(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let options = request.session.export_options;
+    if !options.takes_mark || !options.is_dump_only {
+        return Err(Refusal::text(
+            "ERR Redis cannot be a replica of Starling: `starling export` and `redis-cli --rdb` \
+             write a dump for it",
+        ));
+    }
+    if request.permissions.is_some() {
+        return Err(Refusal::text(
+            "NOPERM only a user with all commands and keys may dump them all",
+        ));
+    }
+    Ok(export::begin(request, options))
+}
+
 fn dump_key(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    let key = request.first_arg();
-    let then = Then::write(|outcomes, writer| {
-        writer.optional(StoredValue::read(outcomes)?.map(|stored| dump::encode(&stored.content)));
+    let (key, now) = (request.first_arg(), request.now);
+    let then = Then::write(move |outcomes, writer| {
+        let payload = StoredValue::read(outcomes)?.map(|stored| dump::encode(stored.content, now));
+        writer.optional(payload.transpose()?);
         Ok(())
     });
     request.call(key, KeyRef::of(request, key).read_all(), then)
@@ -74,20 +113,18 @@ fn restore(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     }
     let ttl: u64 = parse_unsigned(ttl, "ERR Invalid TTL value, must be >= 0")?;
     let expiry = (ttl > 0).then(|| form.to_expiry(ttl.cast_signed(), request.now)).transpose()?;
-    let content = dump::decode(payload).map_err(|error| match error {
-        dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
-        dump::DumpError::Body => Refusal::text("ERR Bad data format"),
-    })?;
+    let mut charge = request.session.account().charge();
+    let limits = (&mut charge, request.view.command_elements_max);
+    let content = dump::decode(payload, request.now, limits)?;
     let target = KeyRef::of(request, key);
     let checks = if replaces { Vec::new() } else { vec![target.check(0)] };
-    let then = Then::next(|outcomes, writer| match outcomes {
-        [Outcome::Nothing] => Err(Refusal::text("BUSYKEY Target key name already exists.")),
-        [Outcome::Batch(done)] => {
-            check_failures(done)?;
-            writer.ok();
-            Ok(Next::Answered)
+    let then = Then::write(move |outcomes, writer| {
+        drop(charge);
+        match outcomes {
+            [Outcome::Nothing] => Err(Refusal::text("BUSYKEY Target key name already exists.")),
+            [Outcome::Batch(done)] => check_failures(done).map(|()| writer.ok()),
+            _ => Err(unexpected_outcome()),
         }
-        _ => Err(unexpected_outcome()),
     });
     let mut parts = target.write(content, expiry);
     parts.push(target.part(Operation::Name(ChangeKind::Restore)));

@@ -5,17 +5,17 @@ use resp::Writer;
 
 use super::scripts::{reading_row, running_row};
 use crate::args::is_keyword;
-use crate::atomic::catalog::Libraries;
+use crate::atomic::catalog::{LIBRARIES_SIZE_MAX, Libraries};
 use crate::atomic::loading::{Loading, Policy, Source};
 use crate::atomic::script_store::FUNCTIONS;
 use crate::atomic::scripts::{Management, ScriptCommand, ScriptRef};
 use crate::command::Flag;
 use crate::families::command_info::HELP;
+use crate::glob;
 use crate::refusal::{BUSY_SCRIPT, Refusal};
 use crate::request::Request;
 use crate::row::{Row, row};
 use crate::step::{Query, Step};
-use crate::{dump, glob};
 
 const fn subcommand(name: &'static str, arity: i32, about: &'static str) -> Row {
     row(name, arity, "7.0.0", about).flags(&[Flag::NoScript])
@@ -139,7 +139,7 @@ fn write_library(name: &str, library: &Library, has_code: bool, writer: &mut Wri
 
 fn dump(mut call: Management<'_, '_>) -> Result<(), Refusal> {
     let libraries = call.scripts.catalog.current(&mut call.store)?.values();
-    call.writer.bulk(&dump::encode_libraries(libraries.map(|library| &library.code[..])));
+    call.writer.bulk(&rdb::libraries_payload(libraries.map(|library| &library.code[..])));
     Ok(())
 }
 
@@ -161,10 +161,8 @@ fn restore(args: &[&[u8]]) -> Result<Loading, Refusal> {
             ));
         }
     };
-    let codes = dump::decode_libraries(args[2]).map_err(|damage| match damage {
-        dump::DumpError::Frame => Refusal::text("ERR DUMP payload version or checksum are wrong"),
-        dump::DumpError::Body => Refusal::text("ERR given type is not a function"),
-    })?;
+    let codes = rdb::Payload::open(args[2])?.libraries(args[2].len().max(LIBRARIES_SIZE_MAX));
+    let codes = codes.map_err(|_| Refusal::text("ERR given type is not a function"))?;
     Ok(Loading::libraries(codes, policy, Source::Restore))
 }
 

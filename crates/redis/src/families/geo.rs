@@ -134,17 +134,10 @@ fn geopos(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     })
 }
 
-/// Writes coordinates with up to 17 decimals, as Redis does.
 fn write_point(point: Point, writer: &mut Writer<'_>) {
     writer.array(2);
-    for value in [point.longitude, point.latitude] {
-        let text = format!("{value:.17}");
-        let text = text.trim_end_matches('0').trim_end_matches('.');
-        match writer.protocol() {
-            resp::Protocol::Resp2 => writer.bulk(text.as_bytes()),
-            resp::Protocol::Resp3 => writer.raw(format!(",{text}\r\n").as_bytes()),
-        }
-    }
+    writer.double(point.longitude);
+    writer.double(point.latitude);
 }
 
 fn write_distance(meters: f64, unit: f64, writer: &mut Writer<'_>) {

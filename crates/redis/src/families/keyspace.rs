@@ -13,6 +13,7 @@ use placement::{SLOT_COUNT, Slot};
 use resp::Writer;
 
 use crate::args::{is_keyword, parse_integer, parse_unsigned};
+use crate::cluster_view::SlotRange;
 use crate::command::Category;
 use crate::continuation::{Next, Then};
 use crate::families::matching::Filter;
@@ -52,7 +53,7 @@ pub(crate) const SERVER_COMMANDS: &[Row] = &[
         .flags(READ_FAST)
         .categories(&[Category::Keyspace])
         .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
-        .run(|request| request.start(count_from(0, request.view.shard_count, 0))),
+        .run(|request| request.start(count_from(shards_of(request).collect(), 0))),
     row("flushdb", -1, "1.0.0", "Remove all keys from the current database")
         .flags(WRITE)
         .categories(&[Category::Keyspace, Category::Dangerous])
@@ -65,14 +66,28 @@ pub(crate) const SERVER_COMMANDS: &[Row] = &[
         .run(|request| flush(request, api::keyspaces().map(|(one, _)| one).collect())),
 ];
 
+/// The shards whose keys a node lists and counts: all, unless `redis-mode` is `cluster`. Cluster
+/// clients ask every master, so each then answers for its own.
+fn shards_of(request: &Request<'_, '_>) -> impl Iterator<Item = u16> + use<> {
+    let view = request.view;
+    let is_cluster = request.session.hub.settings.borrow().get("redis-mode") == Some("cluster");
+    let is_own = |range: &&SlotRange| view.owners(range).next().is_some_and(|it| it.id == view.me);
+    let own: Vec<_> = view.ranges.iter().filter(|_| is_cluster).filter(is_own).cloned().collect();
+    let slots_count = SLOT_COUNT / view.shard_count.max(1);
+    (0..view.shard_count).filter(move |shard| {
+        own.is_empty() || own.iter().any(|it| (it.first..=it.last).contains(&(shard * slots_count)))
+    })
+}
+
 /// One `SCAN` command, which visits about `wanted` keys.
 struct Scan {
     filter: Filter,
     kind: Option<Vec<u8>>,
     wanted: usize,
-    shard_count: u16,
     /// Where the next round starts; `None` at the end.
     at: Option<ScanPosition>,
+    /// The shards after that.
+    later: VecDeque<u16>,
     /// How many shards the next round reads.
     width: u16,
     /// How many pages were consumed so far.
@@ -87,12 +102,17 @@ fn scan(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ([cursor], args) = request.split_args();
     let at = ScanPosition::of_cursor(parse_cursor(cursor)?);
     let options = ScanOptions::parse(args)?;
+    if options.omits_values {
+        return Err(ONLY_HASHES);
+    }
+    let mut shards: VecDeque<_> = shards_of(request).filter(|shard| *shard >= at.shard).collect();
+    let start = |shard| if shard == at.shard { at } else { ScanPosition::start_of(shard) };
     let scan = Scan {
         filter: Filter::new(request, options.pattern)?,
         kind: options.kind.map(<[u8]>::to_ascii_lowercase),
         wanted: options.count,
-        shard_count: request.view.shard_count,
-        at: (at.shard < request.view.shard_count).then_some(at),
+        at: shards.pop_front().map(start),
+        later: shards,
         width: 1,
         pages_count: 0,
         seen: 0,
@@ -120,9 +140,9 @@ impl Scan {
             });
         };
         let count = u32::try_from(self.wanted - self.seen).unwrap_or(u32::MAX);
-        let end = at.shard.saturating_add(self.width).min(self.shard_count);
+        let later = self.later.iter().take(usize::from(self.width) - 1);
         self.width = (self.width * 4).min(ROUND_SHARDS_MAX);
-        let later = (at.shard + 1..end).map(|shard| ScanPosition::start_of(shard).keys(count));
+        let later = later.map(|shard| ScanPosition::start_of(*shard).keys(count));
         let operations = std::iter::once(at.keys(count)).chain(later).collect();
         Ok(Next::Run(operations, Then::next(|outcomes, writer| self.take(outcomes, writer))))
     }
@@ -141,7 +161,7 @@ impl Scan {
             let shard = self.at.map_or(0, |at| at.shard);
             self.at = match next {
                 Some(position) => Some(ScanPosition { shard, position }),
-                None => (shard + 1 < self.shard_count).then(|| ScanPosition::start_of(shard + 1)),
+                None => self.later.pop_front().map(ScanPosition::start_of),
             };
             self.pages_count = self.pages_count.saturating_add(1);
             if self.seen >= self.wanted || next.is_some() {
@@ -169,12 +189,21 @@ pub(super) struct ScanOptions<'a> {
     pub(super) pattern: Option<&'a [u8]>,
     pub(super) count: usize,
     pub(super) kind: Option<&'a [u8]>,
+    pub(super) omits_values: bool,
 }
+
+pub(super) const ONLY_HASHES: Refusal =
+    Refusal::text("ERR NOVALUES option can only be used in HSCAN");
 
 impl<'a> ScanOptions<'a> {
     pub(super) fn parse(mut args: &[&'a [u8]]) -> Result<Self, Refusal> {
-        let mut options = Self { pattern: None, count: 10, kind: None };
-        while let [word, value, rest @ ..] = args {
+        let mut options = Self { pattern: None, count: 10, kind: None, omits_values: false };
+        while let Some(word) = args.split_off_first() {
+            if is_keyword(word, "novalues") {
+                options.omits_values = true;
+                continue;
+            }
+            let value = args.split_off_first().ok_or(Refusal::Syntax)?;
             if is_keyword(word, "count") {
                 let count = parse_integer(value)?;
                 let count = usize::try_from(count).ok().filter(|count| *count > 0);
@@ -186,9 +215,8 @@ impl<'a> ScanOptions<'a> {
             } else {
                 return Err(Refusal::Syntax);
             }
-            args = rest;
         }
-        args.is_empty().then_some(options).ok_or(Refusal::Syntax)
+        Ok(options)
     }
 }
 
@@ -240,7 +268,7 @@ impl KeyCollector {
 
 fn keys(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let collector = KeyCollector {
-        remaining: (0..request.view.shard_count).map(ScanPosition::start_of).collect(),
+        remaining: shards_of(request).map(ScanPosition::start_of).collect(),
         found: Vec::new(),
         count_max: usize::MAX,
         size: AnswerSize::default(),
@@ -277,21 +305,24 @@ fn in_slot(request: &Request<'_, '_>, count_max: usize, write: WriteKeys) -> Res
     request.start(collector.next())
 }
 
-/// Adds the key counts of all shards from `shard` on to `sum`.
-fn count_from(shard: u16, shard_count: u16, mut sum: i64) -> Next {
-    let end = shard.saturating_add(ROUND_SHARDS_MAX).min(shard_count);
+/// Adds the key counts of shards to `sum`.
+fn count_from(mut shards: Vec<u16>, mut sum: i64) -> Next {
+    let later = shards.split_off(shards.len().min(ROUND_SHARDS_MAX.into()));
     let then = Then::next(move |outcomes, writer| {
         for outcome in outcomes {
             let Outcome::Integer(count) = outcome else { return Err(unexpected_outcome()) };
             sum = sum.saturating_add(*count);
         }
-        if end < shard_count {
-            return Ok(count_from(end, shard_count, sum));
+        if !later.is_empty() {
+            return Ok(count_from(later, sum));
         }
         writer.integer(sum);
         Ok(Next::Answered)
     });
-    Next::Run((shard..end).map(|shard| on_shard(shard, ShardOperation::Count)).collect(), then)
+    Next::Run(
+        shards.into_iter().map(|shard| on_shard(shard, ShardOperation::Count)).collect(),
+        then,
+    )
 }
 
 /// Returns the first key after a random position, wrapping around.

@@ -27,10 +27,8 @@ use crate::whole_value::{KeyRef, StoredValue, WholeValue};
 
 /// Redis's size limit for the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;
-/// Redis shares the objects of integers below this.
-const SHARED_BELOW: i64 = 10_000;
-/// The reference count that Redis reports for shared objects.
-const SHARED_COUNT: i64 = i32::MAX as i64;
+/// No longer list fits a listpack.
+const PACKED_LIST_COUNT_MAX: i64 = 32_768;
 /// How many elements `MEMORY USAGE` reads by default, and at most.
 const SAMPLES_COUNT: u64 = 32;
 const SAMPLES_COUNT_MAX: u64 = 1024;
@@ -115,11 +113,15 @@ fn encoding(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let exceeds = |name| found.count > hub.settings.borrow().number(name);
         let name = match found.kind {
             KeyType::String => encoding_of_string(found.string),
-            KeyType::List => "quicklist",
+            KeyType::List if found.count > PACKED_LIST_COUNT_MAX => "quicklist",
             KeyType::Stream => "stream",
             KeyType::Text => "text",
             KeyType::Bounded => "raw",
-            KeyType::Set if exceeds("set-max-intset-entries") => "hashtable",
+            KeyType::Set
+                if exceeds("set-max-intset-entries") && exceeds("set-max-listpack-entries") =>
+            {
+                "hashtable"
+            }
             KeyType::Hash if exceeds("hash-max-listpack-entries") => "hashtable",
             KeyType::Zset if exceeds("zset-max-listpack-entries") => "skiplist",
             _ => return Ok(read_encoding(&key_ref, hub)),
@@ -155,19 +157,35 @@ pub(crate) fn encoding_of(content: &WholeValue, hub: &ClientHub) -> &'static str
     match content {
         WholeValue::String(value) => encoding_of_string(Some(value)),
         WholeValue::Bitmap(_) | WholeValue::Sketch(_) => "raw",
-        WholeValue::List(_) => "quicklist",
+        WholeValue::List(values) => {
+            let size = 7 + values.iter().map(|value| value.len() + 2).sum::<usize>();
+            // A negative limit stands for a size: -1 for 4 KiB, up to -5 for 64.
+            let is_small = match settings.number("list-max-listpack-size") {
+                limit @ ..0 => size <= 2048 << limit.unsigned_abs().min(5),
+                limit => integer(values.len()) <= limit && size <= 8192,
+            };
+            if is_small { "listpack" } else { "quicklist" }
+        }
         WholeValue::Stream(_) => "stream",
         WholeValue::Text(_) => "text",
         WholeValue::Set(members) => {
             let is_small = members.len() <= number("set-max-intset-entries");
             let all = members.iter().all(|member| resp::parse_integer(member).is_some());
-            if is_small && all { "intset" } else { "hashtable" }
+            let size_max = number("set-max-listpack-value");
+            let is_packed = members.len() <= number("set-max-listpack-entries")
+                && members.iter().all(|member| member.len() <= size_max);
+            match (all, is_small, is_packed) {
+                (true, true, _) => "intset",
+                (false, _, true) => "listpack",
+                _ => "hashtable",
+            }
         }
-        WholeValue::Map(pairs, _) => {
+        WholeValue::Map(pairs, expiries) => {
             let size_max = number("hash-max-listpack-value");
             let is_small = pairs.len() <= number("hash-max-listpack-entries")
                 && pairs.iter().all(|(field, value)| field.len().max(value.len()) <= size_max);
-            if is_small { "listpack" } else { "hashtable" }
+            let packed = if expiries.is_empty() { "listpack" } else { "listpackex" };
+            if is_small { packed } else { "hashtable" }
         }
         WholeValue::Zset(scored) => {
             let size_max = number("zset-max-listpack-value");
@@ -201,10 +219,8 @@ fn idle_time(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 }
 
 fn reference_count(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    read_summary(request, |found, writer| {
-        let number = found.string.and_then(resp::parse_integer);
-        let is_shared = number.is_some_and(|number| (0..SHARED_BELOW).contains(&number));
-        writer.integer(if is_shared { SHARED_COUNT } else { 1 });
+    read_summary(request, |_, writer| {
+        writer.integer(1);
         Ok(Next::Answered)
     })
 }

@@ -3,10 +3,12 @@
 //! Fields that have no real value here are omitted. Most statistics are in the node's metrics.
 
 use crate::args::is_keyword;
-use crate::cluster_view::NodeName;
+use crate::cluster_view::{ClusterNode, ClusterView, Liveness, NodeName};
 use crate::command::{Category, Flag};
+use crate::families::command_info::HELP;
+use crate::hub::appearance::Appearance;
 use crate::hub::command_stats::CommandStats;
-use crate::hub::{ExpirySample, Kind};
+use crate::hub::{ClientAction, ExpirySample, Kind};
 use crate::refusal::Refusal;
 use crate::request::Request;
 use crate::row::{ANYTIME, ANYTIME_FAST, Row, row};
@@ -19,16 +21,32 @@ pub(crate) const COMMANDS: &[Row] = &[
         .categories(&[Category::Dangerous])
         .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
         .run(info),
-    row("role", 1, "2.8.12", "Return that the node takes reads and writes")
+    row("role", 1, "2.8.12", "Return the role that the node shows")
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
         .run(role),
-    row("save", 1, "1.0.0", "Do nothing: writes are persisted continuously")
+    row("module", -2, "4.0.0", "A container for module commands").subcommands(&[
+        row("list", 2, "4.0.0", "List the modules: there are none")
+            .flags(&[Flag::Admin, Flag::NoScript])
+            .run(modules),
+        HELP,
+    ]),
+    row("shutdown", -1, "1.0.0", "Stop this node, after another has taken over")
+        .flags(&[
+            Flag::Admin,
+            Flag::NoScript,
+            Flag::Loading,
+            Flag::Stale,
+            Flag::NoMulti,
+            Flag::AllowBusy,
+        ])
+        .run(shut_down),
+    row("save", 1, "1.0.0", "Refuse: a node writes no dump file")
         .flags(&[Flag::Admin, Flag::NoScript, Flag::NoMulti])
-        .run(save),
-    row("bgsave", -1, "1.0.0", "Do nothing: writes are persisted continuously")
+        .run(|_| Err(NO_DUMP)),
+    row("bgsave", -1, "1.0.0", "Refuse: a node writes no dump file")
         .flags(&[Flag::Admin, Flag::NoScript])
-        .run(save_later),
+        .run(|_| Err(NO_DUMP)),
     row("lastsave", 1, "1.0.0", "Return the current time")
         .flags(ANYTIME_FAST)
         .categories(&[Category::Admin, Category::Dangerous])
@@ -40,33 +58,61 @@ pub(crate) const COMMANDS: &[Row] = &[
         .run(time),
 ];
 
+/// A backup script that got `OK` would copy a file that is not there.
+const NO_DUMP: Refusal = Refusal::text(
+    "ERR a node writes no dump file, since every write is logged: `starling export` and `redis-cli \
+     --rdb` write one",
+);
+
 fn version(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let text = format!("Starling {}, as Redis ver. {REDIS_VERSION}\n", env!("CARGO_PKG_VERSION"));
     request.writer.verbatim(*b"txt", text.as_bytes());
     Ok(Step::Reply)
 }
 
-/// Every node reports itself as a master without replicas.
+/// There are no offsets in a stream of replication; they are all 0.
 fn role(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.writer.array(3);
-    request.writer.bulk(b"master");
-    request.writer.integer(0);
+    let (appearance, writer) = (request.session.hub.appearance(), &mut *request.writer);
+    if let Appearance::Replica(primary) = appearance {
+        writer.array(5);
+        writer.bulk(b"slave");
+        writer.bulk(primary.host.as_bytes());
+        writer.count(primary.port);
+        writer.bulk(b"connected");
+        writer.integer(0);
+        return Ok(Step::Reply);
+    }
+    let replicas = replicas(request.view, &appearance);
+    writer.array(3);
+    writer.bulk(b"master");
+    writer.integer(0);
+    writer.array(replicas.len());
+    replicas.iter().for_each(|node| writer.bulks([&node.host, &node.port.to_string(), "0"]));
+    Ok(Step::Reply)
+}
+
+fn replicas<'v>(view: &'v ClusterView, appearance: &Appearance) -> Vec<&'v ClusterNode> {
+    let is_shown =
+        |node: &&ClusterNode| *appearance == Appearance::Master && node.liveness == Liveness::Up;
+    view.near_nodes_but(view.me).filter(is_shown).collect()
+}
+
+fn modules(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.writer.array(0);
     Ok(Step::Reply)
 }
 
-fn save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    request.ok()
-}
-
-fn save_later(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
-    match request.args {
-        [_] => {}
-        [_, word] if is_keyword(word, "schedule") => {}
-        _ => return Err(Refusal::Syntax),
+/// The options make no difference: every write is in the log.
+fn shut_down(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let is_option = |word| ["nosave", "save", "now", "force"].iter().any(|it| is_keyword(word, it));
+    match request.args_after_name() {
+        [word] if is_keyword(word, "abort") => Err(Refusal::text("ERR No shutdown in progress.")),
+        words if words.iter().copied().all(is_option) => {
+            request.session.hub.add_action(ClientAction::Stop);
+            Ok(Step::Close)
+        }
+        _ => Err(Refusal::Syntax),
     }
-    request.writer.simple("Background saving started");
-    Ok(Step::Reply)
 }
 
 fn last_save(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
@@ -92,7 +138,7 @@ const SECTIONS: [Section; 11] = [
     ("CPU", cpu_lines),
     ("Commandstats", command_lines),
     ("Errorstats", error_lines),
-    ("Cluster", |_| vec!["cluster_enabled:1".into()]),
+    ("Cluster", cluster_lines),
     ("Keyspace", keyspace_lines),
 ];
 
@@ -100,7 +146,7 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
     let uptime_seconds = request.now.instant.since(request.view.started) / 1000;
     vec![
         format!("redis_version:{REDIS_VERSION}"),
-        "redis_mode:cluster".into(),
+        format!("redis_mode:{}", request.session.hub.appearance().mode()),
         format!("starling_version:{}", env!("CARGO_PKG_VERSION")),
         format!("arch_bits:{}", usize::BITS),
         format!("process_id:{}", request.view.process),
@@ -112,9 +158,30 @@ fn server_lines(request: &Request<'_, '_>) -> Lines {
     ]
 }
 
+fn cluster_lines(request: &Request<'_, '_>) -> Lines {
+    let is_enabled = request.session.hub.appearance() == Appearance::Cluster;
+    vec![format!("cluster_enabled:{}", u8::from(is_enabled))]
+}
+
 fn replication_lines(request: &Request<'_, '_>) -> Lines {
-    let order = format!("causal_order:{}", request.session.hub.causal_order.get());
-    vec!["role:master".into(), "connected_slaves:0".into(), order]
+    let appearance = request.session.hub.appearance();
+    let mut lines = match &appearance {
+        Appearance::Replica(primary) => vec![
+            "role:slave".into(),
+            format!("master_host:{}", primary.host),
+            format!("master_port:{}", primary.port),
+            "master_link_status:up".into(),
+            "slave_read_only:0".into(),
+        ],
+        _ => vec!["role:master".into()],
+    };
+    let replicas = replicas(request.view, &appearance);
+    lines.push(format!("connected_slaves:{}", replicas.len()));
+    for (index, ClusterNode { host, port, .. }) in replicas.into_iter().enumerate() {
+        lines.push(format!("slave{index}:ip={host},port={port},state=online,offset=0,lag=0"));
+    }
+    lines.push(format!("causal_order:{}", request.session.hub.causal_order.get()));
+    lines
 }
 
 fn client_lines(request: &Request<'_, '_>) -> Lines {
@@ -130,22 +197,43 @@ fn client_lines(request: &Request<'_, '_>) -> Lines {
 fn memory_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
     let (settings, scripts) = (hub.settings.borrow(), hub.scripts.borrow());
+    let (dataset, limit) = (hub.usage.bytes.get(), settings.number("maxmemory").unsigned_abs());
+    let resident = hub.usage.process.get().map_or(dataset, |process| process.resident_size);
     vec![
-        format!("used_memory:{}", hub.usage.bytes.get()),
+        format!("used_memory:{resident}"),
+        format!("used_memory_human:{}", human(resident)),
+        format!("used_memory_rss:{resident}"),
+        format!("used_memory_rss_human:{}", human(resident)),
+        format!("used_memory_dataset:{dataset}"),
         format!("number_of_cached_scripts:{}", scripts.interpreter.scripts_count()),
         format!("number_of_libraries:{}", scripts.catalog.known().len()),
         format!("mem_clients_normal:{}", hub.memory.size()),
         format!("maxmemory:{}", settings.get("maxmemory").unwrap_or_default()),
+        format!("maxmemory_human:{}", human(limit)),
         format!("maxmemory_policy:{}", settings.get("maxmemory-policy").unwrap_or_default()),
     ]
+}
+
+/// Writes a size as Redis does: `512B`, `1.50M`.
+fn human(size: u64) -> String {
+    match size.checked_ilog2().map(|bits| (bits / 10).min(4)) {
+        None | Some(0) => format!("{size}B"),
+        Some(power) => {
+            let unit = ["K", "M", "G", "T"][power as usize - 1];
+            format!("{:.2}{unit}", size as f64 / (1_u64 << (10 * power)) as f64)
+        }
+    }
 }
 
 fn statistics_lines(request: &Request<'_, '_>) -> Lines {
     let hub = &request.session.hub;
     let count = |kind| hub.channels.borrow().active(kind).len();
+    let (hits, misses) = hub.statistics.borrow().hits_and_misses();
     let mut lines = vec![
         format!("total_connections_received:{}", hub.connections_count.get()),
         format!("total_commands_processed:{}", hub.commands_count.get()),
+        format!("keyspace_hits:{hits}"),
+        format!("keyspace_misses:{misses}"),
         format!("evicted_keys:{}", hub.usage.evicted_count.get()),
         format!("evicted_clients:{}", hub.memory.evicted_count()),
         format!("pubsub_channels:{}", count(Kind::Channel)),
@@ -158,7 +246,7 @@ fn statistics_lines(request: &Request<'_, '_>) -> Lines {
 }
 
 fn cpu_lines(request: &Request<'_, '_>) -> Lines {
-    let Some(time) = request.session.hub.usage.cpu.get() else { return Vec::new() };
+    let Some(time) = request.session.hub.usage.process.get() else { return Vec::new() };
     let line = |mode, ms: u64| format!("used_cpu_{mode}:{}.{:03}000", ms / 1000, ms % 1000);
     vec![line("sys", time.system_ms), line("user", time.user_ms)]
 }
@@ -202,6 +290,10 @@ fn info(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         // Command statistics are included only on request.
         if is_all || is_named(name) || (is_default || names.is_empty()) && name != "Commandstats" {
             let lines: String = lines(request).into_iter().map(|line| line + "\r\n").collect();
+            if matches!(name, "Server" | "Cluster") {
+                let is_standalone = request.session.hub.appearance() != Appearance::Cluster;
+                request.session.was_told_standalone.get_or_insert(is_standalone);
+            }
             sections.push(format!("# {name}\r\n{lines}"));
         }
     }

@@ -9,9 +9,7 @@ use api::{CallError, ChangeKind, KeyType, ListOperation, Operation, Outcome, Zse
 use cells::types::AnswerSize;
 use resp::Writer;
 
-use crate::args::{
-    lowercase, next_arg, next_args, parse_float, parse_float_leniently, parse_integer,
-};
+use crate::args::{lowercase, next_arg, next_args, parse_float, parse_integer};
 use crate::command::{Category, Flag};
 use crate::continuation::{Next, Operations, Then};
 use crate::keyspec::{Keys, Span};
@@ -281,7 +279,7 @@ fn order(
     let number = |weight: Option<Vec<u8>>| match weight {
         None => Ok(0.0),
         // Adding zero turns -0 into 0.
-        Some(text) => parse_float_leniently(&text, parse_float)
+        Some(text) => parse_float(&text)
             .map(|number| number + 0.0)
             .ok_or(Refusal::text("ERR One or more scores can't be converted into double")),
     };

@@ -6,9 +6,11 @@ pub(crate) mod info;
 pub(crate) mod reading;
 
 use api::Outcome;
-use api::streams::{Keep, NewId, StreamId, StreamOperation, StreamOutcome, Trim};
+use api::streams::{Keep, NewId, References, StreamId, StreamOperation, StreamOutcome, Trim};
 
-use crate::args::{is_keyword, owned, parse_integer, parse_unsigned};
+use crate::args::{
+    integer_in, is_keyword, keyword, owned, parse_integer, parse_name, parse_unsigned,
+};
 use crate::continuation::Then;
 use crate::refusal::Refusal;
 use crate::reply::{ReplyShape, unexpected_outcome};
@@ -32,6 +34,14 @@ pub(crate) const COMMANDS: &[Row] = &[
         .flags(WRITE_FAST)
         .key(&["RW", "delete"])
         .run(xdel),
+    row("xdelex", -5, "8.2.0", "Delete entries, with regard to the groups that need them")
+        .flags(WRITE_FAST)
+        .key(&["RW", "delete"])
+        .run(|request| delete_with(request, None, &request.args[2..])),
+    row("xackdel", -6, "8.2.0", "Acknowledge entries and delete them")
+        .flags(WRITE_FAST)
+        .key(&["RW", "update", "delete"])
+        .run(|request| delete_with(request, Some(request.args[2]), &request.args[3..])),
     row("xlen", 2, "5.0.0", "Count the entries of a stream").flags(READ_FAST).key(&["RO"]).run(
         |request| {
             request.call(request.first_arg(), StreamOperation::Length.into(), ReplyShape::Sum)
@@ -72,6 +82,10 @@ struct Trimming {
 impl Trimming {
     /// Consumes one trimming option; returns false if the next argument is not one.
     fn take(&mut self, args: &mut &[&[u8]]) -> Result<bool, Refusal> {
+        // The default of Redis 8.2, and all that earlier releases do.
+        if args.first().is_some_and(|word| is_keyword(word, "keepref")) {
+            return Ok(args.split_off_first().is_some());
+        }
         let [option, value, rest @ ..] = *args else { return Ok(false) };
         if is_keyword(option, "limit") {
             self.limit = Some(parse_unsigned(value, "ERR The LIMIT argument must be >= 0.")?);
@@ -169,6 +183,37 @@ fn xtrim(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
 fn xdel(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let ids = parse_ids(&request.args[2..])?;
     request.call(request.args[1], StreamOperation::Delete(ids).into(), ReplyShape::Sum)
+}
+
+const REFERENCES: [(&str, References); 3] = [
+    ("keepref", References::Keep),
+    ("delref", References::Delete),
+    ("acked", References::Acknowledged),
+];
+
+/// `XDELEX`, and `XACKDEL` with its group.
+fn delete_with(
+    request: &Request<'_, '_>,
+    group: Option<&[u8]>,
+    mut args: &[&[u8]],
+) -> Result<Step, Refusal> {
+    let (mut references, mut ids) = (None, None);
+    while let Some(word) = args.split_off_first() {
+        if let Some(named) = keyword(word, &REFERENCES).filter(|_| references.is_none()) {
+            references = Some(named);
+            continue;
+        }
+        let count = args.split_off_first().filter(|_| is_keyword(word, "ids"));
+        let count = integer_in(count.ok_or(Refusal::Syntax)?, 1_usize..);
+        let count = count.ok_or(Refusal::text("ERR Number of IDs must be a positive integer"))?;
+        let text = "ERR The `numids` parameter must match the number of arguments";
+        ids = Some(args.split_off(..count).ok_or(Refusal::text(text))?);
+    }
+    let ids = parse_ids(ids.ok_or(Refusal::text("ERR IDS option is required"))?)?;
+    let group = group.map(parse_name).transpose()?.map(<[u8]>::to_vec);
+    let references = references.unwrap_or(References::Keep);
+    let operation = StreamOperation::DeleteWith { ids, references, group };
+    request.call(request.args[1], operation.into(), ReplyShape::Integers)
 }
 
 fn xrange(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -1,13 +1,16 @@
 //! Strings: one value per key, and counters in decimal.
 
-use api::{Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation};
+use api::{CallError, Lifetime, Operation, Outcome, Presence, SetCondition, StringOperation};
+use resp::Writer;
 
-use crate::args::{Conditions, Pair, integer_in, is_keyword, next_arg, pairs, parse_integer};
+use crate::args::{
+    Conditions, Pair, integer_in, is_keyword, keyword, next_arg, pairs, parse_integer,
+};
 use crate::continuation::{Next, Operations, Then, on_each};
 use crate::expiry::TimeFormat;
 use crate::keyspec::{Keys, Span};
 use crate::refusal::Refusal;
-use crate::reply::ReplyShape;
+use crate::reply::{ReplyShape, check_failures};
 use crate::request::Request;
 use crate::row::{GROW, GROW_FAST, READ_FAST, Row, WRITE_FAST, row};
 use crate::step::Step;
@@ -67,6 +70,14 @@ pub(crate) const COMMANDS: &[Row] = &[
         .flags(WRITE_FAST)
         .key(&["RW", "access", "delete"])
         .run(delifeq),
+    row("delex", -2, "8.4.0", "Delete a key if its string or its digest is the given one, or not")
+        .flags(WRITE_FAST)
+        .key(&["RW", "access", "delete"])
+        .run(delex),
+    row("digest", 2, "8.4.0", "Get the XXH3 hash of a string")
+        .flags(READ_FAST)
+        .key(&["RO", "access"])
+        .run(digest),
     row("strlen", 2, "2.2.0", "Get the length of the value stored in a key")
         .flags(READ_FAST)
         .key(&["RO"])
@@ -249,11 +260,73 @@ pub(super) fn set_all(
 
 fn delifeq(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let operation = StringOperation::IfEqual { expected: request.args[2].to_vec(), then: None };
+    request.call(request.args[1], Operation::String(operation), Then::write(write_deleted))
+}
+
+fn digest_of(value: &[u8]) -> String {
+    format!("{:016x}", xxhash_rust::xxh3::xxh3_64(value))
+}
+
+fn digest(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     let then = Then::write(|outcomes, writer| {
-        writer.integer(i64::from(outcomes == [Outcome::Done]));
+        writer.optional(if let [Outcome::Value(value)] = outcomes {
+            Some(digest_of(value))
+        } else {
+            None
+        });
         Ok(())
     });
-    request.call(request.args[1], Operation::String(operation), then)
+    request.call(request.first_arg(), Operation::Get, then)
+}
+
+fn delex(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    /// Each condition, with whether it is about the digest, and whether it wants it equal.
+    const CONDITIONS: [(&str, (bool, bool)); 4] = [
+        ("ifeq", (false, true)),
+        ("ifne", (false, false)),
+        ("ifdeq", (true, true)),
+        ("ifdne", (true, false)),
+    ];
+    let (key, condition, given) = match request.args {
+        [_, key] => return request.call(key, Operation::Delete, ReplyShape::Sum),
+        [_, key, condition, given] => {
+            (key.to_vec(), keyword(condition, &CONDITIONS), given.to_vec())
+        }
+        _ => return Err(Refusal::Arity),
+    };
+    let then = Then::next_any(move |outcomes, writer| {
+        let value = match outcomes {
+            [Outcome::Value(value)] => value,
+            [Outcome::Failed(CallError::WrongType)] => {
+                let text = "ERR Key should be of string type if conditions are specified";
+                return Err(Refusal::text(text));
+            }
+            _ => return check_failures(outcomes).map(|()| none_deleted(writer)),
+        };
+        let invalid = Refusal::text("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+        let (is_digest, wants_equal) = condition.ok_or(invalid)?;
+        if is_digest && given.len() != 16 {
+            return Err(Refusal::text("ERR must be exactly 16 hexadecimal characters"));
+        }
+        let is_equal =
+            if is_digest { is_keyword(&given, &digest_of(value)) } else { given == *value };
+        if is_equal != wants_equal {
+            return Ok(none_deleted(writer));
+        }
+        let operation = StringOperation::IfEqual { expected: value.clone(), then: None };
+        Ok(Next::one(key, Operation::String(operation), Then::write(write_deleted)))
+    });
+    request.call(request.first_arg(), Operation::Get, then)
+}
+
+fn none_deleted(writer: &mut Writer<'_>) -> Next {
+    writer.integer(0);
+    Next::Answered
+}
+
+fn write_deleted(outcomes: &[Outcome], writer: &mut Writer<'_>) -> Result<(), Refusal> {
+    writer.integer(i64::from(outcomes == [Outcome::Done]));
+    Ok(())
 }
 
 fn strlen(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {

@@ -40,6 +40,8 @@ pub(crate) struct CommandStats {
     pub(crate) count: u64,
     pub(crate) micros: u64,
     pub(crate) failed_count: u64,
+    /// How many replies were null or empty.
+    empty_count: u64,
     /// Bucket n counts durations in (2^(n-1), 2^n] microseconds.
     pub(crate) buckets: [u64; BUCKETS_COUNT],
 }
@@ -107,15 +109,33 @@ impl Statistics {
         measured.count += 1;
         measured.micros += micros;
         measured.buckets[bucket_of(micros)] += 1;
-        if reply.first() == Some(&b'-') {
-            measured.failed_count += 1;
-            self.count_error(reply);
+        match reply {
+            // The pieces of a dump begin with any byte.
+            [b'-', ..] if command.name != "sync" => {
+                measured.failed_count += 1;
+                self.count_error(reply);
+            }
+            [b'_', ..] | [b'$' | b'*', b'-', ..] | [b'*' | b'%' | b'~', b'0', ..] => {
+                measured.empty_count += 1;
+            }
+            _ => {}
         }
         let took_ms = micros / 1000;
         if self.thresholds.event_ms > 0 && took_ms >= self.thresholds.event_ms {
             let is_fast = command.flags.contains(&Flag::Fast);
             self.sample(if is_fast { "fast-command" } else { "command" }, now(), took_ms);
         }
+    }
+
+    /// Counts the reads of keys that have found something, and those that have not.
+    pub(crate) fn hits_and_misses(&self) -> (u64, u64) {
+        let is_read = |command: &Command| {
+            command.flags.contains(&Flag::Readonly) && command.key_specs().next().is_some()
+        };
+        let reads = self.measured.values().filter(|(command, _)| is_read(command));
+        reads.fold((0, 0), |(hits, misses), (_, it)| {
+            (hits + it.count - it.failed_count - it.empty_count, misses + it.empty_count)
+        })
     }
 
     fn count_error(&mut self, reply: &[u8]) {

@@ -4,7 +4,7 @@ use api::EvictionPolicy;
 use causality::Instant;
 
 use super::ClientHub;
-use super::usage::{CpuTime, Eviction, ExpirySample};
+use super::usage::{Eviction, ExpirySample, ProcessUsage};
 
 impl ClientHub {
     /// Returns the eviction settings; `None` if eviction is off.
@@ -34,7 +34,7 @@ impl ClientHub {
     pub fn measure(
         &self,
         now: Instant,
-        cpu: impl FnOnce() -> Option<CpuTime>,
+        process: impl FnOnce() -> Option<ProcessUsage>,
         mut sample: impl FnMut(cells::Keyspace) -> ExpirySample,
     ) {
         if self.usage.measured.get().is_some_and(|then| now.since(then) < FRESH_MS) {
@@ -45,7 +45,7 @@ impl ClientHub {
             *found = sample(keyspace);
         }
         self.usage.expiries.set(expiries);
-        self.usage.cpu.set(cpu());
+        self.usage.process.set(process());
         self.usage.measured.set(Some(now));
     }
 

@@ -167,6 +167,8 @@ pub fn is_cluster_parameter(name: &str) -> bool {
                 | "maxmemory-policy"
                 | "maxmemory-samples"
                 | "busy-reply-threshold"
+                | "redis-mode"
+                | "sentinel-names"
                 | "set-max-intset-entries"
                 | "stream-node-max-entries"
         )

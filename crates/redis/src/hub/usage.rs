@@ -27,13 +27,15 @@ pub struct ExpirySample {
     pub ttl_sum_ms: u128,
 }
 
-/// The CPU time of the process.
+/// The CPU time and the memory of the process.
 #[derive(Clone, Copy, Debug)]
-pub struct CpuTime {
+pub struct ProcessUsage {
     /// The time in user mode.
     pub user_ms: u64,
     /// The time in kernel mode.
     pub system_ms: u64,
+    /// Its resident memory, in bytes.
+    pub resident_size: u64,
 }
 
 /// Resource usage, as reported by the driver.
@@ -42,7 +44,7 @@ pub(crate) struct Usage {
     /// The number of keys in each database.
     pub(crate) key_counts: [Cell<u64>; api::KEYSPACE_COUNT as usize],
     pub(crate) expiries: Cell<[ExpirySample; api::KEYSPACE_COUNT as usize]>,
-    pub(crate) cpu: Cell<Option<CpuTime>>,
+    pub(crate) process: Cell<Option<ProcessUsage>>,
     pub(super) measured: Cell<Option<Instant>>,
     pub(crate) bytes: Cell<u64>,
     pub(crate) evicted_count: Cell<u64>,

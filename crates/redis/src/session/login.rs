@@ -4,6 +4,7 @@ use resp::{Protocol, Writer};
 
 use crate::client_info::protocol_number;
 use crate::clock::Now;
+use crate::hub::appearance::Appearance;
 use crate::refusal::Refusal;
 use crate::session::Session;
 
@@ -66,10 +67,12 @@ fn write_greeting(session: &Session, writer: &mut Writer<'_>) {
     writer.field("version").bulk(REDIS_VERSION.as_bytes());
     writer.field("proto").integer(protocol_number(session.protocol()));
     writer.field("id").count(session.id.0);
-    writer.field("mode").bulk(b"cluster");
-    writer.field("role").bulk(b"master");
+    let appearance = session.hub.appearance();
+    writer.field("mode").bulk(appearance.mode().as_bytes());
+    let is_replica = matches!(appearance, Appearance::Replica(_));
+    writer.field("role").bulk(if is_replica { b"replica" } else { b"master" });
     writer.field("modules").array(0);
 }
 
 /// The Redis version that is reported; clients choose features by it.
-pub(crate) const REDIS_VERSION: &str = "7.2.4";
+pub(crate) const REDIS_VERSION: &str = "8.0.0";

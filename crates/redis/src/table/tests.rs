@@ -97,7 +97,7 @@ fn rows_are_consistent() {
 fn unsupported_commands_are_not_in_the_table() {
     let absent: Vec<_> = absent().map(|(name, _)| name).collect();
     assert!(absent.is_sorted());
-    assert!(absent.contains(&"module"));
+    assert!(absent.contains(&"swapdb"));
     for name in absent {
         assert!(table().command(name.as_bytes()).is_none(), "{name} is implemented: unlist it");
     }

@@ -266,6 +266,7 @@ fn arguments_of_any_number_and_kind_are_answered() {
         match client.begin(&line) {
             // Each channel is answered on its own.
             Begun::Replied(out) if line.contains("subscribe") => assert!(!out.is_empty(), "{line}"),
+            Begun::Closed(out) if line.starts_with("shutdown") => assert!(out.is_empty(), "{line}"),
             Begun::Replied(out) | Begun::Closed(out) => assert_is_one_reply(&out, seed, &line),
             // It only waits for its turn.
             Begun::Called(calls, pending) if calls.is_empty() => {

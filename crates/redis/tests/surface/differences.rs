@@ -7,10 +7,11 @@ const UNORDERED: &str = "SMEMBERS SINTER SUNION SDIFF SPOP SRANDMEMBER HGETALL H
     HRANDFIELD ZRANDMEMBER KEYS HSCAN SSCAN ZSCAN GEOSEARCH GEORADIUS_RO GEORADIUSBYMEMBER \
     GEORADIUSBYMEMBER_RO";
 /// Commands of which Redis 7.0 looks at the key before it has read all arguments.
-const KEY_FIRST: &str = "BITCOUNT BITPOS XACK XCLAIM XDEL XGROUP XREAD ZINTERSTORE \
+const KEY_FIRST: &str = "BITCOUNT BITPOS XACK XACKDEL XCLAIM XDEL XDELEX XGROUP XREAD ZINTERSTORE \
     GEOSEARCH GEOSEARCHSTORE GEORADIUS GEORADIUS_RO LCS INCRBYFLOAT";
 /// The errors for a malformed argument of those commands.
-const MALFORMED: [&str; 7] = [
+const MALFORMED: [&str; 8] = [
+    "-ERR The `numids` parameter",
     "-ERR increment would produce NaN",
     "-ERR invalid longitude",
     "-ERR value is not a valid float",
@@ -21,7 +22,8 @@ const MALFORMED: [&str; 7] = [
 ];
 
 /// What Redis replies instead, changing nothing.
-const ABOUT_KEY: [&str; 7] = [
+const ABOUT_KEY: [&str; 8] = [
+    "[Integer(-1)",
     "-WRONGTYPE",
     "-NOGROUP",
     "-ERR The XGROUP",
@@ -46,12 +48,14 @@ pub(crate) enum Verdict {
     StaleErrno,
     LateEntry,
     Precision,
+    Digits,
+    IndexOverflow,
 }
 
 impl Verdict {
     /// Whether the two sides may hold different data from now on.
     pub(crate) fn leaves_other_data(self) -> bool {
-        matches!(self, Self::LaterRelease | Self::LateEntry | Self::Precision)
+        matches!(self, Self::LaterRelease | Self::LateEntry | Self::Precision | Self::IndexOverflow)
     }
 }
 
@@ -83,15 +87,15 @@ pub(crate) fn judge(line: &str, expected: &Reply, answered: &Reply) -> Option<Ve
         _ if is_among(KEY_FIRST) && MALFORMED.iter().any(|start| ours.starts_with(start)) => {
             (Verdict::ArgumentsFirst, ABOUT_KEY.iter().any(|start| theirs.starts_with(start)))
         }
+        "HSCAN" if line.ends_with("NOVALUES") => {
+            (Verdict::Order, sorted("SSCAN", expected) == sorted("SSCAN", answered))
+        }
+        // Redis 8.8 cuts the index to 32 bits, and then finds an element.
+        "LSET" if line.contains(" 9223372036854775807 ") || line.contains("214748364") => {
+            (Verdict::IndexOverflow, !expected.is_error() && ours.ends_with("index out of range"))
+        }
         _ if is_among(UNORDERED) => {
             (Verdict::Order, sorted(name, expected) == sorted(name, answered))
-        }
-        "XREAD" if line.contains(" +") => {
-            (Verdict::LaterRelease, theirs.starts_with("-ERR Invalid stream ID"))
-        }
-        "XSETID" => (Verdict::LaterRelease, ours.ends_with("than current max_deleted_entry_id")),
-        "XGROUP" if line.contains("CREATECONSUMER") && theirs == "Integer(1)" => {
-            (Verdict::LaterRelease, ours == "Integer(0)")
         }
         "XCLAIM" if let (Reply::Array(twice), Reply::Array(once)) = (expected, answered) => {
             (Verdict::RepeatedId, *twice == [&once[..], once].concat())
@@ -108,6 +112,30 @@ pub(crate) fn judge(line: &str, expected: &Reply, answered: &Reply) -> Option<Ve
             (Verdict::ErrorText, ours.starts_with("-ERR The ID specified"))
         }
         _ => (Verdict::ErrorText, expected.is_error() && theirs == ours.replace("\\x00", "")),
+    };
+    holds.then_some(verdict)
+}
+
+/// Judges a difference to Redis 7.0, where Redis 8 has changed.
+pub(crate) fn judge_older(line: &str, expected: &Reply, answered: &Reply) -> Option<Verdict> {
+    let (theirs, ours) = (shown(expected), shown(answered));
+    let (verdict, holds) = match line.split(' ').next()? {
+        "XREAD" if line.contains(" +") => {
+            (Verdict::LaterRelease, theirs.starts_with("-ERR Invalid stream ID"))
+        }
+        "XSETID" => (Verdict::LaterRelease, ours.ends_with("than current max_deleted_entry_id")),
+        "XGROUP" if line.contains("CREATECONSUMER") && theirs == "Integer(1)" => {
+            (Verdict::LaterRelease, ours == "Integer(0)")
+        }
+        "SORT" | "SORT_RO" => (Verdict::LaterRelease, ours.starts_with("-ERR One or more")),
+        "GEOPOS" => {
+            let numbers =
+                |text: &str| -> Vec<f64> { text.split('"').flat_map(str::parse).collect() };
+            let (theirs, ours) = (numbers(&theirs), numbers(&ours));
+            let is_near = theirs.iter().zip(&ours).all(|(one, other)| (one - other).abs() < 1e-14);
+            (Verdict::Digits, theirs.len() == ours.len() && is_near)
+        }
+        _ => return None,
     };
     holds.then_some(verdict)
 }

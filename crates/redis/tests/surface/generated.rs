@@ -9,7 +9,7 @@ use fastrand::Rng;
 use resp::{Replies, Reply, ReplyLimits};
 
 use crate::client::{Client, NOW};
-use crate::differences::{Verdict, judge, judge_late, shown};
+use crate::differences::{Verdict, judge, judge_late, judge_older, shown};
 use crate::lone::Lone;
 use crate::real::{Connection, Server, is_wanted};
 use crate::shapes::{TYPES, any_shape, fill, fill_oddly, shape_of};
@@ -106,7 +106,7 @@ fn answer(line: &str, client: &mut Client, node: &mut Lone) -> Reply {
 /// Plays a sequence on both sides; fails at the first difference that is not documented.
 fn play(steps: &[Step], redis: &mut Connection) -> Result<Counts, String> {
     let lines: Vec<_> = steps.iter().map(Step::lines).collect();
-    let start = ["RESET", "FLUSHALL"];
+    let (start, is_redis_8) = (["RESET", "FLUSHALL"], redis.is_redis_8());
     let all = redis.pipeline(start.into_iter().chain(lines.iter().flatten().map(String::as_str)));
     let mut rest = &all[start.len()..];
     let (mut client, mut node, mut counts) = (Client::new(), Lone::start(NOW), Counts::new());
@@ -119,9 +119,11 @@ fn play(steps: &[Step], redis: &mut Connection) -> Result<Counts, String> {
         for ((line, expected), (_, answered)) in expected.into_iter().zip(step.results(&replies)) {
             has_set_id |= line.starts_with("XSETID") && !answered.is_error();
             let late = || judge_late(line, expected, answered).filter(|_| has_set_id);
-            let verdict = judge(line, expected, answered).or_else(late).ok_or_else(|| {
-                format!("{line}\n expected {}\n answered {}", shown(expected), shown(answered))
-            })?;
+            let older = || judge_older(line, expected, answered).filter(|_| !is_redis_8);
+            let verdict =
+                judge(line, expected, answered).or_else(late).or_else(older).ok_or_else(|| {
+                    format!("{line}\n expected {}\n answered {}", shown(expected), shown(answered))
+                })?;
             *counts.entry(verdict).or_default() += 1;
             if verdict.leaves_other_data() {
                 return Ok(counts);
@@ -150,11 +152,10 @@ fn random_sequences_are_answered_as_redis_answers_them() {
     }
     let server = Server::start();
     let mut redis = server.connect();
-    // A later release is the reference for what 7.0 lacks, and for nothing else.
-    let families = match redis.answer("COMMAND INFO hsetex").contains("hsetex") {
-        true => vec!["field expiry"],
-        false => [&TYPES[..], &["lexical", "hyperloglog", "geo"]].concat(),
-    };
+    let mut families = [&TYPES[..], &["lexical", "hyperloglog", "geo"]].concat();
+    if redis.is_redis_8() {
+        families.extend(["field expiry", "later streams", "later commands"]);
+    }
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
     let (mut totals, mut failures) = (Counts::new(), Vec::new());
     let first: u64 = number("STARLING_FIRST_SEED").unwrap_or(0);

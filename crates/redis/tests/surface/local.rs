@@ -38,7 +38,7 @@ fn check_text(line: &str, text: &str) {
 fn hello_replies_in_the_negotiated_protocol() {
     let facts = |protocol: u8| {
         format!(
-            "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n7.2.4\\r\\n\
+            "$6\\r\\nserver\\r\\n$5\\r\\nredis\\r\\n$7\\r\\nversion\\r\\n$5\\r\\n8.0.0\\r\\n\
              $5\\r\\nproto\\r\\n:{protocol}\\r\\n$2\\r\\nid\\r\\n:7\\r\\n\
              $4\\r\\nmode\\r\\n$7\\r\\ncluster\\r\\n$4\\r\\nrole\\r\\n$6\\r\\nmaster\\r\\n\
              $7\\r\\nmodules\\r\\n*0\\r\\n"
@@ -118,7 +118,7 @@ fn handshakes_survive_unsupported_commands() {
 
 #[test]
 fn unsupported_commands_differ_from_unknown_ones() {
-    for name in ["MIGRATE", "psync", "Failover"] {
+    for name in ["XNACK", "vadd", "Failover"] {
         let expected = format!(
             "-ERR unknown command '{name}': Redis has it, this release of Starling does not"
         );
@@ -294,7 +294,7 @@ fn keyspaces_are_listed_and_invalid_changes_are_rejected() {
 fn info_returns_the_requested_sections() {
     let mut client = Client::new();
     let server = format!(
-        "# Server\r\nredis_version:7.2.4\r\nredis_mode:cluster\r\nstarling_version:{}\r\n\
+        "# Server\r\nredis_version:8.0.0\r\nredis_mode:cluster\r\nstarling_version:{}\r\n\
          arch_bits:{}\r\nprocess_id:4711\r\nrun_id:{NODE_1}\r\ntcp_port:7001\r\n\
          server_time_usec:1700000000000000\r\nuptime_in_seconds:90061\r\nuptime_in_days:1\r\n",
         env!("CARGO_PKG_VERSION"),
@@ -333,7 +333,7 @@ fn time_returns_the_supplied_time() {
 fn config_answers_patterns() {
     let mut client = Client::new();
     client.local("HELLO 3");
-    assert!(client.local("CONFIG GET *").starts_with("%192\\r\\n"));
+    assert!(client.local("CONFIG GET *").starts_with("%196\\r\\n"));
     assert_eq!(
         client.local("CONFIG GET save appendonly"),
         "%2\\r\\n$10\\r\\nappendonly\\r\\n$2\\r\\nno\\r\\n$4\\r\\nsave\\r\\n$0\\r\\n\\r\\n"
@@ -366,7 +366,10 @@ fn command_introspection_follows_the_table() {
     let listed = client.local("COMMAND LIST FILTERBY ACLCAT admin");
     let names = listed.split("\\r\\n").filter(|one| one.starts_with(char::is_lowercase));
     let (within, alone): (Vec<_>, Vec<_>) = names.partition(|name| name.contains('|'));
-    assert_eq!(alone, ["bgsave", "debug", "lastsave", "monitor", "role", "save"]);
+    assert_eq!(
+        alone,
+        ["bgsave", "debug", "lastsave", "monitor", "replconf", "role", "save", "shutdown", "sync"]
+    );
     assert!(within.contains(&"starling|node") && !within.contains(&"client|id"), "{within:?}");
 }
 
@@ -465,11 +468,10 @@ fn small_commands_work_or_say_why_not() {
     let (mut client, mut node) = (Client::new(), Lone::start(NOW));
     for (line, expected) in [
         ("ROLE", "master"),
-        ("SAVE", "+OK"),
-        ("BGSAVE SCHEDULE", "+Background saving"),
-        ("BGSAVE now", "-ERR syntax error"),
+        ("SAVE", "-ERR a node writes no dump file"),
+        ("BGSAVE SCHEDULE", "-ERR a node writes no dump file"),
         ("LASTSAVE", ":1700000000"),
-        ("LOLWUT", "Redis ver. 7.2.4"),
+        ("LOLWUT", "Redis ver. 8.0.0"),
         ("MEMORY MALLOC-STATS", "not supported for the current allocator"),
         ("CLIENT NO-TOUCH on", "+OK"),
         ("CLIENT NO-TOUCH maybe", "-ERR syntax error"),

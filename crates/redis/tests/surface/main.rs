@@ -3,6 +3,7 @@
 //! `transcripts/` holds sessions recorded from Redis 7.0. Every run replays them against this
 //! crate; with `STARLING_REDIS=1` they are also verified against `redis-server`.
 
+mod bloom;
 mod calls;
 mod client;
 mod crossing;

@@ -1,4 +1,4 @@
-//! The transcripts against a real `redis-server`, when there is one and `STARLING_REDIS=1`.
+//! The transcripts against a real `redis-server` 8, when there is one and `STARLING_REDIS=1`.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -24,6 +24,7 @@ impl Server {
         let mut process = Command::new("redis-server")
             .args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(["--enable-debug-command", "yes", "--dir", env!("CARGO_TARGET_TMPDIR")])
+            .args(["--dbfilename", &format!("{}-{port}.rdb", std::process::id())])
             .args(["--daemonize", "no", "--port", &port.to_string()])
             // `SORT ... ALPHA` goes by the locale.
             .env("LC_ALL", "C")
@@ -57,6 +58,10 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    pub(crate) fn is_redis_8(&mut self) -> bool {
+        self.answer("INFO server").contains("redis_version:8.")
+    }
+
     /// Sends all commands at once, and reads their replies.
     pub(crate) fn pipeline<'a>(&mut self, lines: impl Iterator<Item = &'a str>) -> Vec<Reply> {
         let (mut request, mut count) = (Vec::new(), 0);
@@ -114,6 +119,9 @@ fn the_transcripts_match_real_redis() {
         return;
     }
     let server = Server::start();
+    if !server.connect().is_redis_8() {
+        return;
+    }
     let mut found = String::new();
     for (protocol, greeting) in [(Protocol::Resp2, "HELLO 2"), (Protocol::Resp3, "HELLO 3")] {
         for (name, text) in transcript::ALL {
@@ -121,7 +129,10 @@ fn the_transcripts_match_real_redis() {
             connection.answer("FLUSHALL");
             connection.answer(greeting);
             let exchanges = transcript::read(text, protocol);
-            found += &transcript::differences(name, &exchanges, |line| connection.answer(line));
+            found += &transcript::differences(name, &exchanges, |it| {
+                let answered = connection.answer(it.command);
+                if it.is_of_redis { answered } else { it.expected.into() }
+            });
         }
     }
     assert!(found.is_empty(), "Redis answers otherwise:\n{found}");

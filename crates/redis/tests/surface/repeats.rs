@@ -37,7 +37,7 @@ fn repeat_arguments() {
 
 /// The transcripts supply the options, behind arguments that let the parser get as far as them.
 fn repeat_options() {
-    let texts = transcript::ALL.iter().chain([&transcript::LATER]);
+    let texts = transcript::ALL.iter();
     let exchanges = texts.flat_map(|(_, text)| transcript::read(text, Protocol::Resp2));
     let is_option = |word: &[u8]| word.len() > 1 && word.iter().all(u8::is_ascii_uppercase);
     let mut tried = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Sessions recorded from Redis 7.0, replayed against this crate.
+//! Sessions recorded from Redis 8.8, replayed against this crate.
 //!
 //! ```text
 //! # A comment.
@@ -7,6 +7,7 @@
 //! <3 _\r\n          the reply in RESP3
 //! > PING
 //! < +PONG\r\n       the reply in both
+//! ~ Why Redis 8.8 has another reply to the last command.
 //! ```
 
 use std::rc::Rc;
@@ -45,16 +46,15 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("documents", include_str!("transcripts/documents.txt")),
     ("scripts", include_str!("transcripts/scripts.txt")),
     ("streams", include_str!("transcripts/streams.txt")),
+    ("later", include_str!("transcripts/later.txt")),
 ];
-
-/// Recorded with a later release than the one that the others are checked against.
-pub(crate) const LATER: (&str, &str) = ("later", include_str!("transcripts/later.txt"));
 
 /// A command and its expected reply.
 pub(crate) struct Exchange<'a> {
     pub(crate) line_number: usize,
     pub(crate) command: &'a str,
     pub(crate) expected: &'a str,
+    pub(crate) is_of_redis: bool,
 }
 
 /// Reads the commands of a transcript with their replies in one protocol.
@@ -69,7 +69,14 @@ pub(crate) fn read(text: &str, protocol: Protocol) -> Vec<Exchange<'_>> {
             continue;
         }
         if let Some(command) = line.strip_prefix("> ") {
-            exchanges.push(Exchange { line_number: index + 1, command, expected: "" });
+            exchanges.push(Exchange {
+                line_number: index + 1,
+                command,
+                expected: "",
+                is_of_redis: true,
+            });
+        } else if line.starts_with("~ ") {
+            exchanges.last_mut().expect("it follows a command").is_of_redis = false;
         } else if let Some(expected) = line.strip_prefix(own).or(line.strip_prefix("< ")) {
             exchanges.last_mut().expect("a reply follows a command").expected = expected;
         } else {
@@ -83,11 +90,11 @@ pub(crate) fn read(text: &str, protocol: Protocol) -> Vec<Exchange<'_>> {
 pub(crate) fn differences(
     name: &str,
     exchanges: &[Exchange<'_>],
-    mut answer: impl FnMut(&str) -> String,
+    mut answer: impl FnMut(&Exchange<'_>) -> String,
 ) -> String {
     let mut differences = String::new();
-    for Exchange { line_number, command, expected } in exchanges {
-        let answered = answer(command);
+    for exchange @ Exchange { line_number, command, expected, .. } in exchanges {
+        let answered = answer(exchange);
         if answered != *expected {
             differences += &format!(
                 "{name}.txt:{line_number}: {command}\n expected {expected}\n answered {answered}\n"
@@ -100,7 +107,7 @@ pub(crate) fn differences(
 /// With one primary, commands about several keys and transactions are sent whole.
 fn check(protocol: Protocol, greeting: &str) {
     let mut found = String::new();
-    let both = ALL.iter().chain([&LATER]).flat_map(|one| [(one, false), (one, true)]);
+    let both = ALL.iter().flat_map(|one| [(one, false), (one, true)]);
     for ((name, text), has_one_primary) in both {
         let (mut client, mut node) = (Client::new(), Lone::start(NOW));
         client.view.has_one_primary = has_one_primary;
@@ -108,7 +115,7 @@ fn check(protocol: Protocol, greeting: &str) {
         client.local(greeting);
         let exchanges = read(text, protocol);
         assert!(exchanges.len() > 30, "{name} has shrunk");
-        found += &differences(name, &exchanges, |command| client.execute(command, &mut node));
+        found += &differences(name, &exchanges, |it| client.execute(it.command, &mut node));
     }
     assert!(found.is_empty(), "{found}");
 }
@@ -136,6 +143,6 @@ fn a_key_is_deleted_if_it_is_equal() {
 fn a_wrong_reply_is_reported() {
     let exchanges = read("> PING\n< +PONG\\r\\n\n> PING\n<2 +WRONG\\r\\n\n<3 x\n", Protocol::Resp2);
     let mut client = Client::new();
-    let found = differences("made-up", &exchanges, |command| client.local(command));
+    let found = differences("made-up", &exchanges, |it| client.local(it.command));
     assert_eq!(found, "made-up.txt:3: PING\n expected +WRONG\\r\\n\n answered +PONG\\r\\n\n");
 }

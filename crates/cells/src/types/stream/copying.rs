@@ -6,9 +6,12 @@ use causality::{Dots, Millis, NodeId};
 use codec::{Coded, coded_struct};
 
 use super::entries::{EntryAddress, insert};
-use super::groups::{NAME_SIZE_MAX, Position, below, group_column};
+use super::groups::{Activity, NAME_SIZE_MAX, Position, below, group_column};
 use super::pending::{FIRST, column};
-use super::{CONSUMERS, Entry, GROUPS, HEADER, Header, IdRange, Pending, Stream, StreamId};
+use super::{
+    CONSUMERS, ConsumerInfo, Entry, GROUPS, GroupInfo, HEADER, Header, IdRange, Pending, Stream,
+    StreamId, StreamInfo,
+};
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 use crate::{ReadCells, ReadControl};
@@ -25,12 +28,54 @@ coded_struct!(StreamCopy { header, entries, groups });
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct GroupCopy {
     position: Position,
-    consumers: BTreeMap<Vec<u8>, Millis>,
+    /// When each was seen, and got an entry.
+    consumers: BTreeMap<Vec<u8>, (Millis, Option<Millis>)>,
     pending: Vec<Pending>,
 }
 coded_struct!(GroupCopy { position, consumers, pending });
 
 impl StreamCopy {
+    /// Builds a stream without groups, whose entries come from outside the cluster.
+    pub fn new(
+        entries: impl Iterator<Item = Entry>,
+        last: StreamId,
+        max_deleted: StreamId,
+        removed_count: u64,
+    ) -> Self {
+        let entries = entries.map(|entry| (NodeId(0), entry)).collect();
+        Self { header: Header { last, max_deleted, removed_count }, entries, groups: [].into() }
+    }
+
+    /// Adds a group that has delivered all entries up to an id.
+    pub fn add_group(
+        &mut self,
+        name: Vec<u8>,
+        (last, read_count): (StreamId, Option<u64>),
+        all: BTreeMap<Vec<u8>, ConsumerInfo>,
+    ) {
+        let (mut consumers, mut pending) = (BTreeMap::new(), Vec::new());
+        for (name, consumer) in all {
+            consumers.insert(name, (consumer.seen, consumer.active));
+            pending.extend(consumer.pending);
+        }
+        pending.sort_unstable();
+        let position = Position::after(last, read_count);
+        self.groups.insert(name, GroupCopy { position, consumers, pending });
+    }
+
+    /// Takes it apart, for a server that has one partition. Each consumer lists all its pending
+    /// entries, and the groups none.
+    #[must_use]
+    pub fn into_parts(self) -> (StreamInfo, Vec<GroupInfo>, Vec<Entry>) {
+        let Self { header: Header { last, max_deleted, removed_count }, entries, groups } = self;
+        let groups: Vec<_> = groups.into_iter().map(|(name, it)| it.info(name, &entries)).collect();
+        let entries: Vec<_> = entries.into_iter().map(|(_, entry)| entry).collect();
+        let (length, group_count) = (entries.len() as u64, groups.len() as u64);
+        let ends = entries.first().cloned().zip(entries.last().cloned());
+        let added_count = length.saturating_add(removed_count);
+        (StreamInfo { length, added_count, last, max_deleted, group_count, ends }, groups, entries)
+    }
+
     /// Returns the entries.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries.iter().map(|(_, entry)| entry)
@@ -69,11 +114,35 @@ impl StreamCopy {
         put(HEADER.to_vec(), self.header.to_bytes());
         for (group, GroupCopy { position, consumers, pending }) in &self.groups {
             put(group_column(group), position.to_bytes());
-            for (name, seen) in consumers {
-                put([below(CONSUMERS, group).as_slice(), name].concat(), seen.to_bytes());
+            for (name, &(seen, active)) in consumers {
+                let column = [below(CONSUMERS, group).as_slice(), name].concat();
+                put(column, Activity { seen, active }.to_bytes());
             }
             pending.iter().for_each(|one| put(column(group, one.id, FIRST), one.to_bytes()));
         }
+    }
+}
+
+impl GroupCopy {
+    fn info(self, name: Vec<u8>, entries: &[(NodeId, Entry)]) -> GroupInfo {
+        let Self { position, consumers, pending } = self;
+        let idle = |(name, (seen, active))| (name, ConsumerInfo::idle(seen, active));
+        let mut consumers: BTreeMap<_, _> = consumers.into_iter().map(idle).collect();
+        for one in pending {
+            let unknown = ConsumerInfo::idle(one.delivered, Some(one.delivered));
+            let consumer = consumers.entry(one.consumer.clone()).or_insert(unknown);
+            consumer.pending_count += 1;
+            consumer.pending.push(one);
+        }
+        // One id cannot say that a late entry is undelivered. Repeating others is the lesser harm.
+        let passed = entries.iter().take_while(|(_, entry)| entry.id <= position.last);
+        let mut late = passed.filter(|(node, entry)| entry.id > position.offset(*node));
+        let (last, read_count) = match late.next().and_then(|(_, entry)| entry.id.previous()) {
+            Some(before) => (before, None),
+            None => (position.last, position.read_count),
+        };
+        let (lag, pending_range, pending) = (None, None, Vec::new());
+        GroupInfo { name, last, read_count, lag, pending_range, pending, consumers }
     }
 }
 
@@ -85,7 +154,8 @@ impl<R: ReadCells> Stream<'_, R> {
         let entries = stored.into_iter().map(|stored| (stored.node, stored.entry)).collect();
         let mut groups = BTreeMap::new();
         for (name, position) in self.get_all(&GROUPS)? {
-            let consumers = self.get_all(&below(CONSUMERS, &name))?.into_iter().collect();
+            let consumers = self.get_all::<Activity>(&below(CONSUMERS, &name))?.into_iter();
+            let consumers = consumers.map(|(name, it)| (name, (it.seen, it.active))).collect();
             let mut pending = Vec::new();
             self.visit_pending(&name, StreamId::ZERO, &mut |one| {
                 pending.push(one);

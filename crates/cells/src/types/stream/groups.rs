@@ -5,7 +5,7 @@
 //! received each other's deliveries may both deliver an entry; none is skipped.
 
 use causality::{Clock, Counters, Dot, Millis, NodeId};
-use codec::{coded_struct, put_slice};
+use codec::{Coded, DecodeError, Reader, coded_struct, put_slice};
 
 use super::entries::Stored;
 use super::{
@@ -16,8 +16,8 @@ use crate::ReadCells;
 use crate::types::zset::Toward;
 use crate::types::{Draft, TypeError};
 
-/// A consumer's last-seen time is updated at most this often, so that polling writes little.
-const SEEN_PRECISION_MS: u64 = 500;
+/// A consumer's times are updated at most this often, so that polling writes little.
+const SEEN_PRECISION_MS: u64 = 50;
 
 /// The longest name of a group or a consumer, in bytes. Every pending entry holds both.
 pub const NAME_SIZE_MAX: usize = 1024;
@@ -57,7 +57,12 @@ pub(super) struct Position {
 coded_struct!(Position { epoch, start, offsets, last, read_count });
 
 impl Position {
-    fn offset(&self, node: NodeId) -> StreamId {
+    /// The position after all entries up to an id.
+    pub(super) const fn after(last: StreamId, read_count: Option<u64>) -> Self {
+        Self { epoch: 0, start: last, offsets: Offsets::new(), last, read_count }
+    }
+
+    pub(super) fn offset(&self, node: NodeId) -> StreamId {
         self.offsets.get(&node).copied().unwrap_or_default().max(self.start)
     }
 
@@ -86,9 +91,29 @@ impl Merge for Position {
     }
 }
 
-impl Merge for Millis {
+/// When a consumer has tried to read or claim last, and when it got an entry last.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Activity {
+    pub(super) seen: Millis,
+    pub(super) active: Option<Millis>,
+}
+
+/// It is the whole payload of its cell, which ends early if the consumer never got an entry.
+impl Coded for Activity {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.seen.put(out);
+        self.active.iter().for_each(|active| active.put(out));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let seen = Millis::read(reader)?;
+        Ok(Self { seen, active: (!reader.is_empty()).then(|| Millis::read(reader)).transpose()? })
+    }
+}
+
+impl Merge for Activity {
     fn merge(self, other: Self) -> Self {
-        self.max(other)
+        Self { seen: self.seen.max(other.seen), active: self.active.max(other.active) }
     }
 }
 
@@ -152,9 +177,9 @@ impl<R: ReadCells> Stream<'_, R> {
     /// Adds a consumer; returns whether it is new.
     pub fn create_consumer(&mut self, by: &Consumer, draft: &mut Draft) -> Result<bool, TypeError> {
         self.expect_group(&by.group)?;
-        let is_new = self.get::<Millis>(&by.column())?.is_none();
+        let is_new = self.get::<Activity>(&by.column())?.is_none();
         if is_new {
-            self.note_seen(by, draft)?;
+            self.note_seen(by, false, draft)?;
         }
         Ok(is_new)
     }
@@ -176,16 +201,16 @@ impl<R: ReadCells> Stream<'_, R> {
         draft: &mut Draft,
     ) -> Result<Vec<Entry>, TypeError> {
         let mut position = self.position(&by.group)?;
-        self.note_seen(by, draft)?;
         let next = self.undelivered(&position, limit)?;
+        self.note_seen(by, !next.is_empty(), draft)?;
         if next.is_empty() {
             return Ok(Vec::new());
         }
-        let extent = self.extent_for(&position)?;
+        let extent = self.extent_with_first()?;
         for Stored { entry, node, .. } in &next {
+            position.read_count = extent.count_read(&position, entry.id);
             position.offsets.insert(*node, entry.id);
             position.last = position.last.max(entry.id);
-            position.read_count = extent.count_read(position.read_count, entry.id);
         }
         self.put(group_column(&by.group), &position, draft)?;
         Ok(next.into_iter().map(|stored| stored.entry).collect())
@@ -201,14 +226,22 @@ impl<R: ReadCells> Stream<'_, R> {
         Ok(self.get(&group_column(group))?.ok_or(StreamError::NoGroup)?)
     }
 
-    pub(super) fn note_seen(&mut self, by: &Consumer, draft: &mut Draft) -> Result<(), TypeError> {
+    /// Notes that a consumer has tried to read or claim; `is_active` if it got an entry.
+    pub(super) fn note_seen(
+        &mut self,
+        by: &Consumer,
+        is_active: bool,
+        draft: &mut Draft,
+    ) -> Result<(), TypeError> {
         let (column, now) = (by.column(), self.cells.now());
-        let seen = self.get::<Millis>(&column)?;
-        if seen.is_some_and(|seen| now.0.abs_diff(seen.0) < SEEN_PRECISION_MS) {
+        let before = self.get::<Activity>(&column)?;
+        let noted = before.and_then(|it| if is_active { it.active } else { Some(it.seen) });
+        if noted.is_some_and(|noted| now.0.abs_diff(noted.0) < SEEN_PRECISION_MS) {
             return Ok(());
         }
-        self.has_new_consumer |= seen.is_none();
-        self.put(column, &now, draft)
+        self.has_new_consumer |= before.is_none();
+        let active = if is_active { Some(now) } else { before.and_then(|it| it.active) };
+        self.put(column, &Activity { seen: now, active }, draft)
     }
 
     /// Returns whether an operation on this stream has created a consumer since it was opened.

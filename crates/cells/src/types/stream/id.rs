@@ -47,12 +47,16 @@ impl StreamId {
     /// The highest id.
     pub const MAX: Self = Self::from_bits(u128::MAX);
 
+    /// Splits a number into the milliseconds, its upper half, and the sequence number.
     #[expect(clippy::cast_possible_truncation, reason = "the two halves")]
-    pub(super) const fn from_bits(bits: u128) -> Self {
+    #[must_use]
+    pub const fn from_bits(bits: u128) -> Self {
         Self { millis: (bits >> 64) as u64, sequence: bits as u64 }
     }
 
-    pub(super) const fn bits(self) -> u128 {
+    /// Returns it as one number.
+    #[must_use]
+    pub const fn bits(self) -> u128 {
         (self.millis as u128) << 64 | self.sequence as u128
     }
 

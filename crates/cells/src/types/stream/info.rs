@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use causality::Millis;
 use codec::coded_struct;
 
-use super::groups::{Position, below};
+use super::groups::{Activity, Position, below};
 use super::{CONSUMERS, Entry, GROUPS, IdRange, Pending, Stream, StreamId};
 use crate::types::TypeError;
 use crate::{ReadCells, ReadControl};
@@ -52,14 +52,16 @@ coded_struct!(GroupInfo { name, last, read_count, lag, pending_range, pending, c
 /// Statistics of a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerInfo {
-    /// When it read or claimed last.
+    /// When it has tried to read or claim last.
     pub seen: Millis,
+    /// When it got an entry last.
+    pub active: Option<Millis>,
     /// How many entries are pending for it.
     pub pending_count: u64,
     /// Its first pending entries.
     pub pending: Vec<Pending>,
 }
-coded_struct!(ConsumerInfo { seen, pending_count, pending });
+coded_struct!(ConsumerInfo { seen, active, pending_count, pending });
 
 /// The inputs for computing read counts and lag.
 pub(super) struct Extent {
@@ -78,31 +80,45 @@ impl GroupInfo {
     }
 }
 
+impl ConsumerInfo {
+    pub(super) const fn idle(seen: Millis, active: Option<Millis>) -> Self {
+        Self { seen, active, pending_count: 0, pending: Vec::new() }
+    }
+}
+
 impl Extent {
     /// How many entries a group has read once it has delivered one more.
-    pub(super) fn count_read(&self, before: Option<u64>, id: StreamId) -> Option<u64> {
-        let counted = before.filter(|_| !self.has_deleted_from(id));
+    pub(super) fn count_read(&self, before: &Position, id: StreamId) -> Option<u64> {
+        let counted = self.counted(before).filter(|_| before.last >= self.first);
         counted.map(|count| count.saturating_add(1)).or_else(|| self.count_through(id))
     }
 
     fn lag(&self, position: &Position) -> Option<u64> {
-        let counted = position.read_count.filter(|_| !self.has_deleted_from(position.last));
-        let read_count = counted.or_else(|| self.count_through(position.last))?;
+        if self.length == 0 || position.last.max(self.max_deleted) < self.first {
+            return Some(self.length);
+        }
+        let read_count = self.counted(position).or_else(|| self.count_through(position.last))?;
         Some(self.added_count.saturating_sub(read_count))
     }
 
-    fn has_deleted_from(&self, id: StreamId) -> bool {
-        self.length > 0
-            && self.max_deleted > StreamId::ZERO
-            && self.max_deleted >= self.first.max(id)
+    /// A group's own count, unless an entry that it has yet to pass was deleted.
+    fn counted(&self, position: &Position) -> Option<u64> {
+        let is_gap_ahead = self.max_deleted > StreamId::ZERO && self.max_deleted >= position.last;
+        position.read_count.filter(|_| self.length == 0 || !is_gap_ahead)
     }
 
     /// How many entries were ever added up to an id, if that is known without counting.
     fn count_through(&self, id: StreamId) -> Option<u64> {
-        if self.added_count == 0 || id == self.last || self.length == 0 && id < self.last {
+        if self.added_count == 0 || self.length == 0 && id <= self.last {
             return Some(self.added_count);
         }
-        let is_known = id <= self.first && !self.has_deleted_from(StreamId::ZERO);
+        if id > StreamId::ZERO && id < self.max_deleted || id > self.last {
+            return None;
+        }
+        if id == self.last {
+            return Some(self.added_count);
+        }
+        let is_known = id <= self.first && self.max_deleted < self.first;
         is_known.then(|| self.added_count - self.length + u64::from(id == self.first))
     }
 }
@@ -127,13 +143,9 @@ impl<R: ReadCells> Stream<'_, R> {
         groups.into_iter().map(|(name, position)| self.group(name, &position, limit)).collect()
     }
 
-    /// Like `extent`, but also looks up the first entry if the group's read count depends on it.
-    pub(super) fn extent_for(&mut self, position: &Position) -> Result<Extent, TypeError> {
-        let mut extent = self.extent()?;
-        if position.read_count.is_none() || extent.has_deleted_from(position.last) {
-            extent.first = self.first_entry()?.map_or(StreamId::ZERO, |entry| entry.id);
-        }
-        Ok(extent)
+    pub(super) fn extent_with_first(&mut self) -> Result<Extent, TypeError> {
+        let first = self.first_entry()?.map_or(StreamId::ZERO, |entry| entry.id);
+        Ok(Extent { first, ..self.extent()? })
     }
 
     fn extent(&mut self) -> Result<Extent, TypeError> {
@@ -149,14 +161,15 @@ impl<R: ReadCells> Stream<'_, R> {
         position: &Position,
         limit: u64,
     ) -> Result<GroupInfo, TypeError> {
-        let idle = |seen| ConsumerInfo { seen, pending_count: 0, pending: Vec::new() };
         let consumers = self.get_all(&below(CONSUMERS, &name))?.into_iter();
-        let mut consumers: BTreeMap<_, _> = consumers.map(|(name, at)| (name, idle(at))).collect();
+        let idle = |(name, Activity { seen, active })| (name, ConsumerInfo::idle(seen, active));
+        let mut consumers: BTreeMap<_, _> = consumers.map(idle).collect();
         let (mut pending, mut pending_range) = (Vec::new(), None);
         self.visit_pending(&name, StreamId::ZERO, &mut |one| {
             pending_range.get_or_insert(IdRange::from(one.id)).last = one.id;
             // Its consumer may have been removed in another datacenter meanwhile.
-            let consumer = consumers.entry(one.consumer.clone()).or_insert(idle(one.delivered));
+            let unknown = ConsumerInfo::idle(one.delivered, Some(one.delivered));
+            let consumer = consumers.entry(one.consumer.clone()).or_insert(unknown);
             consumer.pending_count += 1;
             for list in [&mut consumer.pending, &mut pending] {
                 list.extend(((list.len() as u64) < limit).then(|| one.clone()));
@@ -164,7 +177,7 @@ impl<R: ReadCells> Stream<'_, R> {
             ReadControl::Continue
         })?;
         let (last, read_count) = (position.last, position.read_count);
-        let lag = self.extent_for(position)?.lag(position);
+        let lag = self.extent_with_first()?.lag(position);
         Ok(GroupInfo { name, last, read_count, lag, pending_range, pending, consumers })
     }
 }

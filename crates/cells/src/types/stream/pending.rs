@@ -125,7 +125,7 @@ impl<R: ReadCells> Stream<'_, R> {
         draft: &mut Draft,
     ) -> Result<Vec<Entry>, TypeError> {
         self.expect_group(&by.group)?;
-        self.note_seen(by, draft)?;
+        self.note_seen(by, false, draft)?;
         let (mut entries, mut size) = (Vec::new(), 0);
         let Some(first) = after.next() else { return Ok(entries) };
         for pending in self.pending_of(by, first, limit)? {
@@ -180,6 +180,7 @@ impl<R: ReadCells> Stream<'_, R> {
             let pending = first.map(|first| later.unwrap_or(first));
             self.claim_one(claim, (*id, pending), (&mut claimed, &mut size), draft)?;
         }
+        self.note_seen(&claim.by, !claimed.entries.is_empty(), draft)?;
         Ok(claimed)
     }
 
@@ -203,6 +204,7 @@ impl<R: ReadCells> Stream<'_, R> {
             }
             self.claim_one(claim, (pending.id, Some(pending)), (&mut claimed, &mut size), draft)?;
         }
+        self.note_seen(&claim.by, !claimed.entries.is_empty(), draft)?;
         Ok(claimed)
     }
 
@@ -277,9 +279,6 @@ impl<R: ReadCells> Stream<'_, R> {
         let is_idle = |before: &Pending| now.minus(before.delivered.0).0 >= claim.idle_ms;
         if !before.as_ref().map_or(claim.is_forced, is_idle) {
             return Ok(());
-        }
-        if claimed.entries.is_empty() {
-            self.note_seen(&claim.by, draft)?;
         }
         found.iter().try_for_each(|entry| grow(size, entry))?;
         claimed.entries.extend(found);

@@ -1,9 +1,10 @@
 //! Describes the cells of a stream as text, for key traces.
 
-use causality::{Dot, Millis};
+use causality::Dot;
 use codec::{Coded, Reader};
 
 use super::entries::EntryAddress;
+use super::groups::Activity;
 use super::groups::Position;
 use super::{
     CONSUMERS, FENCES, GROUPS, HEADER, Header, PENDING, Pending, StreamId, TRIMMED, Trimmed,
@@ -45,7 +46,7 @@ pub fn show_version(column: &[u8], payload: &[u8]) -> Option<Vec<u8>> {
     let text = match *column.first_chunk()? {
         HEADER => format!("{} entries removed", Header::from_bytes(payload).ok()?.removed_count),
         GROUPS => format!("delivered up to {}", Position::from_bytes(payload).ok()?.last),
-        CONSUMERS => format!("seen at {}", Millis::from_bytes(payload).ok()?.0),
+        CONSUMERS => format!("seen at {}", Activity::from_bytes(payload).ok()?.seen.0),
         PENDING => {
             let Pending { count, consumer, .. } = Coded::from_bytes(payload).ok()?;
             format!("delivery {count}, to {}", consumer.escape_ascii())

@@ -12,7 +12,7 @@ use crate::continuation::Then;
 use crate::families::command_info::HELP;
 use crate::keyspec::Keys;
 use crate::refusal::Refusal;
-use crate::reply::unexpected_outcome;
+use crate::reply::{integer, unexpected_outcome};
 use crate::request::Request;
 use crate::row::{READ, Row, row};
 use crate::step::Step;
@@ -108,10 +108,12 @@ fn consumers(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
         let [group] = groups_of(outcomes)? else { return Err(unexpected_outcome()) };
         writer.array(group.consumers.len());
         for (name, consumer) in &group.consumers {
-            writer.map(3);
+            writer.map(4);
             writer.field("name").bulk(name);
             writer.field("pending").count(consumer.pending_count);
             writer.field("idle").count(now.minus(consumer.seen.0).0);
+            let inactive = consumer.active.map_or(-1, |at| integer(now.minus(at.0).0));
+            writer.field("inactive").integer(inactive);
         }
         Ok(())
     });
@@ -228,9 +230,10 @@ fn write_full_group(group: &GroupInfo, writer: &mut Writer<'_>) {
     }
     writer.field("consumers").array(group.consumers.len());
     for (name, consumer) in &group.consumers {
-        writer.map(4);
+        writer.map(5);
         writer.field("name").bulk(name);
         writer.field("seen-time").count(consumer.seen.0);
+        writer.field("active-time").integer(consumer.active.map_or(-1, |at| integer(at.0)));
         writer.field("pel-count").count(consumer.pending_count);
         writer.field("pending").array(consumer.pending.len());
         for pending in &consumer.pending {

@@ -89,10 +89,11 @@ fn read(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     };
     let args = reading.take_options(request)?;
     if !args.len().is_multiple_of(2) {
-        return Err(Refusal::text(
-            "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be \
-             specified.",
-        ));
+        let name = request.command.name;
+        let ids = if name == "xread" { "an ID, '+', or '$'" } else { "an ID or '>'" };
+        return Err(Refusal::generic(format_args!(
+            "Unbalanced '{name}' list of streams: for each stream key {ids} must be specified."
+        )));
     }
     if request.command.name == "xreadgroup" && reading.consumer.is_none() {
         return Err(Refusal::text("ERR Missing GROUP option for XREADGROUP"));

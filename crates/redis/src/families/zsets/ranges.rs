@@ -189,7 +189,7 @@ fn parse_range(by: By, least: &[u8], greatest: &[u8]) -> Result<ZsetRange, Refus
 
 fn parse_score_bound(text: &[u8]) -> Result<Bound<Score>, Refusal> {
     let score = |text| {
-        let score = parse_float_leniently(text, cells::types::float::parse).and_then(Score::new);
+        let score = parse_float_leniently(text).and_then(Score::new);
         score.ok_or(Refusal::text("ERR min or max is not a float"))
     };
     Ok(match text.strip_prefix(b"(") {

@@ -1,0 +1,91 @@
+//! `XDELEX` and `XACKDEL`: deletes entries with regard to the groups that have yet to process them.
+
+use std::collections::BTreeMap;
+
+use codec::coded_enum;
+
+use super::groups::Position;
+use super::pending::{FIRST, column};
+use super::{GROUPS, Pending, Stream, StreamId};
+use crate::ReadCells;
+use crate::types::{Draft, TypeError};
+
+/// What a deletion does about the groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum References {
+    /// The entry stays pending where it is.
+    Keep,
+    /// It is pending nowhere afterwards.
+    Delete,
+    /// It is deleted only if every group has read and acknowledged it.
+    Acknowledged,
+}
+coded_enum!(References { 0 => Keep, 1 => Delete, 2 => Acknowledged });
+
+/// The replies for an id.
+const ABSENT: i64 = -1;
+const DELETED: i64 = 1;
+const REFERENCED: i64 = 2;
+
+impl<R: ReadCells> Stream<'_, R> {
+    /// Deletes entries; with a group, only those that it acknowledges now. Returns Redis's reply
+    /// for each id, and how many entries were deleted.
+    pub fn delete_with(
+        &mut self,
+        ids: &[StreamId],
+        (references, acknowledging): (References, Option<&[u8]>),
+        draft: &mut Draft,
+    ) -> Result<(Vec<i64>, u64), TypeError> {
+        let groups = if self.exists { self.get_all::<Position>(&GROUPS)? } else { Vec::new() };
+        let (mut replies, mut known, mut deleted) = (Vec::new(), BTreeMap::new(), Vec::new());
+        for id in ids {
+            // The draft is not visible here, so an id that is repeated goes by its first reply.
+            if let Some(first) = known.get(id) {
+                let stays = *first == REFERENCED && acknowledging.is_none();
+                replies.push(if stays { REFERENCED } else { ABSENT });
+                continue;
+            }
+            let reply = self.release(*id, &groups, (references, acknowledging), draft)?;
+            deleted.extend((reply == DELETED).then_some(*id));
+            known.insert(*id, reply);
+            replies.push(reply);
+        }
+        Ok((replies, self.delete(&deleted, draft)?))
+    }
+
+    /// Takes an entry from the groups as far as asked, and returns the reply for it.
+    fn release(
+        &mut self,
+        id: StreamId,
+        groups: &[(Vec<u8>, Position)],
+        (references, acknowledging): (References, Option<&[u8]>),
+        draft: &mut Draft,
+    ) -> Result<i64, TypeError> {
+        if let Some(group) = acknowledging
+            && self.acknowledge(group, &[id], draft)? == 0
+        {
+            return Ok(ABSENT);
+        }
+        let mut nodes = Vec::new();
+        for place in self.starts(|_| Some(id)) {
+            if place.id == id && self.cells.read(&place.column(), |cell| !cell.live.is_empty())? {
+                nodes.push(place.node);
+            }
+        }
+        for (name, position) in groups {
+            let is_other = acknowledging != Some(name);
+            match references {
+                References::Delete if is_other => drop(self.acknowledge(name, &[id], draft)?),
+                References::Keep | References::Delete => {}
+                References::Acknowledged => {
+                    let is_late = nodes.iter().any(|node| id > position.offset(*node));
+                    let pending = self.get::<Pending>(&column(name, id, FIRST))?;
+                    if id > position.last || is_late || is_other && pending.is_some() {
+                        return Ok(REFERENCED);
+                    }
+                }
+            }
+        }
+        Ok(if nodes.is_empty() && acknowledging.is_none() { ABSENT } else { DELETED })
+    }
+}

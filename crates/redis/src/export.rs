@@ -1,0 +1,319 @@
+//! A dump of all keys, written to a connection as `redis-cli --rdb` asks for it.
+//!
+//! ```text
+//! $EOF:mark\r\n | the dump file | mark           or, if it fails: ... \r\n-error\r\n
+//! ```
+//!
+//! Each step is a command of one round, and the driver starts the next when the connection has room
+//! for more output. So an export takes bounded memory, and ends with its connection.
+//!
+//! It is no snapshot: keys are read one after another. A key is read at once, unless it is large.
+
+mod large;
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use api::bounded::BoundedOperation;
+use api::streams::StreamOperation;
+use api::{
+    Call, CallError, KEYSPACE_COUNT, KeyType, ListOperation, Operation, Outcome, StringOperation,
+    ZsetOperation,
+};
+use rdb::{Dialect, FileWriter, Key, Layout, Value};
+use resp::Writer;
+
+use crate::atomic::catalog;
+use crate::atomic::script_store::{self, FUNCTIONS};
+use crate::client_info::Database;
+use crate::clock::Now;
+use crate::continuation::{Caller, Next, Then};
+use crate::dump;
+use crate::families::scan_positions::{ScanPosition, TypedKey, page, take_round};
+use crate::refusal::Refusal;
+use crate::reply::{check_failures, unexpected_outcome};
+use crate::request::Request;
+use crate::session::export::{ExportOptions, ExportSteps};
+use crate::step::Step;
+use crate::whole_value::{KeyRef, StoredValue};
+use large::Large;
+
+/// A step lists the keys of so many shards, so many of each.
+const SHARDS_COUNT: usize = 16;
+const KEYS_COUNT: u32 = 64;
+/// A step reads keys of so many elements together. A string has one for each 256 bytes.
+const ELEMENTS_COUNT: usize = 4096;
+/// A collection with more elements is read in pages, since a node does nothing else meanwhile.
+const WHOLE_COUNT_MAX: usize = 50_000;
+
+/// An export in progress.
+#[derive(Debug)]
+struct Export {
+    /// `None` once it has ended.
+    file: Option<FileWriter>,
+    mark: String,
+    /// Whose layout a hash gets if fields of it expire.
+    field_expiry: Option<Dialect>,
+    has_libraries: bool,
+    databases: std::ops::Range<u32>,
+    database: Database,
+    /// What is left of the current database: shards to list, keys to measure, keys to read.
+    unlisted: VecDeque<ScanPosition>,
+    unmeasured: Vec<TypedKey>,
+    unread: VecDeque<(TypedKey, usize)>,
+    large: Option<Large>,
+}
+
+/// What a step has asked for.
+enum Asked {
+    Libraries,
+    Names(Vec<ScanPosition>),
+    Sizes,
+    Values(Vec<(TypedKey, usize)>),
+    Large,
+}
+
+/// Begins an export.
+pub(crate) fn begin(request: &mut Request<'_, '_>, options: ExportOptions) -> Step {
+    let mark = [(); 3].map(|()| format!("{:016x}", request.session.seed())).concat()[..40].into();
+    request.writer.raw(format!("$EOF:{mark}\r\n").as_bytes());
+    let export = Rc::new(RefCell::new(Export {
+        file: Some(FileWriter::new(options.dialect)),
+        mark,
+        field_expiry: Some(options.dialect).filter(|_| !options.drops_field_expiry),
+        has_libraries: false,
+        databases: 0..KEYSPACE_COUNT,
+        database: Database::default(),
+        unlisted: VecDeque::new(),
+        unmeasured: Vec::new(),
+        unread: VecDeque::new(),
+        large: None,
+    }));
+    let shard_count = request.view.shard_count;
+    request.session.export = Some(ExportSteps(Rc::new(move |caller, now, writer| {
+        step(Rc::clone(&export), (caller, shard_count), now, writer)
+    })));
+    Step::Reply
+}
+
+fn step(
+    shared: Rc<RefCell<Export>>,
+    (caller, shard_count): (Caller, u16),
+    now: Now,
+    writer: &mut Writer<'_>,
+) -> Step {
+    let mut export = shared.borrow_mut();
+    let asked = export.file.is_some().then(|| export.ask(caller.clone(), shard_count));
+    let Some((calls, asked)) = asked.flatten() else {
+        if let Some(file) = export.file.take() {
+            writer.raw(&file.finish());
+            writer.raw(export.mark.as_bytes());
+        }
+        return Step::Close;
+    };
+    drop(export);
+    let then = Then::next_any(move |outcomes, writer| {
+        let export = &mut *shared.borrow_mut();
+        let mut file = export.file.take().expect("it had not ended");
+        match export.take(asked, outcomes, (&mut file, now)) {
+            Ok(()) => writer.raw(&export.file.insert(file).take()),
+            Err(refusal) => {
+                writer.raw(b"\r\n");
+                refusal.write("sync", writer);
+            }
+        }
+        Ok(Next::Answered)
+    });
+    caller.start(Next::Call(calls, then)).expect("the user may make any call")
+}
+
+impl Export {
+    /// Returns the calls of the next step; `None` when all is written.
+    fn ask(&mut self, caller: Caller, shard_count: u16) -> Option<(Vec<Call>, Asked)> {
+        if !std::mem::replace(&mut self.has_libraries, true) {
+            return Some((
+                vec![script_store::call(FUNCTIONS, Operation::MapAll)],
+                Asked::Libraries,
+            ));
+        }
+        let (operations, asked): (Vec<_>, _) = if let Some(large) = &self.large {
+            (large.ask(), Asked::Large)
+        } else if !self.unread.is_empty() {
+            let mut sum = 0;
+            let fits = |(_, size): &&(_, usize)| {
+                sum = size.saturating_add(sum);
+                sum <= ELEMENTS_COUNT
+            };
+            let count = self.unread.iter().take_while(fits).count().max(1);
+            let keys: Vec<_> = self.unread.drain(..count).collect();
+            if let [((name, kind), size)] = &keys[..]
+                && *size > WHOLE_COUNT_MAX
+                && self.read_in_pages(name, *kind)
+            {
+                return self.ask(caller, shard_count);
+            }
+            (keys.iter().flat_map(|(key, _)| self.reads_of(key)).collect(), Asked::Values(keys))
+        } else if !self.unmeasured.is_empty() {
+            let sizes = self.unmeasured.iter().map(|(name, kind)| (name.clone(), size_of(*kind)));
+            (sizes.collect(), Asked::Sizes)
+        } else {
+            if self.unlisted.is_empty() {
+                self.database = Database(self.databases.next()?);
+                self.unlisted = (0..shard_count).map(ScanPosition::start_of).collect();
+            }
+            let round = take_round(&mut self.unlisted, SHARDS_COUNT);
+            (round.iter().map(|at| at.keys(KEYS_COUNT)).collect(), Asked::Names(round))
+        };
+        let caller = Caller { keyspace: self.database.keyspace(), ..caller };
+        Some((operations.into_iter().map(|(key, one)| caller.make(key, one)).collect(), asked))
+    }
+
+    fn key_ref(&self, name: &[u8]) -> KeyRef {
+        KeyRef { keyspace: self.database.keyspace(), key: name.to_vec() }
+    }
+
+    /// Returns false for a type that has no pages.
+    fn read_in_pages(&mut self, name: &[u8], kind: KeyType) -> bool {
+        self.large = Large::new(self.key(name.to_vec()), kind, self.field_expiry);
+        self.large.is_some()
+    }
+
+    fn key(&self, name: Vec<u8>) -> Key {
+        Key { database: self.database.0.into(), name, expiry: None }
+    }
+
+    fn read_of(&self, (name, kind): &TypedKey) -> (Vec<u8>, Operation) {
+        let key = self.key_ref(name);
+        let read = match kind {
+            KeyType::String => key.batch([Operation::ExpiryOf, Operation::Get]),
+            _ => key.read_all(),
+        };
+        (key.key, read)
+    }
+
+    fn reads_of(&self, key: &TypedKey) -> impl Iterator<Item = (Vec<u8>, Operation)> {
+        let reads = match key {
+            (name, KeyType::Bounded) => [Operation::ExpiryOf, BoundedOperation::Get.into()]
+                .map(|read| Some((name.clone(), read))),
+            _ => [Some(self.read_of(key)), None],
+        };
+        reads.into_iter().flatten()
+    }
+
+    fn take(
+        &mut self,
+        asked: Asked,
+        mut outcomes: &[Outcome],
+        (file, now): (&mut FileWriter, Now),
+    ) -> Result<(), Refusal> {
+        match asked {
+            Asked::Libraries => {
+                check_failures(outcomes)?;
+                let [Outcome::Pairs(all)] = outcomes else { return Err(unexpected_outcome()) };
+                for (name, bytes) in all {
+                    file.library(
+                        &catalog::decode(name, bytes).ok_or_else(unexpected_outcome)?.code,
+                    );
+                }
+            }
+            Asked::Names(round) => {
+                check_failures(outcomes)?;
+                for (at, outcome) in round.into_iter().zip(outcomes) {
+                    let (keys, next) = page(outcome)?;
+                    self.unmeasured.extend_from_slice(keys);
+                    self.unlisted.extend(next.map(|position| ScanPosition { position, ..at }));
+                }
+            }
+            // A key that cannot be measured fails again when it is read, or has another type now.
+            Asked::Sizes => {
+                for (key, outcome) in self.unmeasured.drain(..).zip(outcomes) {
+                    let size = if let Outcome::Integer(size) = outcome { *size } else { 0 };
+                    let size = if key.1 == KeyType::String { size / 256 } else { size };
+                    self.unread.push_back((key, usize::try_from(size).unwrap_or(0) + 1));
+                }
+            }
+            Asked::Values(keys) => {
+                let is_alone = keys.len() == 1;
+                for ((name, kind), _) in keys {
+                    let own = outcomes.split_off(..1 + usize::from(kind == KeyType::Bounded));
+                    match read_value(own.ok_or_else(unexpected_outcome)?, now) {
+                        Ok(None) => {}
+                        Ok(Some((value, expiry))) => {
+                            let layout = Layout::of(&value, self.field_expiry);
+                            file.key(&Key { expiry, ..self.key(name) }, layout, &value);
+                        }
+                        // A `HyperLogLog`, or a key that was replaced.
+                        Err(Refusal::Failed(CallError::WrongType)) if kind == KeyType::String => {
+                            self.unread.push_back(((name, KeyType::None), 64));
+                        }
+                        Err(refusal) if is_limit(&refusal) && !is_alone => {
+                            self.unread.push_back(((name, kind), ELEMENTS_COUNT));
+                        }
+                        Err(refusal) if is_limit(&refusal) && self.read_in_pages(&name, kind) => {}
+                        Err(refusal) => return Err(about_key(&refusal, &self.key(name))),
+                    }
+                }
+            }
+            Asked::Large => {
+                let mut large = self.large.take().expect("it has asked");
+                let goes_on = large.take(outcomes, file, now);
+                self.large = goes_on.map_err(|why| about_key(&why, &large.key))?.then_some(large);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The operation that counts the elements of a collection, or the bytes of a string.
+fn size_of(kind: KeyType) -> Operation {
+    match kind {
+        KeyType::String => Operation::String(StringOperation::Length),
+        KeyType::List => Operation::List(ListOperation::Count),
+        KeyType::Set => Operation::SetCount,
+        KeyType::Hash => Operation::MapCount,
+        KeyType::Zset => Operation::Zset(ZsetOperation::Count),
+        KeyType::Stream => StreamOperation::Length.into(),
+        KeyType::None | KeyType::Text | KeyType::Bounded => Operation::Exists,
+    }
+}
+
+/// Returns a key's value and expiry, unless it is gone. A bounded counter becomes its number.
+fn read_value(outcomes: &[Outcome], now: Now) -> Result<Option<(Value, Option<u64>)>, Refusal> {
+    let outcomes = match outcomes {
+        [Outcome::Batch(parts)] if parts.len() == 2 => parts,
+        _ => outcomes,
+    };
+    check_failures(outcomes)?;
+    let (value, expiry) = match outcomes {
+        [Outcome::Expiry(expiry), Outcome::Value(bytes)] => (Value::String(bytes.clone()), *expiry),
+        [Outcome::Expiry(expiry), Outcome::Integer(number)] => {
+            (Value::String(number.to_string().into_bytes()), *expiry)
+        }
+        [_, _] => return Ok(None),
+        _ => match StoredValue::read(outcomes)? {
+            Some(StoredValue { content, expiry, .. }) => (dump::to_rdb(content, now)?, expiry),
+            None => return Ok(None),
+        },
+    };
+    Ok(Some((value, expiry.map(|at| dump::date_of(at, now)))))
+}
+
+/// Whether less would have been answered.
+const fn is_limit(refusal: &Refusal) -> bool {
+    matches!(
+        refusal,
+        Refusal::Failed(
+            CallError::TooLarge { .. }
+                | CallError::TooManyElements
+                | CallError::Stream(api::streams::StreamError::AnswerTooLarge)
+        )
+    )
+}
+
+fn about_key(refusal: &Refusal, Key { database, name, .. }: &Key) -> Refusal {
+    let mut line = Vec::new();
+    refusal.write("sync", &mut Writer::new(&mut line, resp::Protocol::Resp2));
+    let (why, name) = (line[1..].trim_ascii_end(), name[..name.len().min(128)].escape_ascii());
+    Refusal::owned([why, format!(" (key '{name}' of db{database})").as_bytes()].concat())
+}

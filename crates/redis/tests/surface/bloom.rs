@@ -1,0 +1,67 @@
+//! Bloom filters. How two datacenters merge them is among the races.
+
+use crate::client::{Client, NOW};
+use crate::lone::Lone;
+
+fn session() -> impl FnMut(&str) -> String {
+    let (mut client, mut node) = (Client::new(), Lone::start(NOW));
+    client.view.has_one_primary = true;
+    move |line| client.execute(line, &mut node).replace("\\r\\n", " ").trim_end().to_owned()
+}
+
+fn items(prefix: &str, count: usize) -> String {
+    (0..count).map(|number| format!(" {prefix}{number}")).collect()
+}
+
+#[test]
+fn commands_answer_as_those_of_redis() {
+    let mut say = session();
+    for (line, expected) in [
+        ("BF.EXISTS f a", ":0"),
+        ("BF.CARD f", ":0"),
+        ("BF.INFO f", "-ERR not found"),
+        ("BF.INSERT f NOCREATE ITEMS a", "-ERR not found"),
+        ("BF.ADD f a", ":1"),
+        ("BF.MADD f a b b c", "*4 :0 :1 :0 :1"),
+        ("BF.MEXISTS f c d", "*2 :1 :0"),
+        ("BF.CARD f", ":3"),
+        ("BF.INFO f CAPACITY", "*1 :100"),
+        ("BF.RESERVE f 0.1 10", "-ERR item exists"),
+        ("BF.RESERVE g 1 10", "-ERR error rate must be between 0 and 1"),
+        ("BF.RESERVE g 0.001 4000000000", "-ERR a Bloom filter may have at most 2^31 bits"),
+        ("BF.INSERT g CAPACITY 5000 ERROR 0.001 NONSCALING ITEMS a", "*1 :1"),
+        (
+            "BF.INFO g",
+            "*10 +Capacity :5000 +Size :16384 +Number of filters :1 +Number of items inserted :1 \
+             +Expansion rate $-1",
+        ),
+        ("RENAME g h", "+OK"),
+        ("BF.EXISTS h a", ":1"),
+        ("SETBIT bits 9999 1", ":0"),
+        ("SADD set a", ":1"),
+    ] {
+        assert_eq!(say(line), expected, "{line}");
+    }
+    for line in ["BF.ADD bits a", "BF.EXISTS set a"] {
+        assert!(say(line).starts_with("-WRONGTYPE"), "{line}");
+    }
+}
+
+#[test]
+fn a_filter_that_grows_forgets_nothing_and_keeps_its_error_rate() {
+    let mut say = session();
+    say(&format!("BF.MADD f{}", items("in", 10_000)));
+    assert_eq!(say(&format!("BF.MEXISTS f{}", items("in", 10_000))).matches(":0").count(), 0);
+    let errors_count = say(&format!("BF.MEXISTS f{}", items("out", 10_000))).matches(":1").count();
+    assert!((20..=130).contains(&errors_count), "{errors_count} for a rate of 0.01");
+    let count: u64 = say("BF.CARD f")[1..].parse().unwrap();
+    assert!((9_700..10_200).contains(&count), "{count}");
+}
+
+#[test]
+fn a_filter_that_may_not_grow_takes_its_capacity_and_then_refuses() {
+    let mut say = session();
+    assert_eq!(say("BF.RESERVE f 0.01 700 NONSCALING"), "+OK");
+    assert!(!say(&format!("BF.MADD f{}", items("a", 700))).contains("ERR"));
+    assert!(say(&format!("BF.MADD f{}", items("b", 700))).contains("non scaling filter is full"));
+}
