@@ -19,6 +19,7 @@ mod large_data;
 mod large_keys;
 mod local_cluster;
 mod members;
+mod moving;
 mod notifications;
 mod ordering;
 mod races;

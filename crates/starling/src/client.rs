@@ -30,25 +30,43 @@ impl Client {
         let replies = Replies::new(ReplyLimits::default());
         let mut client = Self { address: endpoint.to_string(), stream, replies };
         if let Some(Credentials { user, password }) = &endpoint.access.credentials {
-            client.call(&[b"AUTH", user.as_bytes(), password.as_bytes()])?;
+            // Redis before 6 has no users.
+            let words = ["AUTH", user, password].map(str::as_bytes);
+            let without_user = [words[0], words[2]];
+            client.call(if user.is_empty() { &without_user } else { &words })?;
         }
         Ok(client)
     }
 
     /// Sends a command and returns its reply; a refusal is an error.
     pub(crate) fn call(&mut self, args: &[&[u8]]) -> anyhow::Result<Reply> {
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, args);
-        self.stream.write_all(&request).with_context(|| self.lost())?;
-        self.stream.flush().with_context(|| self.lost())?;
-        match self.reply()? {
+        match self.ask(args)? {
             Reply::Error(text) => bail!("{}", String::from_utf8_lossy(&text)),
             reply => Ok(reply),
         }
     }
 
-    fn reply(&mut self) -> anyhow::Result<Reply> {
-        let mut buffer = [0; 16 * 1024];
+    /// Sends a command and returns its reply, which may be a refusal.
+    pub(crate) fn ask(&mut self, args: &[&[u8]]) -> anyhow::Result<Reply> {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, args);
+        self.send(&request)?;
+        self.reply()
+    }
+
+    /// Sends encoded commands.
+    pub(crate) fn send(&mut self, requests: &[u8]) -> anyhow::Result<()> {
+        let sent = self.stream.write_all(requests).and_then(|()| self.stream.flush());
+        sent.with_context(|| self.lost())
+    }
+
+    /// Returns the connection, when no reply is due.
+    pub(crate) fn into_stream(self) -> Box<dyn Stream> {
+        self.stream
+    }
+
+    /// Reads the next reply.
+    pub(crate) fn reply(&mut self) -> anyhow::Result<Reply> {
         loop {
             if self.replies.pending().first() == Some(&TLS_ALERT) {
                 bail!("{} requires TLS: pass --tls-ca FILE", self.address);
@@ -56,6 +74,7 @@ impl Client {
             if let Some(reply) = self.replies.take()? {
                 return Ok(reply);
             }
+            let mut buffer = [0; 16 * 1024];
             let count = self.stream.read(&mut buffer).map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => ErrorKind::TimedOut.into(),
                 _ => explain_io_error(error),

@@ -12,7 +12,9 @@ mod completions;
 mod config;
 mod data;
 mod duration;
+mod export;
 mod http_client;
+mod import;
 mod keyspace;
 mod lag;
 mod node;
@@ -59,6 +61,8 @@ enum Command {
     Sim(Box<sim::Sim>),
     Node(node::Node),
     Keyspace(keyspace::Keyspace),
+    Import(Box<import::Import>),
+    Export(export::Export),
     Get(data::Get),
     Set(data::Set),
     Del(data::Del),
@@ -107,6 +111,8 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Sim(sim) => sim.run(),
         Command::Node(node) => node.run(),
         Command::Keyspace(keyspace) => keyspace.run(),
+        Command::Import(import) => import.run(),
+        Command::Export(export) => export.run(),
         Command::Get(get) => get.run(),
         Command::Set(set) => set.run(),
         Command::Del(del) => del.run(),

@@ -1,0 +1,162 @@
+//! `starling import`: copies the data of Redis or Valkey into the cluster.
+//!
+//! ```text
+//! file ------------------------------------> load ---> commands ---> the cluster
+//! server -> link -> spool: a dump ---------> load                       ^
+//!                          its writes -----> follow: transactions ------+
+//! ```
+//!
+//! How far an import has come is kept in the cluster, in one key ([`progress`]).
+
+mod commands;
+mod compare;
+mod finish;
+mod follow;
+pub(crate) mod link;
+mod load;
+pub(crate) mod meter;
+mod progress;
+mod source;
+mod spool;
+mod target;
+mod translate;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, Subcommand};
+
+use crate::address::NodeAddress;
+use crate::{Exit, output};
+use commands::Expiries;
+use progress::Progress;
+use source::Source;
+use target::Target;
+
+/// Copy the data of Redis or Valkey into the cluster: a dump file, or a running server or cluster
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(after_help = "\
+A file replaces the keys that it has, and leaves others. A server is copied into an empty cluster,
+and then followed like a replica until `starling import finish`. Meanwhile keys expire only when the
+server says so. After an interruption, the same command goes on where it was.
+
+The server's password is in the URL, or in STARLING_SOURCE_PASSWORD.
+
+Examples:
+  starling import dump.rdb
+  starling import redis://10.0.0.5:6379     # and, once the application has stopped writing:
+  starling import finish")]
+pub(crate) struct Import {
+    #[command(subcommand)]
+    step: Option<Step>,
+    /// A dump file, or redis://[[USER]:PASSWORD@]HOST[:PORT], or rediss:// for TLS
+    #[arg(value_name = "FILE|URL", required = true)]
+    source: Option<String>,
+    /// Copy a server once, without following it; this works where replicas are not allowed
+    #[arg(long)]
+    once: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Debug, Subcommand)]
+enum Step {
+    /// Stop following, compare both sides, and let keys expire again
+    Finish {
+        /// Take the cluster as it is, without asking the server: for when that is gone
+        #[arg(long)]
+        no_compare: bool,
+        #[command(flatten)]
+        node: NodeAddress,
+    },
+    /// Compare the cluster with a dump file or a server, key by key; exits with 5 if they differ
+    Compare {
+        /// A dump file, or the URL of a server
+        #[arg(value_name = "FILE|URL")]
+        source: String,
+        #[command(flatten)]
+        options: Options,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Options {
+    /// Where a server's dump and writes wait; it needs room for two dumps
+    #[arg(long, value_name = "DIRECTORY", default_value = "starling-import")]
+    spool: PathBuf,
+    /// The CA that signs the certificate of a rediss:// server
+    #[arg(long, value_name = "FILE", default_value = "/etc/ssl/certs/ca-certificates.crt")]
+    source_tls_ca: PathBuf,
+    #[command(flatten)]
+    node: NodeAddress,
+}
+
+impl Import {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        match self.step {
+            Some(Step::Finish { no_compare, node }) => {
+                finish::run(&mut Target::connect(node.endpoint()?)?, !no_compare)
+            }
+            Some(Step::Compare { source, options }) => options.compare(&source),
+            None => self.options.import(&self.source.expect("it is required"), self.once),
+        }
+    }
+}
+
+impl Options {
+    fn import(&self, named: &str, is_once: bool) -> anyhow::Result<Exit> {
+        let source = Source::named(named, &self.source_tls_ca)?;
+        let target = &mut Target::connect(self.node.endpoint()?)?;
+        match source {
+            None => import_files(target, &[named.into()]),
+            Some(source) if is_once => {
+                spool::with_scratch(&self.spool, |it| import_files(target, &source.dump_into(it)?))
+            }
+            Some(source) => follow::run(target, source, &self.spool),
+        }
+    }
+
+    fn compare(&self, named: &str) -> anyhow::Result<Exit> {
+        let source = Source::named(named, &self.source_tls_ca)?;
+        let endpoint = self.node.endpoint()?;
+        spool::with_scratch(&self.spool, |scratch| {
+            let dumps =
+                source.map_or_else(|| Ok(vec![named.into()]), |it| it.dump_into(scratch))?;
+            let comparison = compare::with_cluster(&dumps, &endpoint, scratch)?;
+            output::line(comparison.to_string())?;
+            Ok(if comparison.is_equal() { Exit::Done } else { Exit::Broken })
+        })
+    }
+}
+
+/// Loads dumps, from where an earlier run on the same ones has come.
+fn import_files(target: &mut Target, dumps: &[PathBuf]) -> anyhow::Result<Exit> {
+    let ids = dumps.iter().map(|path| identify(path)).collect::<anyhow::Result<Vec<_>>>()?;
+    let earlier = target.progress()?;
+    ensure!(
+        earlier.as_ref().is_none_or(|progress| progress.spool.is_none()),
+        "a server is being imported into this cluster: `starling import finish` ends that"
+    );
+    let id = ids.join("+");
+    let mut progress = earlier.filter(|earlier| earlier.id == id).unwrap_or(Progress::new(id));
+    let mut counts = load::Counts::default();
+    let loaded = load::run(target, dumps, Expiries::Exact, (&mut progress, &mut counts));
+    // A damaged file will not be tried again.
+    if loaded.as_ref().err().is_none_or(anyhow::Error::is::<rdb::Error>) {
+        target.remove_progress()?;
+    }
+    output::line(counts.to_string())?;
+    loaded?;
+    ensure!(!counts.has_refusals(), "not everything could be imported");
+    Ok(Exit::Done)
+}
+
+/// Tells files apart by their size and their last change.
+fn identify(path: &Path) -> anyhow::Result<String> {
+    let cannot = || format!("cannot read {}", path.display());
+    let metadata = std::fs::metadata(path).with_context(cannot)?;
+    ensure!(metadata.is_file(), "{} is not a file", path.display());
+    let changed = metadata.modified().with_context(cannot)?.duration_since(std::time::UNIX_EPOCH);
+    Ok(format!("{}@{}", metadata.len(), changed.unwrap_or_default().as_nanos()))
+}

@@ -1,0 +1,144 @@
+//! Turns a write that a master has sent to its replicas into commands for the cluster.
+//!
+//! Expiries become dates, and are postponed. Releases before 7.0 send times to live, which are
+//! taken from now; `import finish` sets the exact dates.
+
+use rdb::{Payload, Value};
+
+use super::commands::{self, Expiries};
+use super::target::Batch;
+
+/// What a word of time means: how many milliseconds it has, and whether it counts from now.
+type Unit = (i64, bool);
+
+const SECONDS: Unit = (1000, true);
+const MILLIS: Unit = (1, true);
+const UNIX_SECONDS: Unit = (1000, false);
+const UNIX_MILLIS: Unit = (1, false);
+
+/// Adds the commands for a write whose name is in lower case. Returns false for a value of a type
+/// that Starling does not have.
+pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> bool {
+    let expiry = |amount: &[u8], (millis, is_relative): Unit| {
+        let amount = resp::parse_integer(amount).unwrap_or(0).saturating_mul(millis);
+        let date = if is_relative { now } else { 0 }.saturating_add_signed(amount);
+        // A time to live that is over at once deletes the key.
+        if is_relative && amount <= 0 { 0 } else { Expiries::Postponed.of(date) }
+    };
+    match (name, args) {
+        (_, [_, key, amount, rest @ ..]) if let Some((command, unit)) = expiring(name) => {
+            let date = expiry(amount, unit).to_string();
+            batch.push(&[&[command, key, date.as_bytes()], rest].concat());
+        }
+        ("setex" | "psetex", [_, key, amount, value]) => {
+            let expiry = expiry(amount, if name == "setex" { SECONDS } else { MILLIS });
+            commands::replace(batch, key, &Value::String(value.to_vec()), Some(expiry));
+        }
+        ("restore", [_, key, amount, payload, options @ ..]) => {
+            let is_date = options.iter().any(|word| word.eq_ignore_ascii_case(b"absttl"));
+            let unit = if is_date { UNIX_MILLIS } else { MILLIS };
+            return restore(batch, key, payload, (*amount != b"0").then(|| expiry(amount, unit)));
+        }
+        ("set" | "getex" | "hsetex" | "hgetex" | "msetex", _) => {
+            let found =
+                expiry_option(name, args).map(|(at, unit)| (at, expiry(args[at + 1], unit)));
+            match (args, found) {
+                ([_, key, value, ..], _) if name == "set" && commands::is_sketch(value) => {
+                    let value = Value::String(value.to_vec());
+                    commands::replace(batch, key, &value, found.map(|(_, date)| date));
+                }
+                (_, Some((at, date))) => {
+                    let date = date.to_string();
+                    batch.push(
+                        &[&args[..at], &[b"PXAT", date.as_bytes()], &args[at + 2..]].concat(),
+                    );
+                }
+                _ => batch.push(args),
+            }
+        }
+        // Every master of a cluster sends it.
+        ("function", [_, load, source]) if load.eq_ignore_ascii_case(b"load") => {
+            batch.push(&[args[0], load, b"REPLACE", source]);
+        }
+        _ => batch.push(args),
+    }
+    true
+}
+
+/// For `EXPIRE` and its relatives: the one that takes a date in milliseconds, and their own unit.
+fn expiring(name: &str) -> Option<(&'static [u8], Unit)> {
+    let command = if name.starts_with('h') { &b"HPEXPIREAT"[..] } else { b"PEXPIREAT" };
+    match name.strip_prefix('h').unwrap_or(name) {
+        "expire" => Some((command, SECONDS)),
+        "pexpire" => Some((command, MILLIS)),
+        "expireat" => Some((command, UNIX_SECONDS)),
+        "pexpireat" => Some((command, UNIX_MILLIS)),
+        _ => None,
+    }
+}
+
+/// Finds `EX` or a relative among the options, where keys, fields and values may be called so too.
+fn expiry_option(name: &str, args: &[&[u8]]) -> Option<(usize, Unit)> {
+    let count_at = |at: usize| usize::try_from(resp::parse_integer(args.get(at)?)?).ok();
+    let mut at = match name {
+        "set" => 3,
+        "msetex" => 2 + 2 * count_at(1)?,
+        _ => 2,
+    };
+    while at + 1 < args.len() {
+        at += match &args[at].to_ascii_lowercase()[..] {
+            b"ex" => return Some((at, SECONDS)),
+            b"px" => return Some((at, MILLIS)),
+            b"exat" => return Some((at, UNIX_SECONDS)),
+            b"pxat" => return Some((at, UNIX_MILLIS)),
+            b"fields" => 2 + count_at(at + 1)? * if name == "hsetex" { 2 } else { 1 },
+            b"ifeq" | b"ifne" | b"ifdeq" | b"ifdne" => 2,
+            _ => 1,
+        };
+    }
+    None
+}
+
+/// The expiries of fields are inside the payload.
+fn restore(batch: &mut Batch, key: &[u8], payload: &[u8], expiry: Option<u64>) -> bool {
+    let value = Payload::open(payload).ok().and_then(|payload| payload.whole().ok());
+    let Some(mut value) = value.filter(|value| !matches!(value, Value::Foreign(_))) else {
+        return false;
+    };
+    Expiries::Postponed.apply(&mut value);
+    commands::replace(batch, key, &value, expiry);
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_expiry_becomes_a_postponed_date() {
+        let date = Expiries::Postponed.of(7_000).to_string();
+        for (sent, expected) in [
+            ("expire k 5 NX", "PEXPIREAT k DATE NX"),
+            ("expire k -1", "PEXPIREAT k 0"),
+            ("pexpireat k 7000", "PEXPIREAT k DATE"),
+            ("pexpireat k 9223372036854775807", "PEXPIREAT k 9223372036854775807"),
+            ("hexpireat k 7 FIELDS 1 f", "HPEXPIREAT k DATE FIELDS 1 f"),
+            ("setex k 5 v", "SET k v PXAT DATE"),
+            ("set ex ex NX px 5000", "set ex ex NX PXAT DATE"),
+            ("set k ex KEEPTTL", "set k ex KEEPTTL"),
+            ("hsetex k FIELDS 1 ex 1 PXAT 7000", "hsetex k FIELDS 1 ex 1 PXAT DATE"),
+            ("hsetex k FIELDS 1 ex 1", "hsetex k FIELDS 1 ex 1"),
+            ("msetex 1 ex 9 EX 5", "msetex 1 ex 9 PXAT DATE"),
+            ("hset k ex 1", "hset k ex 1"),
+        ] {
+            let args: Vec<_> = sent.split(' ').map(str::as_bytes).collect();
+            let (mut batch, mut wanted) = (Batch::default(), Batch::default());
+            assert!(push(&mut batch, sent.split(' ').next().unwrap(), &args, 2_000));
+            wanted.push(&expected.replace("DATE", &date).split(' ').collect::<Vec<_>>());
+            assert_eq!(
+                batch.bytes.escape_ascii().to_string(),
+                wanted.bytes.escape_ascii().to_string()
+            );
+        }
+    }
+}

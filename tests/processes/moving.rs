@@ -1,0 +1,189 @@
+//! Moving in and out without a Redis at hand, and what a node says it is. `tests/migration` has the
+//! real servers.
+
+use std::fs;
+use std::process::Output;
+
+use kit::{Client, Cluster, TIMEOUT, seconds, sleep, text, until};
+use resp::Reply;
+
+use crate::start;
+use crate::tools::say;
+
+/// Runs the binary at node 1; returns its exit code and all that it has printed.
+fn run(cluster: &Cluster, args: &[&str]) -> (i32, String) {
+    let mut command = cluster.starling();
+    command.args(args).env("STARLING_NODE", cluster.redis(1).to_string());
+    let Output { status, stdout, stderr } = command.current_dir(cluster.data(1)).output().unwrap();
+    (status.code().unwrap(), String::from_utf8([stdout, stderr].concat()).unwrap())
+}
+
+fn fill(client: &mut Client, count: usize, size: usize) {
+    let value = "v".repeat(size);
+    let set = |number| ["SET".to_owned(), format!("key{number}"), value.clone()];
+    assert!(!client.pipeline((0..count).map(set)).unwrap().iter().any(Reply::is_error));
+}
+
+#[test]
+fn an_export_is_imported_into_a_sharded_cluster() {
+    let (source, target) = (start::lone(""), start::cluster_with("primaries = \"spread\""));
+    let client = &mut source.client(1);
+    fill(client, 3_000, 10);
+    let lines = "HSET h a 1 b 2; HEXPIRE h 999 FIELDS 1 a; PFADD p x y; XADD x 1 f v; SETBIT b 9 1; \
+        XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >; BF.ADD f item; \
+        BOUNDED.ADD stock 7; SELECT 9; ZADD z inf m; EXPIRE z 999";
+    lines.split("; ").for_each(|line| drop(say(client, line)));
+    let path = source.file(1, "rdb").display().to_string();
+    let (code, said) = run(&source, &["export", &path]);
+    assert!(code == 0 && said.contains("3007 keys") && said.contains("1 hashes have"), "{said}");
+    assert_eq!(run(&target, &["import", &path]).0, 0);
+    assert_eq!(
+        run(&target, &["import", "compare", &path]),
+        (0, "3007 keys are equal, 0 differ\n".into())
+    );
+    let client = &mut target.client(2);
+    for (line, expected) in [("PFCOUNT p", "2"), ("BF.EXISTS f item", "1"), ("GET stock", "7")] {
+        assert_eq!(say(client, line), expected);
+    }
+    let lines = "XACK x g 1; HPERSIST h FIELDS 1 a; DEL key7; SET new 1; SELECT 9; PERSIST z";
+    lines.split("; ").for_each(|line| drop(say(client, line)));
+    let (code, said) = run(&target, &["import", "compare", &path]);
+    let expected = "3003 keys are equal, 5 differ\n  db0 h: the values differ\n  \
+        db0 key7: only in the source\n  db0 new: only in the cluster\n  \
+        db0 x: the values differ\n  db9 z: the expiries differ\n";
+    assert_eq!((code, said.as_str()), (5, expected));
+    let (code, said) = run(&target, &["import", &format!("redis://{}", source.redis(1))]);
+    assert!(code == 1 && said.contains("sharded"), "{said}");
+}
+
+#[test]
+fn a_file_that_is_cut_says_where_and_leaves_no_part_of_a_key() {
+    let node = start::lone("");
+    let client = &mut node.client(1);
+    fill(client, 10, 10);
+    say(client, "SELECT 1");
+    say(client, &format!("RPUSH long{}", " element".repeat(5_000)));
+    let path = node.file(1, "rdb").display().to_string();
+    run(&node, &["export", &path]);
+    say(client, "FLUSHALL");
+    fs::write(&path, &fs::read(&path).unwrap()[..30_000]).unwrap();
+    let (code, said) = run(&node, &["import", &path]);
+    assert!(code == 1 && said.starts_with("imported 10 keys"), "{said}");
+    assert!(said.contains("key long of db1: at byte 30000, the dump ends early"), "{said}");
+    assert_eq!([say(client, "DBSIZE"), say(&mut node.client(1), "DBSIZE")], ["0", "10"]);
+}
+
+#[test]
+fn an_import_goes_on_after_it_and_the_primary_were_killed() {
+    let mut cluster = start::cluster();
+    let client = &mut cluster.client(1);
+    fill(client, 20_000, 200);
+    say(client, &format!("RPUSH long{}", " element".repeat(20_000)));
+    let path = cluster.file(1, "rdb").display().to_string();
+    run(&cluster, &["export", &path]);
+    say(client, "FLUSHALL");
+    let node = cluster.redis(1).to_string();
+    let mut import = cluster.starling().args(["import", &path, "--node", &node]).spawn().unwrap();
+    until("some keys are confirmed", TIMEOUT, || {
+        client.get("starling:import").filter(|progress| !progress.contains("count\":0"))
+    });
+    import.kill().and_then(|()| import.wait()).unwrap();
+    until("node 2 leads", TIMEOUT, || {
+        (!cluster.client(2).call(&["CLUSTER", "FAILOVER"]).ok()?.is_error()).then_some(())
+    });
+    cluster.kill(2);
+    let (code, said) = run(&cluster, &["import", &path]);
+    assert!(code == 0 && said.contains("going on after"), "{said}");
+    assert_eq!(run(&cluster, &["import", "compare", &path]).0, 0);
+    assert_eq!(say(client, "DBSIZE"), "20001");
+}
+
+#[test]
+fn a_dump_waits_for_its_reader_and_needs_all_rights() {
+    let node = start::lone("");
+    let (client, reader) = (&mut node.client(1), &mut node.client(1));
+    fill(client, 600, 100_000);
+    assert!(text(&reader.call(&["SYNC"]).unwrap()).contains("cannot be a replica"));
+    say(client, "ACL SETUSER some on nopass +@all ~key1*");
+    say(reader, "REPLCONF capa eof rdb-only 1");
+    say(reader, "AUTH some x");
+    assert!(text(&reader.call(&["SYNC"]).unwrap()).starts_with("NOPERM"));
+    say(reader, "AUTH default x");
+    reader.send(&["SYNC"]).unwrap();
+    let mut held = || -> usize {
+        let info = say(client, "INFO memory");
+        info.split_once("mem_clients_normal:").unwrap().1.lines().next().unwrap().parse().unwrap()
+    };
+    until("the socket is full", TIMEOUT, || (held() > 500_000).then_some(()));
+    sleep(seconds(1));
+    assert!(held() < 8_000_000, "60 MB are not buffered");
+}
+
+#[test]
+fn sentinel_names_the_primary_and_announces_the_next() {
+    let mut cluster = start::cluster();
+    let address = |node| cluster.redis(node).to_string().replace(':', " ");
+    let (first, asked) = (address(1), &mut cluster.client(3));
+    until("node 1 leads", TIMEOUT, || {
+        cluster.client(1).call(&["CLUSTER", "FAILOVER"]).ok()?;
+        (say(asked, "SENTINEL get-master-addr-by-name mymaster") == first).then_some(())
+    });
+    assert_eq!(
+        asked.call(&["SENTINEL", "get-master-addr-by-name", "x"]).unwrap(),
+        Reply::NullArray
+    );
+    say(asked, "CONFIG SET sentinel-names cache");
+    assert!(
+        say(asked, "SENTINEL masters").contains("flags master role-reported master num-slaves 2")
+    );
+    assert!(say(asked, "SENTINEL replicas cache").contains(&cluster.redis(2).to_string()));
+    say(asked, "SUBSCRIBE +switch-master");
+    assert!(cluster.client(1).call(&["SHUTDOWN", "NOSAVE"]).is_err());
+    let Reply::Array(message) = asked.receive().unwrap() else { panic!("no message") };
+    assert!(
+        [2, 3].iter().any(|node| text(&message[2]) == format!("cache {first} {}", address(*node)))
+    );
+    until("node 1 has stopped", TIMEOUT, || (!cluster.is_running(1)).then_some(()));
+    assert!(cluster.log(1).trim_end().ends_with("stopped"), "{}", cluster.log(1));
+}
+
+#[test]
+fn a_node_is_a_single_redis_unless_told_otherwise() {
+    let cluster = start::cluster();
+    let roles =
+        || [1, 2, 3].map(|node| say(&mut cluster.client(node), "ROLE").starts_with("master"));
+    let client = &mut cluster.client(2);
+    assert!(say(client, "INFO").contains("redis_mode:standalone"));
+    assert!(say(client, "HELLO").contains("mode standalone role master"));
+    assert!(
+        text(&client.call(&["CLUSTER", "NODES"]).unwrap()).ends_with("cluster support disabled")
+    );
+    assert!(say(client, "CLUSTER SLOTS").starts_with("0 16383"));
+    assert_eq!(say(&mut cluster.client(2), "CLUSTER NODES").lines().count(), 3);
+    assert_eq!(roles(), [true; 3]);
+    say(client, "CONFIG SET redis-mode replicated");
+    until("one node is master", TIMEOUT, || {
+        (roles().iter().filter(|it| **it).count() == 1).then_some(())
+    });
+    assert!([1, 2, 3].iter().all(|node| cluster.client(*node).set("k", "v")));
+    say(client, "CONFIG SET redis-mode cluster");
+    assert!(say(client, "INFO").contains("cluster_enabled:1"));
+    say(client, "CLUSTER NODES");
+}
+
+#[test]
+fn as_a_cluster_each_master_lists_its_own_keys() {
+    let cluster = start::cluster_with("primaries = \"spread\"");
+    fill(&mut cluster.client(1), 300, 1);
+    let counts = |line: &str, count: fn(String) -> usize| {
+        [1, 2, 3].map(|node| count(say(&mut cluster.client(node), line))).iter().sum::<usize>()
+    };
+    let (number, keys) = (|it: String| it.parse().unwrap(), |it: String| it.matches("key").count());
+    assert_eq!(counts("DBSIZE", number), 900);
+    say(&mut cluster.client(1), "CONFIG SET redis-mode cluster");
+    until("each key is listed once", TIMEOUT, || {
+        let all =
+            [counts("DBSIZE", number), counts("KEYS *", keys), counts("SCAN 0 COUNT 999", keys)];
+        (all == [300; 3]).then_some(())
+    });
+}
