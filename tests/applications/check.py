@@ -198,13 +198,13 @@ def judge_jobs(run):
     return f"{len(runs)} jobs ran, each once"
 
 
-def python_queue(run, source, worker):
+def plain_queue(run, source, worker):
     """Kills the primary while jobs run and are enqueued, but not during a pop or a completion.
 
-    If the reply to a pop is lost, Celery loses the job and RQ marks it failed minutes later without
-    running it. The same happens with Redis, so the workers' error handling is not checked.
+    If the reply to a pop is lost, Celery and Sidekiq lose the job, and RQ marks it failed minutes
+    later. The same happens with Redis, so the workers' error handling is not checked.
     """
-    run.begin(["python", SOURCES / source], worker)
+    run.begin(["ruby" if source.endswith(".rb") else "python", SOURCES / source], worker)
     with run.workers_held():
         run.kill_primary()
     run.wait_for_jobs()
@@ -290,13 +290,15 @@ RQ_WORKER = restarted("rq worker --worker-class rq.worker.SimpleWorker")
 ARQ = [Path(os.environ["ARQ"]) / "python", SOURCES / "with_arq.py"]
 ARQ_WORKER = restarted('"$ARQ/arq" with_arq.WorkerSettings')
 LARAVEL = ["php", SOURCES / "with_laravel.php"]
+SIDEKIQ_WORKER = ["sidekiq", "--require", SOURCES / "with_sidekiq.rb", "--concurrency", "1"]
 PROGRAMS = {
-    "celery": lambda run: python_queue(run, "with_celery.py", CELERY_WORKER),
+    "celery": lambda run: plain_queue(run, "with_celery.py", CELERY_WORKER),
     "bull": lambda run: node_queue(run, "with_bull.cjs"),
     "lock": lock,
     "limiter": limiter,
-    "rq": lambda run: python_queue(run, "with_rq.py", ["rq", "worker"]),
+    "rq": lambda run: plain_queue(run, "with_rq.py", ["rq", "worker"]),
     "bullmq": lambda run: node_queue(run, "with_bullmq.cjs"),
+    "sidekiq": lambda run: plain_queue(run, "with_sidekiq.rb", SIDEKIQ_WORKER),
     "laravel": lambda run: many_kills(run, LARAVEL, [*LARAVEL, "worker"], 600),
     "rq-kills": lambda run: many_kills(run, RQ, RQ_WORKER, 200, abandoned_in_rq),
     "arq": lambda run: many_kills(run, ARQ, ARQ_WORKER, 300),
