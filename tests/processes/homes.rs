@@ -7,11 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use histories::{History, OpenCalls, Slots};
-use kit::{Client, TIMEOUT, Up, sleep, until};
+use kit::{Client, TIMEOUT, Up, record, sleep, until};
 use resp::Reply;
 
 use crate::causal::nodes_of;
-use crate::ordering::record;
 use crate::races::ask;
 use crate::start;
 
@@ -287,7 +286,7 @@ fn the_history_of_a_linearizable_keyspace_has_an_order_without_excuses() {
         [&["kill", "1"], &["start", "1"]],
         [&["partition", "1", "2,3"], &["heal"]],
     ];
-    let (calls, _) = record(&up.addresses(), Slots::One, || {
+    let (calls, _) = record(&up.addresses(), (0, Slots::One), || {
         for order in faults.into_iter().flatten() {
             up.order(order);
             sleep(Duration::from_secs(2));

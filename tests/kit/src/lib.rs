@@ -12,6 +12,7 @@ mod clock;
 mod cluster;
 mod ports;
 mod process;
+mod race;
 mod up;
 
 pub use binary::binary;
@@ -19,4 +20,5 @@ pub use client::{Client, text};
 pub use clock::{TIMEOUT, now, poll, seconds, sleep, until};
 pub use cluster::{Cluster, Member};
 pub use ports::Addresses;
+pub use race::record;
 pub use up::Up;

@@ -77,8 +77,8 @@ const TABLE: &[(&str, May)] = &[
     ("sim", AllBut("server")),
     ("starling", All),
     ("bench", Use(&["api", "resp"])),
-    ("kit", Use(&["resp"])),
-    ("faults", Use(&["kit", "resp"])),
+    ("kit", Use(&["histories", "resp"])),
+    ("faults", Use(&["histories", "kit", "resp"])),
     ("lab", AllBut("server")),
     // For tests only. `decoders` has the fuzz entry points for the decoders of all crates.
     ("decoders", All),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use kit::{Client, now, seconds, sleep, until};
+use histories::{History, OpenCalls, Slots};
+use kit::{Client, TIMEOUT, now, record, seconds, sleep, until};
 
 use crate::scenario::{Scenario, Stage, others};
 use crate::shape::Shape;
@@ -56,7 +57,36 @@ pub(super) const ALL: &[Scenario] = &[
             shift(stage.cluster, node, 0)
         },
     },
+    Scenario {
+        name: "clock-linearizable",
+        what: "a linearizable keyspace on three datacenters, each in turn an hour off and killed",
+        shape: Shape { datacenters: 3, ..SHAPE },
+        during: check_order,
+    },
 ];
+
+fn check_order(stage: &mut Stage<'_>) -> anyhow::Result<()> {
+    let chosen = ["STARLING", "KEYSPACE", "db1", "LINEARIZABLE", "all"];
+    let is_chosen = || stage.cluster.client(1).call(&chosen).is_ok_and(|reply| !reply.is_error());
+    until("db1 is linearizable", TIMEOUT, || is_chosen().then_some(()));
+    let mut shifted = Ok(());
+    let (calls, _) = record(&stage.cluster.addresses(), (1, Slots::One), || {
+        shifted =
+            [(1, 3_600), (2, -3_600), (3, 3_600)].into_iter().try_for_each(|(node, offset)| {
+                shift(stage.cluster, node, offset)?;
+                sleep(SHIFT_DELAY);
+                stage.cluster.kill(node);
+                stage.cluster.start_until_answer(node, &[]);
+                sleep(SHIFT_DELAY);
+                shift(stage.cluster, node, 0).map(|()| sleep(SHIFT_DELAY))
+            });
+    });
+    let history = History { calls, clock_error: Duration::from_millis(50), ..History::default() };
+    let verdict = history.judge(OpenCalls::RunWhole);
+    ensure!(verdict.failure().is_none() && verdict.excused_count == 0, "{verdict:?}");
+    ensure!(verdict.ordered_count > 1_500, "too few calls were answered: {verdict:?}");
+    shifted
+}
 
 /// How long a clock shift takes to apply; libfaketime rereads the offset once a second.
 const SHIFT_DELAY: Duration = Duration::from_millis(1_500);
