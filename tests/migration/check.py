@@ -5,6 +5,7 @@ files    Each release writes a dump, which is imported; its payloads are restore
 live     A server is followed under load, while the import, the primary, the link and the server are
          killed at random. Then the import is finished.
 cluster  The same for a Redis Cluster, with a failover and slots that move.
+edges    Writes that are too large, a server that is still written to, and one that loses its data.
 once     A server that allows no replica is copied key by key, and MIGRATE is used.
 
 SEED repeats the random choices.
@@ -99,6 +100,7 @@ def copy_payloads(source, target, skipped=()):
 
 
 def files(up, cluster, rng):
+    disputed_sizes(cluster)
     for release, version in RELEASES.items():
         with Server(release) as server:
             data.fill(server, version, rng, large_count=50_500 if version == (8, 8) else 0)
@@ -116,6 +118,27 @@ def files(up, cluster, rng):
                 compare(f"payloads for {release}", cluster, server)
             cluster.client().flushall()
             cluster.client().function_flush()
+
+
+def disputed_sizes(cluster):
+    """Releases differ in how they store these, and crash on each other's form."""
+    ours, entry = cluster.client(), {b"a": b"x" * 16_378, b"b": b"y" * 2_097_146, b"c": b"z"}
+    with Server("redis-server-7.0") as old, Server("redis-server-8.8") as new:
+        for server in (old, new):
+            server.client().xadd("disputed", entry, "1-1")
+            ours.restore("disputed", 0, server.client().dump("disputed"), replace=True)
+            assert ours.xrange("disputed") == [(b"1-1", entry)]
+        new.client().restore("back", 0, ours.dump("disputed"))
+        assert new.client().xrevrange("back") == [(b"1-1", entry)]
+        try:
+            old.client().restore("back", 0, ours.dump("disputed"))
+            raise AssertionError("Redis 7 took a payload that crashes it")
+        except redis.ResponseError:
+            pass
+        command = [STARLING, "export", f"{old.folder}/disputed.rdb", "--for", "older"]
+        failed = subprocess.run(command, capture_output=True, text=True)
+        assert failed.returncode and "written: disputed" in failed.stderr, failed
+    ours.flushall()
 
 
 def export(cluster, path):
@@ -262,6 +285,10 @@ def redis_cluster(up, cluster, rng):
         manage("add-node", addresses[3], addresses[0], *of_first)
         replica = nodes[3].client()
         until("the replica follows", lambda: replica.info().get("master_link_status") == "up")
+        # A primary votes only for a replica that gossip has told it of.
+        for voter in nodes[:3]:
+            known = lambda: voter.client().cluster("NODES").get(addresses[3], {}).get("flags", "")
+            until("every primary knows the replica", lambda: "slave" in known())
         connect = lambda: redis.RedisCluster("127.0.0.1", nodes[1].port, protocol=2)
         with Import(up, nodes[0]) as running:
             with load(connect, random.Random(SEED)):
@@ -290,6 +317,35 @@ def succeeds(action):
         return False
 
 
+def edges(up, cluster, _):
+    with Server("redis-server-8.8") as server, Import(up, server) as running:
+        client = server.client()
+        until("the import follows", lambda: "following" in running.output())
+        client.eval("for at = 1, 70000 do redis.call('set', 'k' .. at, at) end", 0)
+        client.execute_command("XADD", "once", "IDMP", "producer", "1", "*", "f", "v")
+        until("a long transaction is applied", lambda: cluster.client().exists("once"))
+        assert "copying again" not in running.output()
+        client.set("large", b"x" * 70_000_000)
+        until("a large string is copied", lambda: cluster.client().strlen("large") == 70_000_000)
+        running.await_following()
+        with subprocess.Popen([STARLING, "import", "finish"], stderr=subprocess.PIPE) as finish:
+            while finish.poll() is None:
+                client.getdel(f"k{random.randrange(70_000)}")
+                time.sleep(0.01)
+            assert b"stop its clients first" in finish.stderr.read()
+        client.set("last", 1, ex=1000)
+        running.start()
+        until("the last write is applied", lambda: cluster.client().exists("last"))
+        count = client.dbsize()
+        server.kill()
+        server.start()
+        client.set("new", 1)
+        assert running.process.wait(20) == 1 and "the only copy" in running.output()
+        starling("import", "finish", "--no-compare")
+        assert cluster.client().dbsize() == count and 900 < cluster.client().ttl("last") <= 1000
+        cluster.client().flushall()
+
+
 def once(up, cluster, rng):
     with Server("redis-server-7.4", "--rename-command", "psync", "") as server:
         data.fill(server, (7, 4), rng)
@@ -306,7 +362,7 @@ def once(up, cluster, rng):
         cluster.client().flushall()
 
 
-CHECKS = {"files": files, "live": live, "cluster": redis_cluster, "once": once}
+CHECKS = {"files": files, "live": live, "cluster": redis_cluster, "edges": edges, "once": once}
 
 if __name__ == "__main__":
     os.environ["STARLING_NODE"] = f"127.0.0.1:{PORT}"

@@ -29,7 +29,7 @@ def fill(server, version, rng, large_count=0):
                 pipe.set(f"string:{size}:{index}", word(rng, size), px=ttl)
         pipe.set(b"binary \xff\x00\r\n", b"").set("fake", b"HYLL and more")
         pipe.setbit("bitmap", 100_003, 1)
-        for size in (63, 64, 4095, 4096, 16_377, 16_378, 16_379, 70_000):
+        for size in (63, 64, 4095, 4096, 16_377, 16_379, 70_000):
             pipe.rpush("list:long", b"x" * size).xadd("stream:long", {"f": b"x" * size})
         for count in (*(COUNTS if number == 0 else COUNTS[:2]), large_count if number == 1 else 0):
             for size in (8, 200) if 0 < count < 10_000 else (8,) if count else ():
@@ -76,7 +76,7 @@ def write_for(client, seconds, rng):
         # A cluster has no transactions here.
         pipe = client.pipeline(transaction=rng.random() < 0.3 and not hasattr(client, "get_nodes"))
         pipe.incr(f"counter{tag}").rpush(f"queue{tag}", count, count).lpop(f"queue{tag}")
-        pipe.hincrby(f"hash{tag}", count % 9).zincrby(f"zset{tag}", 0.5, count % 9)
+        pipe.hincrby(f"hash{tag}", count % 9).zincrby(f"zset{tag}", 0.1, count % 9)
         pipe.append(f"text{tag}", "x").sadd(f"set{tag}", count, -count).spop(f"set{tag}")
         pipe.pfadd(f"sketch{tag}", count).set(f"brief{tag}", count, px=rng.choice([20, HOUR_MS]))
         pipe.execute_command("SETEX", f"session{tag}", 3600, count)

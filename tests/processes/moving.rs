@@ -99,6 +99,30 @@ fn an_import_goes_on_after_it_and_the_primary_were_killed() {
 }
 
 #[test]
+fn a_large_key_is_exported_whole_or_not_at_all() {
+    let node = start::lone("");
+    let (client, path) = (&mut node.client(1), node.file(1, "rdb").display().to_string());
+    let elements: String = (0..50_001).map(|number| format!(" {number}")).collect();
+    say(client, &format!("RPUSH list{elements}"));
+    // Larger than any reply.
+    say(client, "SETBIT bits 2147483648 1");
+    for (line, expected) in
+        [("INCR {list}beside", "exported 3 keys"), ("LMOVE list list LEFT RIGHT", "TRYAGAIN")]
+    {
+        let (_, said) = std::thread::scope(|scope| {
+            say(client, line);
+            let export = scope.spawn(|| run(&node, &["export", &path]));
+            while !export.is_finished() {
+                say(client, line);
+            }
+            export.join().unwrap()
+        });
+        assert!(said.contains(expected), "{line}: {said}");
+        say(client, "DEL bits");
+    }
+}
+
+#[test]
 fn a_dump_waits_for_its_reader_and_needs_all_rights() {
     let node = start::lone("");
     let (client, reader) = (&mut node.client(1), &mut node.client(1));

@@ -114,7 +114,7 @@ impl FileWriter {
         }
     }
 
-    /// Begins a collection. Exactly `count` elements must follow.
+    /// Begins a value whose parts must have a [`Value::length`] of exactly `count` together.
     pub fn begin(&mut self, key: &Key, layout: Layout, count: usize) {
         self.name(key, layout.kind());
         put_head(&mut self.out, layout, count);
@@ -153,7 +153,7 @@ impl FileWriter {
 }
 
 pub(crate) fn put_value(out: &mut Vec<u8>, layout: Layout, value: &Value) {
-    put_head(out, layout, value.count());
+    put_head(out, layout, value.length());
     put_part(out, layout, value);
 }
 
@@ -163,7 +163,6 @@ fn put_head(out: &mut Vec<u8>, layout: Layout, count: usize) {
         out.extend_from_slice(&1_u64.to_le_bytes());
     }
     match layout {
-        Layout::String => {}
         Layout::Stream => put_count(out, count.div_ceil(NODE_ENTRIES_COUNT)),
         _ => put_count(out, count),
     }
@@ -171,7 +170,7 @@ fn put_head(out: &mut Vec<u8>, layout: Layout, count: usize) {
 
 fn put_part(out: &mut Vec<u8>, layout: Layout, part: &Value) {
     match part {
-        Value::String(bytes) => put_string(out, bytes),
+        Value::String(bytes) => out.extend_from_slice(bytes),
         Value::List(all) | Value::Set(all) => all.iter().for_each(|one| put_string(out, one)),
         Value::Zset(scored) => {
             for (member, score) in scored {

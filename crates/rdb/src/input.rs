@@ -33,8 +33,8 @@ pub enum Fault {
     Damaged(&'static str),
     #[error("a value or record has the unknown type {0}")]
     UnknownKind(u8),
-    #[error("a string of {0} bytes is too long")]
-    TooLong(u64),
+    #[error("a value is too large")]
+    TooLarge,
     #[error("the dump was made while slots were being moved, and has only a part of them")]
     MovingSlots,
     #[error("the checksum does not match: the dump is damaged somewhere before")]
@@ -53,12 +53,23 @@ pub(crate) struct Input<R> {
     pub(crate) passed: u64,
     checksum: Checksum,
     string_size_max: usize,
+    /// How much more may be unpacked.
+    pub(crate) budget: u64,
 }
 
 impl<R: Read> Input<R> {
     pub(crate) fn new(source: R, buffer_size: usize, string_size_max: usize) -> Self {
         let (buffer, checksum) = (vec![0; buffer_size.max(1)].into(), CRC.digest());
-        Self { source, buffer, start: 0, end: 0, passed: 0, checksum, string_size_max }
+        Self {
+            source,
+            buffer,
+            start: 0,
+            end: 0,
+            passed: 0,
+            checksum,
+            string_size_max,
+            budget: u64::MAX,
+        }
     }
 
     pub(crate) const fn offset(&self) -> u64 {
@@ -167,9 +178,15 @@ impl<R: Read> Input<R> {
         Ok(bytes)
     }
 
-    fn allowed(&self, size: u64) -> Result<usize, Error> {
+    pub(crate) fn spend(&mut self, size: u64) -> Result<(), Error> {
+        self.budget = self.budget.checked_sub(size).ok_or_else(|| self.fail(Fault::TooLarge))?;
+        Ok(())
+    }
+
+    fn allowed(&mut self, size: u64) -> Result<usize, Error> {
+        self.spend(size)?;
         let allowed = usize::try_from(size).ok().filter(|size| *size <= self.string_size_max);
-        allowed.ok_or_else(|| self.fail(Fault::TooLong(size)))
+        allowed.ok_or_else(|| self.fail(Fault::TooLarge))
     }
 
     /// Skips what a module has written: tagged numbers and strings, up to the tag 0.

@@ -108,7 +108,11 @@ impl<'a> Packed<'a> {
             0xf4 => self.signed(8)?,
             _ => return None,
         };
-        self.reader.take(trailer_size(before - self.reader.rest().len())).ok()?;
+        let size = before - self.reader.rest().len();
+        if is_disputed(size) && self.reader.rest().first() == Some(&0) {
+            self.byte()?;
+        }
+        self.reader.take(trailer_size(size)).ok()?;
         Some(element)
     }
 
@@ -161,17 +165,19 @@ impl<'a> Packed<'a> {
     }
 }
 
-/// After each element a listpack repeats its size, to be read backwards. The odd limits are
-/// Redis's.
+/// After each element a listpack repeats its size, seven bits to a byte, to be read backwards.
 const fn trailer_size(size: usize) -> usize {
-    match size {
-        ..=127 => 1,
-        128..16_383 => 2,
-        16_383..2_097_151 => 3,
-        2_097_151..268_435_455 => 4,
-        _ => 5,
-    }
+    (size | 1).ilog2() as usize / 7 + 1
 }
+
+/// For elements of these sizes Redis 7.4 and earlier put a zero before the trailer, and Redis 8.8
+/// and Valkey 9.1 do not. Each crashes on the other's form. Both are read here, the later written.
+pub(crate) const fn is_disputed(size: usize) -> bool {
+    matches!(size, 0x3fff | 0x1f_ffff | 0xfff_ffff)
+}
+
+/// The bytes before a string of 4,096 bytes or more.
+pub(crate) const LONG_HEAD_SIZE: usize = 5;
 
 /// Builds a listpack.
 pub(crate) struct Listpack {

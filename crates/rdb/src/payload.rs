@@ -6,6 +6,7 @@ use crate::value::{self, Value};
 use crate::{CRC, Dialect, opcode};
 
 const BUFFER_SIZE_MAX: usize = 64 * 1024;
+const VERSION_AFTER_REDIS_7: u16 = 13;
 
 /// The version or the checksum of a payload is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,8 +38,8 @@ impl<'a> Payload<'a> {
     /// Reads the value. `take` gets each part, and whether it is the last.
     ///
     /// # Errors
-    /// The value is damaged, a string of it has more than `string_size_max` bytes, or `take` has
-    /// failed.
+    /// The value is damaged, or `take` has failed. Or a string of it has more than
+    /// `string_size_max` bytes, or all together more than three times that.
     pub fn value<E: From<Error>>(
         self,
         string_size_max: usize,
@@ -82,7 +83,10 @@ impl<'a> Payload<'a> {
     }
 
     fn input(self, string_size_max: usize) -> Input<&'a [u8]> {
-        Input::new(self.body, self.body.len().min(BUFFER_SIZE_MAX), string_size_max)
+        let buffer_size = self.body.len().min(BUFFER_SIZE_MAX);
+        let mut input = Input::new(self.body, buffer_size, string_size_max);
+        input.budget = (string_size_max as u64).saturating_mul(3);
+        input
     }
 
     const fn has_more(self, input: &Input<&[u8]>) -> bool {
@@ -96,7 +100,7 @@ pub fn payload(value: &Value) -> Vec<u8> {
     let layout = Layout::of(value, Some(Dialect::Redis));
     let mut out = vec![layout.kind()];
     put_value(&mut out, layout, value);
-    with_footer(out, layout.version())
+    with_footer(out, if value.crashes_redis_7() { VERSION_AFTER_REDIS_7 } else { layout.version() })
 }
 
 /// Returns the payload of `FUNCTION DUMP`.

@@ -13,6 +13,9 @@ use crate::kind;
 use crate::packed::{Element, Packed, Packing};
 use crate::value::{Parts, Take, Value};
 
+/// What a group or a consumer counts for. They are held until the end of their stream.
+const STATE_SIZE: u64 = 2048;
+
 const DELETED: i64 = 1;
 /// The entry has the names of its node, and stores only values.
 pub(crate) const SAME_NAMES: i64 = 2;
@@ -184,10 +187,12 @@ fn state<R: Read>(input: &mut Input<R>, kind: u8) -> Result<StreamState, Error> 
 }
 
 fn group<R: Read>(input: &mut Input<R>, kind: u8) -> Result<Group, Error> {
+    input.spend(STATE_SIZE)?;
     let (name, last) = (input.string()?, id(input)?);
     let read_count = if kind >= kind::STREAM_2 { input.length()? } else { u64::MAX };
     let mut unowned = BTreeMap::new();
     for _ in 0..input.length()? {
+        input.spend(STATE_SIZE / 8)?;
         let id = u128::from_be_bytes(input.array()?);
         let (delivered, count) = (input.time()?.max(0).cast_unsigned(), input.length()?);
         unowned.insert(id, Pending { id, delivered, count });
@@ -202,6 +207,7 @@ fn group<R: Read>(input: &mut Input<R>, kind: u8) -> Result<Group, Error> {
     };
     let mut consumers = Vec::new();
     for _ in 0..input.length()? {
+        input.spend(STATE_SIZE)?;
         let (name, seen) = (input.string()?, input.time()?.max(0));
         let active = if kind >= kind::STREAM_3 { input.time()? } else { seen };
         let (seen, active) = (seen.cast_unsigned(), active.try_into().ok());

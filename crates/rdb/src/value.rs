@@ -3,8 +3,8 @@
 use std::io::Read;
 
 use crate::input::{Error, Fault, Input};
-use crate::packed::{Packed, Packing};
-use crate::stream::{self, Entry, Stream};
+use crate::packed::{self, Packed, Packing};
+use crate::stream::{self, Consumer, Entry, Group, Stream};
 use crate::{Dialect, kind};
 
 /// A part has at most this many elements.
@@ -41,6 +41,15 @@ pub struct Field {
 }
 
 impl Value {
+    /// Tells whether this is a stream with a name or value of one of the three sizes, such as
+    /// 16,378 bytes, that Redis 7 and current releases cannot read from each other.
+    #[must_use]
+    pub fn crashes_redis_7(&self) -> bool {
+        let Self::Stream(stream) = self else { return false };
+        let mut strings = stream.entries.iter().flat_map(|entry| &entry.fields);
+        strings.any(|string| packed::is_disputed(packed::LONG_HEAD_SIZE + string.len()))
+    }
+
     /// Counts the elements of a collection; anything else has one.
     #[must_use]
     pub const fn count(&self) -> usize {
@@ -53,7 +62,13 @@ impl Value {
         }
     }
 
-    /// Returns about how much memory its elements take.
+    /// Counts the bytes of a string, or the elements of a collection.
+    #[must_use]
+    pub const fn length(&self) -> usize {
+        if let Self::String(bytes) = self { bytes.len() } else { self.count() }
+    }
+
+    /// Returns about how much memory it takes.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -61,7 +76,10 @@ impl Value {
             Self::List(all) | Self::Set(all) => all.iter().map(Measured::size).sum(),
             Self::Zset(all) => all.iter().map(Measured::size).sum(),
             Self::Hash(all) => all.iter().map(Measured::size).sum(),
-            Self::Stream(stream) => stream.entries.iter().map(Measured::size).sum(),
+            Self::Stream(Stream { entries, state }) => {
+                let groups = state.iter().flat_map(|state| &state.groups).map(Measured::size);
+                entries.iter().map(Measured::size).chain(groups).sum()
+            }
             Self::Foreign(_) => 0,
         }
     }
@@ -110,6 +128,14 @@ impl Measured for Field {
 impl Measured for Entry {
     fn size(&self) -> usize {
         STRING_SIZE + self.fields.iter().map(Measured::size).sum::<usize>()
+    }
+}
+
+/// A server may keep both names with each pending entry.
+impl Measured for Group {
+    fn size(&self) -> usize {
+        let of = |it: &Consumer| (1 + it.pending.len()) * (self.name.size() + it.name.size());
+        self.name.size() + self.consumers.iter().map(of).sum::<usize>()
     }
 }
 

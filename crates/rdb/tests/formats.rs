@@ -143,6 +143,21 @@ fn a_claimed_size_allocates_nothing() {
 }
 
 #[test]
+fn what_is_not_handed_out_in_parts_is_bounded_too() {
+    // 2,641 bytes from 32.
+    let name = [&b"\xc3\x20\x4a\x51\x00a"[..], &b"\xe0\xff\x00".repeat(10)].concat();
+    for (name, count, fits) in [(&name[..], 6, true), (&name, 7, false), (b"\0", 15, false)] {
+        let groups = [name, b"\0\0\0\0"].concat().repeat(count.into());
+        let payload = rdb::seal([&[15, 0, 0, 0, 0, count], &groups[..]].concat());
+        let read = Payload::open(&payload).unwrap().value(10_000, |_, _| Ok::<(), Error>(()));
+        assert_eq!(
+            read.map_err(|it| matches!(it.fault, Fault::TooLarge)),
+            fits.then_some(()).ok_or(true)
+        );
+    }
+}
+
+#[test]
 fn a_hyperloglog_keeps_its_registers_in_both_forms() {
     let mut rng = fastrand::Rng::with_seed(1);
     for (count, rank_max, form) in [(0, 1, 1), (300, 32, 1), (300, 51, 0), (9_000, 9, 0)] {

@@ -30,7 +30,7 @@ impl From<rdb::FrameError> for Refusal {
 
 impl From<rdb::Error> for Refusal {
     fn from(error: rdb::Error) -> Self {
-        if matches!(error.fault, Fault::TooLong(_)) { too_large() } else { BAD_FORMAT }
+        if matches!(error.fault, Fault::TooLarge) { too_large() } else { BAD_FORMAT }
     }
 }
 

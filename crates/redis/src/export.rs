@@ -44,7 +44,7 @@ const SHARDS_COUNT: usize = 16;
 const KEYS_COUNT: u32 = 64;
 /// A step reads keys of so many elements together. A string has one for each 256 bytes.
 const ELEMENTS_COUNT: usize = 4096;
-/// A collection with more elements is read in pages, since a node does nothing else meanwhile.
+/// A key with more elements is read in pages, since a node does nothing else meanwhile.
 const WHOLE_COUNT_MAX: usize = 50_000;
 
 /// An export in progress.

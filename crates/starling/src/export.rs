@@ -1,5 +1,6 @@
 //! `starling export`: writes all keys as a dump file for Redis or Valkey.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -50,8 +51,8 @@ impl Export {
             Server::Older => &[["rdb-without", "field-expiry"]],
         };
         dump(&self.node.endpoint()?, options, &self.file)?;
-        let (size, (keys_count, expiring_count)) =
-            (self.file.metadata()?.len(), check(&self.file)?);
+        let Contents { keys_count, expiring_count, unportable } = Contents::read(&self.file)?;
+        let size = self.file.metadata()?.len();
         let name = self.file.display();
         output::line(format!("exported {keys_count} keys to {name}, {}", meter::size(size)))?;
         if expiring_count > 0 && self.server == Server::Redis {
@@ -59,6 +60,15 @@ impl Export {
                 "{expiring_count} hashes have fields that expire, so it takes Redis 7.4 or later; \
                  others need --for valkey or --for older"
             ))?;
+        }
+        if !unportable.is_empty() {
+            let warning = format!(
+                "do not load it into Redis 7, which crashes on a value of 16,378 or 2,097,146 \
+                 bytes in a stream that a current release has written: {}",
+                unportable.join(", ")
+            );
+            anyhow::ensure!(self.server != Server::Older, warning);
+            output::line(warning)?;
         }
         Ok(Exit::Done)
     }
@@ -70,19 +80,32 @@ pub(crate) fn dump(node: &Endpoint, options: &[[&str; 2]], path: &Path) -> anyho
     link.send(&["SYNC"]).and_then(|()| link.receive_dump(path)).context("the export has failed")
 }
 
-/// Reads the file back. Returns the number of keys, and of hashes with fields that expire.
-fn check(path: &Path) -> anyhow::Result<(u64, u64)> {
-    let (mut reader, mut counts) = (FileReader::open(std::fs::File::open(path)?)?, (0, 0));
-    while let Some(record) = reader.record()? {
-        if let Record::Key(_) = record {
-            let mut expires = false;
+/// What a file has that decides who can load it.
+#[derive(Debug, Default)]
+struct Contents {
+    keys_count: u64,
+    /// Hashes with fields that expire.
+    expiring_count: u64,
+    /// The streams that Redis 7 cannot read.
+    unportable: Vec<String>,
+}
+
+impl Contents {
+    fn read(path: &Path) -> anyhow::Result<Self> {
+        let (mut reader, mut all) = (FileReader::open(File::open(path)?)?, Self::default());
+        while let Some(record) = reader.record()? {
+            let Record::Key(key) = record else { continue };
+            let (mut expires, mut is_unportable) = (false, false);
             reader.value(|part, _| {
+                is_unportable |= part.crashes_redis_7();
                 expires |=
                     matches!(part, Value::Hash(all) if all.iter().any(|it| it.expiry.is_some()));
                 anyhow::Ok(())
             })?;
-            counts = (counts.0 + 1, counts.1 + u64::from(expires));
+            all.keys_count += 1;
+            all.expiring_count += u64::from(expires);
+            all.unportable.extend(is_unportable.then(|| key.name.escape_ascii().to_string()));
         }
+        Ok(all)
     }
-    Ok(counts)
 }

@@ -50,7 +50,7 @@ Examples:
 pub(crate) struct Import {
     #[command(subcommand)]
     step: Option<Step>,
-    /// A dump file, or redis://[[USER]:PASSWORD@]HOST[:PORT], or rediss:// for TLS
+    /// A dump file, or a server as in `redis://user:password@host:6379`; `rediss` for TLS
     #[arg(value_name = "FILE|URL", required = true)]
     source: Option<String>,
     /// Copy a server once, without following it; this works where replicas are not allowed

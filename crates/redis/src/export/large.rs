@@ -1,11 +1,16 @@
-//! Exports a large collection page by page.
+//! Exports a large key page by page.
 //!
-//! A dump has the number of elements before them. If that changes meanwhile, the export fails.
+//! What was sent cannot be taken back, so the export fails if the key changes meanwhile. The
+//! version of a large key also changes with other keys of its shard; then a second pass must read
+//! the same.
 
 use api::streams::{IdRange, StreamId, StreamOperation, StreamOutcome};
-use api::{CallError, FieldAction, KeyType, ListOperation, Operation, Outcome, Paged};
+use api::{
+    CallError, FieldAction, KeyType, ListOperation, Operation, Outcome, Paged, StringOperation,
+};
 use causality::Millis;
 use rdb::{Dialect, Field, FileWriter, Key, Layout, Stream, Value};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{is_limit, size_of};
 use crate::clock::Now;
@@ -17,21 +22,34 @@ use crate::whole_value::WholeValue;
 
 /// The elements of a page: a multiple of those in a listpack of a stream.
 const PAGE_COUNT: usize = 500;
+/// The bytes of a page of a string.
+const PAGE_SIZE: usize = 4 << 20;
 
 const CHANGED: Refusal = Refusal::text(
     "TRYAGAIN a large key was written while it was exported: stop the clients that write first",
 );
 
-/// A collection that is being exported.
+/// A key that is being exported.
 #[derive(Debug)]
 pub(super) struct Large {
     pub(super) key: Key,
     kind: KeyType,
     layout: Layout,
     stage: Stage,
+    version: Outcome,
+    /// Its elements, or the bytes of a string.
     count: usize,
-    written_count: usize,
-    /// The last element that was written.
+    pass: Pass,
+    /// In the second pass, the hash of the first.
+    written_hash: Option<u64>,
+}
+
+/// What has been read of the key.
+#[derive(Debug, Default)]
+struct Pass {
+    count: usize,
+    hash: u64,
+    /// The last element.
     after: Option<Vec<u8>>,
     after_id: StreamId,
 }
@@ -50,6 +68,7 @@ impl Large {
     /// `None` for a type that has no pages.
     pub(super) fn new(key: Key, kind: KeyType, field_expiry: Option<Dialect>) -> Option<Self> {
         let layout = match kind {
+            KeyType::String => Layout::String,
             KeyType::List => Layout::List,
             KeyType::Set => Layout::Set,
             KeyType::Zset => Layout::Zset,
@@ -57,53 +76,56 @@ impl Large {
             KeyType::Stream => Layout::Stream,
             _ => return None,
         };
-        let (stage, after, after_id) = (Stage::Head, None, StreamId::ZERO);
-        Some(Self { key, kind, layout, stage, count: 0, written_count: 0, after, after_id })
+        let (stage, version, pass) = (Stage::Head, Outcome::Nothing, Pass::default());
+        Some(Self { key, kind, layout, stage, version, count: 0, pass, written_hash: None })
     }
 
     pub(super) fn ask(&self) -> Operations {
         let size = size_of(self.kind);
         let operations = match &self.stage {
             Stage::Head if matches!(self.layout, Layout::ExpiringHash(_)) => {
-                vec![Operation::ExpiryOf, size, FieldAction::AllExpiries.on(Vec::new())]
+                vec![
+                    Operation::Version,
+                    Operation::ExpiryOf,
+                    size,
+                    FieldAction::AllExpiries.on(Vec::new()),
+                ]
             }
-            Stage::Head => vec![Operation::ExpiryOf, size],
+            Stage::Head => vec![Operation::Version, Operation::ExpiryOf, size],
             Stage::Page => vec![self.page()],
             Stage::Expiries(fields) => {
                 vec![FieldAction::ExpiryOf.on(fields.iter().map(|it| it.name.clone()).collect())]
             }
             Stage::End if self.kind == KeyType::Stream => {
                 let groups = StreamOperation::Groups { only: None, limit: u64::MAX };
-                vec![size, StreamOperation::Info.into(), groups.into()]
+                vec![Operation::Version, size, StreamOperation::Info.into(), groups.into()]
             }
-            Stage::End => vec![size],
+            Stage::End => vec![Operation::Version, size],
         };
         operations.into_iter().map(|operation| (self.key.name.clone(), operation)).collect()
     }
 
     fn page_count(&self) -> usize {
-        PAGE_COUNT.min(self.count - self.written_count)
+        if self.kind == KeyType::String { PAGE_SIZE } else { PAGE_COUNT }
+            .min(self.count - self.pass.count)
     }
 
     fn page(&self) -> Operation {
         let limit = self.page_count() as u64;
+        let (start, end) =
+            (integer(self.pass.count), integer(self.pass.count + self.page_count()) - 1);
         let of = match self.kind {
             KeyType::Set => Paged::Set,
             KeyType::Hash => Paged::Map,
             KeyType::Zset => Paged::Zset,
-            KeyType::List => {
-                let start = integer(self.written_count);
-                return Operation::List(ListOperation::Range {
-                    start,
-                    stop: start + integer(limit) - 1,
-                });
-            }
+            KeyType::List => return Operation::List(ListOperation::Range { start, stop: end }),
+            KeyType::String => return Operation::String(StringOperation::Range { start, end }),
             _ => {
-                let range = IdRange::from(self.after_id.next().unwrap_or(StreamId::MAX));
+                let range = IdRange::from(self.pass.after_id.next().unwrap_or(StreamId::MAX));
                 return StreamOperation::Range { range, is_reversed: false, limit }.into();
             }
         };
-        Operation::Page { of, after: self.after.clone(), limit }
+        Operation::Page { of, after: self.pass.after.clone(), limit }
     }
 
     /// Writes what was read. Returns whether there is more.
@@ -126,32 +148,47 @@ impl Large {
                 }
                 Some(Value::Hash(fields))
             }
-            (Stage::End, [Outcome::Integer(count), rest @ ..]) if *count == integer(self.count) => {
-                if let [Outcome::Stream(info), Outcome::Stream(groups)] = rest
-                    && let (StreamOutcome::Info(info), StreamOutcome::Groups(groups)) =
-                        (&**info, &**groups)
-                {
-                    if info.ends.as_ref().map(|(_, last)| last.id) != Some(self.after_id) {
-                        return Err(CHANGED);
-                    }
-                    let state = Some(dump::stream_state(info, groups, now));
-                    file.part(self.layout, &Value::Stream(Stream { entries: Vec::new(), state }));
+            (Stage::End, [version, count, rest @ ..])
+                if *count == Outcome::Integer(integer(self.count)) =>
+            {
+                if self.written_hash.is_none() && *version != self.version {
+                    self.written_hash = Some(std::mem::take(&mut self.pass).hash);
+                    return Ok(true);
                 }
-                return Ok(false);
+                return self.end(rest, file, now).map(|()| false);
             }
             _ => return Err(CHANGED),
         };
         if let Some(part) = part {
-            if part.count() != self.page_count() {
+            if part.length() != self.page_count() {
                 return Err(CHANGED);
             }
-            file.part(self.layout, &part);
-            self.written_count += part.count();
-            if self.written_count == self.count {
+            if self.written_hash.is_none() {
+                file.part(self.layout, &part);
+            }
+            self.pass.hash = xxh3_64_with_seed(&rdb::payload(&part), self.pass.hash);
+            self.pass.count += part.length();
+            if self.pass.count == self.count {
                 self.stage = Stage::End;
             }
         }
         Ok(true)
+    }
+
+    fn end(&self, outcomes: &[Outcome], file: &mut FileWriter, now: Now) -> Result<(), Refusal> {
+        if self.written_hash.is_some_and(|hash| hash != self.pass.hash) {
+            return Err(CHANGED);
+        }
+        if let [Outcome::Stream(info), Outcome::Stream(groups)] = outcomes
+            && let (StreamOutcome::Info(info), StreamOutcome::Groups(groups)) = (&**info, &**groups)
+        {
+            if info.ends.as_ref().map(|(_, last)| last.id) != Some(self.pass.after_id) {
+                return Err(CHANGED);
+            }
+            let state = Some(dump::stream_state(info, groups, now));
+            file.part(self.layout, &Value::Stream(Stream { entries: Vec::new(), state }));
+        }
+        Ok(())
     }
 
     fn begin(
@@ -160,12 +197,12 @@ impl Large {
         file: &mut FileWriter,
         now: Now,
     ) -> Result<bool, Refusal> {
-        let (head, expiries) = outcomes.split_at_checked(2).ok_or_else(unexpected_outcome)?;
+        let (head, expiries) = outcomes.split_at_checked(3).ok_or_else(unexpected_outcome)?;
         if head.contains(&Outcome::Failed(CallError::WrongType)) {
             return Err(CHANGED);
         }
         check_failures(head)?;
-        let [Outcome::Expiry(expiry), Outcome::Integer(count @ 1..)] = head else {
+        let [version, Outcome::Expiry(expiry), Outcome::Integer(count @ 1..)] = head else {
             return Err(CHANGED);
         };
         // Only a hash that has expiries can have too many to list.
@@ -173,6 +210,7 @@ impl Large {
         if matches!(expiries, [Outcome::Integers(all)] if all.iter().all(|at| *at < 0)) {
             self.layout = Layout::Hash;
         }
+        self.version = version.clone();
         self.key.expiry = expiry.map(|at| dump::date_of(at, now));
         self.count = usize::try_from(*count).map_err(|_| unexpected_outcome())?;
         file.begin(&self.key, self.layout, self.count);
@@ -182,6 +220,7 @@ impl Large {
     /// Returns the elements of a page, unless their expiries must be read first.
     fn read_page(&mut self, page: &Outcome, now: Now) -> Result<Option<Value>, Refusal> {
         let (content, last) = match page {
+            Outcome::Value(bytes) => (WholeValue::String(bytes.clone()), None),
             Outcome::Values(all) if self.kind == KeyType::List => {
                 (WholeValue::List(all.clone()), None)
             }
@@ -191,13 +230,13 @@ impl Large {
                 (WholeValue::Map(all.clone(), [].into()), all.last().map(|it| &it.0))
             }
             Outcome::Stream(found) if let StreamOutcome::Entries(all) = &**found => {
-                let entries = dump::stream_entries(all.clone(), self.after_id)?;
-                self.after_id = all.last().ok_or(CHANGED)?.id;
+                let entries = dump::stream_entries(all.clone(), self.pass.after_id)?;
+                self.pass.after_id = all.last().ok_or(CHANGED)?.id;
                 return Ok(Some(Value::Stream(Stream { entries, state: None })));
             }
             _ => return Err(CHANGED),
         };
-        self.after = last.cloned();
+        self.pass.after = last.cloned();
         match dump::to_rdb(content, now)? {
             Value::Hash(fields) if self.layout != Layout::Hash => {
                 self.stage = Stage::Expiries(fields);

@@ -8,9 +8,9 @@ use super::target::Batch;
 const STRING_SIZE_MAX: usize = 63 << 20;
 const CHUNK_SIZE: usize = 1 << 20;
 
-/// Dates up to the year 2527 are postponed, to the last ones that a field's expiry can have.
-const POSTPONED_BELOW: u64 = 1 << 44;
-const POSTPONEMENT: u64 = 3 * POSTPONED_BELOW;
+/// Dates up to the year 2109 are postponed, to the last ones that a field's expiry can have.
+const POSTPONED_BELOW: u64 = 1 << 42;
+const POSTPONEMENT: u64 = 15 * POSTPONED_BELOW;
 
 /// How expiries are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

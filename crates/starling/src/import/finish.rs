@@ -21,6 +21,7 @@ use super::spool::{self, Health, Spool};
 use super::target::Target;
 use crate::{Exit, clock, export, output};
 
+const TIMEOUT: Duration = Duration::from_secs(5);
 const GO_ON: &str = "nothing is lost: the same `starling import` goes on following";
 
 pub(super) fn run(target: &mut Target, compares: bool) -> anyhow::Result<Exit> {
@@ -42,13 +43,19 @@ pub(super) fn run(target: &mut Target, compares: bool) -> anyhow::Result<Exit> {
             Err(error) => bail!("{error:#}; {GO_ON}"),
         },
         None => {
+            if let Some(Err(error)) = spool.as_ref().map(|spool| drain(target, spool, progress)) {
+                output::note(&format!("the last writes in the spool are not applied: {error:#}"));
+            }
             let dump = scratch.join("cluster.rdb");
             export::dump(&target.endpoint, &[], &dump)?;
             set_expiries(target, &[dump], Expiries::before).map(|()| Exit::Done)
         }
     })?;
     if exit != Exit::Done {
-        output::line(format!("not finished; {GO_ON}, and --no-compare accepts the differences"))?;
+        output::line(format!(
+            "not finished; {GO_ON}. It copies everything again if its spool is removed, and \
+             --no-compare accepts the differences"
+        ))?;
         return Ok(exit);
     }
     target.remove_progress()?;
@@ -70,6 +77,11 @@ fn verify(
     let masters = source.masters().context("--no-compare finishes without the source")?;
     let slots = receivers.iter().map(|receiver| receiver.feed.master().slots);
     ensure!(masters.keys().cloned().eq(slots), "slots have moved");
+    let deletions = || -> anyhow::Result<u64> {
+        let count = |master| source::deletions_count(&mut source::connect(master, TIMEOUT)?);
+        masters.values().map(count).sum()
+    };
+    let deletions_before = deletions()?;
     let (mut dumps, mut ids, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
     for (index, master) in masters.values().enumerate() {
         output::note(&format!("asking {master} for a dump"));
@@ -89,14 +101,23 @@ fn verify(
     output::line(comparison.to_string())?;
     replay.client_writes_count = 0;
     catch_up(&mut replay, &offsets_now(&source)?)?;
-    let count = replay.client_writes_count;
+    let count = replay.client_writes_count.max(deletions()?.saturating_sub(deletions_before));
     ensure!(count == 0, "the source has had {count} more writes since: stop its clients first");
     Ok(comparison.is_equal().then_some(dumps))
 }
 
+/// Applies the writes that have arrived.
+fn drain(target: &mut Target, spool: &Spool, progress: Progress) -> anyhow::Result<()> {
+    let receivers = follow::resume(spool, &Arc::new(spool.source()?), &progress)?;
+    let ends: Vec<_> = receivers.iter().map(|receiver| receiver.feed.end()).collect();
+    let mut replay = Replay::new(target, &receivers, progress)?;
+    while replay.advance(&ends)? {}
+    Ok(())
+}
+
 fn offsets_now(source: &Source) -> anyhow::Result<Vec<u64>> {
     let offset = |master| {
-        let client = &mut source::connect(&master, Duration::from_secs(5))?;
+        let client = &mut source::connect(&master, TIMEOUT)?;
         let offset = source::field(client, "replication", "master_repl_offset")?;
         Ok(offset.context("the source does not say its offset")?.parse()?)
     };

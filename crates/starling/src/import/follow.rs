@@ -111,15 +111,17 @@ fn copy(
     source: &Arc<Source>,
 ) -> anyhow::Result<(Progress, Vec<Receiver>)> {
     let (has_copy, mut said) = (target.progress()?.is_some(), String::new());
-    let would_lose = has_copy && target.keys_count()? > 1;
+    let copied_count =
+        if has_copy { target.keys_count()?.unsigned_abs().saturating_sub(1) } else { 0 };
     let (id, receivers) = loop {
         ensure!(!spool.is_asked_to_stop(), "stopped before the source could be copied again");
         let id = format!("copy-{}", clock::date());
-        match receive_dumps(spool, source, &id, would_lose) {
+        match receive_dumps(spool, source, &id, copied_count) {
             Ok(Some(receivers)) => break (id, receivers),
             Ok(None) => bail!(
-                "the source is empty, perhaps after a restart, and the cluster may have the only \
-                 copy: `starling import finish --no-compare` keeps it, FLUSHALL gives it up"
+                "the source has less than half of the cluster's {copied_count} keys, perhaps after a \
+                 restart. The cluster may have the only copy: `starling import finish \
+                 --no-compare` keeps it, and FLUSHALL at the cluster gives it up"
             ),
             Err(error) if error.is::<NoReplicas>() => return Err(error),
             Err(error) => {
@@ -147,23 +149,23 @@ fn copy(
     Ok((progress, receivers))
 }
 
-/// `None` if the source has no keys although it must.
+/// `None` if the source has lost most of the keys that were copied before.
 fn receive_dumps(
     spool: &Spool,
     source: &Arc<Source>,
     id: &str,
-    needs_keys: bool,
+    copied_count: u64,
 ) -> anyhow::Result<Option<Vec<Receiver>>> {
-    let (masters, mut has_keys) = (source.masters()?, false);
+    let (masters, mut keys_count) = (source.masters()?, 0);
     for master in masters.values() {
         let mut client = source::connect(master, TIMEOUT)?;
         // While it loads its own dump, it answers this with an error.
         client.call(&[b"DBSIZE"]).or_else(|error| {
             if error.to_string().starts_with("NOPERM") { Ok(resp::Reply::Null) } else { Err(error) }
         })?;
-        has_keys |= !source::databases(&mut client)?.is_empty();
+        keys_count += source::databases(&mut client)?.into_values().sum::<u64>();
     }
-    if needs_keys && !has_keys {
+    if 2 * keys_count < copied_count {
         return Ok(None);
     }
     spool.clear()?;

@@ -92,6 +92,9 @@ impl<'a> Pipeline<'a> {
     /// Sends the batch, and reads replies until at most so many batches are open.
     pub(super) fn send(&mut self, open_count: usize) -> anyhow::Result<()> {
         let batch = std::mem::take(&mut self.batch);
+        for command in &batch.oversized {
+            self.counts.refuse(|| format!("{command}: an element has more than 64 MiB"));
+        }
         self.target.send(&batch)?;
         self.open.push_back((batch, self.records_count));
         while self.open.len() > open_count {

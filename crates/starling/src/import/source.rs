@@ -147,10 +147,28 @@ fn info(client: &mut Client, section: &str) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into())
 }
 
-/// Returns the databases that have keys.
-pub(super) fn databases(client: &mut Client) -> anyhow::Result<Vec<u64>> {
-    let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
-    Ok(info(client, "keyspace")?.lines().filter_map(number).collect())
+/// Counts the keys of each database that has some.
+pub(super) fn databases(client: &mut Client) -> anyhow::Result<BTreeMap<u64, u64>> {
+    let entry = |line: &str| {
+        let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+        Some((number.parse().ok()?, rest.split(',').next()?.parse().ok()?))
+    };
+    Ok(info(client, "keyspace")?.lines().filter_map(entry).collect())
+}
+
+/// Counts the commands of clients that a master may have sent on as deletions. In its stream they
+/// look like those of keys that expire.
+pub(super) fn deletions_count(client: &mut Client) -> anyhow::Result<u64> {
+    // A replica counts those of its master's stream, whatever has caused them.
+    if field(client, "replication", "role")?.as_deref() != Some("master") {
+        return Ok(0);
+    }
+    let count = |line: &str| -> Option<u64> {
+        let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+        let deletes = ["del", "unlink", "expire", "getex"].iter().any(|part| name.contains(part));
+        rest.split(',').next().filter(|_| deletes && !name.ends_with("time"))?.parse().ok()
+    };
+    Ok(info(client, "commandstats")?.lines().filter_map(count).sum())
 }
 
 /// Makes a dump with `SCAN` and `DUMP`.
@@ -164,7 +182,7 @@ fn scan(master: &Endpoint, path: &Path) -> anyhow::Result<()> {
     if let Reply::Bulk(bytes) = client.ask(&[b"FUNCTION", b"DUMP"])? {
         Payload::open(&bytes)?.libraries(usize::MAX)?.iter().for_each(|it| writer.library(it));
     }
-    for database in databases(&mut client)? {
+    for database in databases(&mut client)?.into_keys() {
         if database > 0 {
             client.call(&[b"SELECT", database.to_string().as_bytes()])?;
         }

@@ -315,7 +315,8 @@ impl Feed {
         };
         match Link::sync(&endpoint, Some((&master.id, self.end())))? {
             (_, Sync::Full { .. }) => {
-                Ok(Err("the source no longer has the writes that are missing"))
+                Ok(Err("the source cannot go on from there: it has restarted, \
+                     its backlog is too short, or it is another server"))
             }
             (_, Sync::Refused(why)) => bail!("{why}"),
             (link, Sync::Continued { id }) => {

@@ -15,6 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How often a call is tried before the import gives up: for two minutes.
 const TRIES_COUNT: u32 = 240;
+/// The default of a node's `request_size_max`.
+const REQUEST_SIZE_MAX: usize = 64 << 20;
 /// The name of the connection that writes.
 const NAME: &str = "starling-import";
 /// Errors that say nothing about the command itself.
@@ -44,10 +46,16 @@ pub(super) struct Batch {
     /// Where each command begins.
     starts: Vec<usize>,
     database: Option<u64>,
+    /// The commands that were left out, since a node would close the connection at them.
+    pub(super) oversized: Vec<String>,
 }
 
 impl Batch {
     pub(super) fn push(&mut self, args: &[impl AsRef<[u8]>]) {
+        let size: usize = args.iter().map(|arg| arg.as_ref().len() + 16).sum();
+        if size > REQUEST_SIZE_MAX || args.len() > resp::Limits::default().args_count_max {
+            return self.oversized.push(first_words(args.iter().map(AsRef::as_ref)));
+        }
         self.starts.push(self.bytes.len());
         resp::encode_command(&mut self.bytes, args);
     }
@@ -75,8 +83,12 @@ impl Batch {
         else {
             return "a command".into();
         };
-        command.iter().take(2).map(super::compare::shown).collect::<Vec<_>>().join(" ")
+        first_words(command.iter())
     }
+}
+
+pub(super) fn first_words<'a>(args: impl Iterator<Item = &'a [u8]>) -> String {
+    args.take(2).map(super::compare::shown).collect::<Vec<_>>().join(" ")
 }
 
 /// A connection to one node, which is opened again when it has failed.

@@ -16,6 +16,10 @@ const MILLIS: Unit = (1, true);
 const UNIX_SECONDS: Unit = (1000, false);
 const UNIX_MILLIS: Unit = (1, false);
 
+/// Adds as Redis does, in binary. `ZINCRBY` adds in decimal here, so the last digits could differ.
+const ADD_TO_SCORE: &[u8] = b"local sum = (redis.call('zscore', KEYS[1], ARGV[2]) or 0) + ARGV[1] \
+    return redis.call('zadd', KEYS[1], string.format('%.17g', sum), ARGV[2])";
+
 /// Adds the commands for a write whose name is in lower case. Returns false for a value of a type
 /// that Starling does not have.
 pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> bool {
@@ -35,7 +39,7 @@ pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> b
             commands::replace(batch, key, &Value::String(value.to_vec()), Some(expiry));
         }
         ("restore", [_, key, amount, payload, options @ ..]) => {
-            let is_date = options.iter().any(|word| word.eq_ignore_ascii_case(b"absttl"));
+            let is_date = options.iter().any(|word| is(word, "absttl"));
             let unit = if is_date { UNIX_MILLIS } else { MILLIS };
             return restore(batch, key, payload, (*amount != b"0").then(|| expiry(amount, unit)));
         }
@@ -56,13 +60,49 @@ pub(super) fn push(batch: &mut Batch, name: &str, args: &[&[u8]], now: u64) -> b
                 _ => batch.push(args),
             }
         }
+        // A write is sent only if its condition has held.
+        ("zincrby" | "zadd", [_, key, options @ .., by, member])
+            if name == "zincrby" || is_increment(options) =>
+        {
+            batch.push(&[b"EVAL", ADD_TO_SCORE, b"1", key, by, member]);
+        }
+        ("xadd", _) => batch.push(&without_producer(args)),
         // Every master of a cluster sends it.
-        ("function", [_, load, source]) if load.eq_ignore_ascii_case(b"load") => {
+        ("function", [_, load, source]) if is(load, "load") => {
             batch.push(&[args[0], load, b"REPLACE", source]);
         }
         _ => batch.push(args),
     }
     true
+}
+
+/// Whether the words of a `ZADD` before its last pair are options, with `INCR` among them.
+fn is_increment(words: &[&[u8]]) -> bool {
+    let is_option =
+        |word: &&&[u8]| ["nx", "xx", "gt", "lt", "ch", "incr"].iter().any(|it| is(word, it));
+    words.iter().take_while(is_option).any(|word| is(word, "incr"))
+}
+
+/// Removes `IDMP` and `IDMPAUTO` from an `XADD`: the source has found that the entry is new.
+fn without_producer<'a>(args: &[&'a [u8]]) -> Vec<&'a [u8]> {
+    let is_id = |word: &[u8]| word.first().is_some_and(u8::is_ascii_digit) && word.contains(&b'-');
+    let mut at = 2;
+    while let Some(word) = args.get(at).filter(|word| !is_id(word)) {
+        let count = [("idmpauto", 2), ("idmp", 3)].into_iter().find(|(name, _)| is(word, name));
+        if let Some(rest) = count.and_then(|(_, count)| args.get(at + count..)) {
+            return [&args[..at], rest].concat();
+        }
+        at += if is(word, "minid") {
+            2 + usize::from(matches!(args.get(at + 1), Some([b'=' | b'~'])))
+        } else {
+            1
+        };
+    }
+    args.to_vec()
+}
+
+fn is(word: &[u8], keyword: &str) -> bool {
+    word.eq_ignore_ascii_case(keyword.as_bytes())
 }
 
 /// For `EXPIRE` and its relatives: the one that takes a date in milliseconds, and their own unit.
@@ -115,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_expiry_becomes_a_postponed_date() {
+    fn expiries_become_postponed_dates_and_other_words_stay() {
         let date = Expiries::Postponed.of(7_000).to_string();
         for (sent, expected) in [
             ("expire k 5 NX", "PEXPIREAT k DATE NX"),
@@ -130,6 +170,9 @@ mod tests {
             ("hsetex k FIELDS 1 ex 1", "hsetex k FIELDS 1 ex 1"),
             ("msetex 1 ex 9 EX 5", "msetex 1 ex 9 PXAT DATE"),
             ("hset k ex 1", "hset k ex 1"),
+            ("zadd k 1 incr 2 m", "zadd k 1 incr 2 m"),
+            ("xadd k MINID = 1-0 IDMP p 5-5 2-0 f v", "xadd k MINID = 1-0 2-0 f v"),
+            ("xadd k 2-0 idmp v f v", "xadd k 2-0 idmp v f v"),
         ] {
             let args: Vec<_> = sent.split(' ').map(str::as_bytes).collect();
             let (mut batch, mut wanted) = (Batch::default(), Batch::default());

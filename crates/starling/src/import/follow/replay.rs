@@ -1,6 +1,6 @@
 //! Applies spooled writes to the cluster, each exactly once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::{Context as _, bail, ensure};
@@ -9,11 +9,14 @@ use resp::{Parsed, Parser, Reply};
 use crate::clock;
 use crate::import::progress::{KEY, Position, Progress};
 use crate::import::spool::{self, Feed, Receiver};
-use crate::import::target::{Batch, Target, parse_progress};
+use crate::import::target::{Batch, Target, first_words, parse_progress};
 use crate::import::translate;
 
 /// A transaction has the writes of about so many bytes of the stream.
 const WINDOW_SIZE: u64 = 64 * 1024;
+/// A larger transaction of the source is applied in parts, once all of it has arrived.
+const PART_COUNT_MAX: usize = 10_000;
+const PART_SIZE_MAX: usize = 4 << 20;
 /// So many kinds of trouble are reported, each once.
 const WARNINGS_COUNT_MAX: usize = 100;
 
@@ -49,8 +52,8 @@ struct Taken {
     batch: Batch,
     count: u64,
     client_count: u64,
-    /// Why writes were left out, with the command of one.
-    skipped: BTreeMap<String, String>,
+    /// The writes that were left out, and why.
+    skipped: Vec<(String, String)>,
 }
 
 impl<'a> Replay<'a> {
@@ -120,11 +123,12 @@ impl<'a> Replay<'a> {
         self.client_writes_count += client_count;
         for (index, result) in results.iter().enumerate() {
             if let Reply::Error(text) = result {
-                skipped.insert(String::from_utf8_lossy(text).into(), batch.describe(index + 1));
+                skipped.push((batch.describe(index + 1), String::from_utf8_lossy(text).into()));
             }
         }
-        for (why, command) in skipped {
-            if self.warned.len() < WARNINGS_COUNT_MAX && self.warned.insert(why.clone()) {
+        for (command, why) in skipped {
+            let kind = format!("{} {why}", command.split(' ').next().unwrap_or_default());
+            if self.warned.len() < WARNINGS_COUNT_MAX && self.warned.insert(kind) {
                 self.warnings.push(format!("not applied: {command}, and any like it: {why}"));
             }
         }
@@ -181,11 +185,16 @@ fn take(
     };
     let (mut parser, mut rest) = (Parser::new(spool::limits()), &bytes[..size]);
     let is_cluster = !feed.master().slots.is_empty();
-    while let Ok(Parsed::Command { command, consumed }) = parser.parse(rest) {
+    while taken.batch.count() < PART_COUNT_MAX
+        && taken.batch.bytes.len() < PART_SIZE_MAX
+        && let Ok(Parsed::Command { command, consumed }) = parser.parse(rest)
+    {
         let args: Vec<&[u8]> = command.iter().collect();
         let name = String::from_utf8_lossy(args[0]).to_ascii_lowercase();
         match (name.as_str(), &args[1..]) {
             ("ping" | "replconf" | "multi" | "exec" | "publish" | "spublish", _) => {}
+            // What a stream remembers of its producers.
+            ("xidmprecord" | "xcfgset", _) => {}
             ("select", [number]) => position.database = str::from_utf8(number)?.parse()?,
             ("swapdb", _) => bail!(CopyAgain("the source has swapped two databases".into())),
             // The streams of two masters have no order between them.
@@ -199,7 +208,11 @@ fn take(
         }
         rest = &rest[consumed..];
     }
-    position.offset += size as u64;
+    // A dump has such a value in parts.
+    if let Some(command) = taken.batch.oversized.pop() {
+        bail!(CopyAgain(format!("{command} is too large for one request")));
+    }
+    position.offset += (size - rest.len()) as u64;
     Ok(())
 }
 
@@ -244,7 +257,6 @@ impl Taken {
             }
             "Starling does not have the type of its value".into()
         };
-        let words = args.iter().take(2).map(|word| crate::import::compare::shown(word));
-        self.skipped.entry(why).or_insert_with(|| words.collect::<Vec<_>>().join(" "));
+        self.skipped.push((first_words(args.iter().copied()), why));
     }
 }
