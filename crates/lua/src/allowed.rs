@@ -99,6 +99,10 @@ mod tests {
         fn enter(&mut self, path: &str, table: &Table) {
             for pair in table.pairs::<String, Value>() {
                 let (name, value) = pair.unwrap();
+                if path == "_G" && name == "server" {
+                    assert_eq!(value, table.raw_get("redis").unwrap(), "Valkey's name for it");
+                    continue;
+                }
                 let is_library = path == "_G" && value.is_table();
                 self.visit(&if is_library { name } else { format!("{path}.{name}") }, &value);
             }
