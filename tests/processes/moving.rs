@@ -29,8 +29,8 @@ fn an_export_is_imported_into_a_sharded_cluster() {
     let (source, target) = (start::lone(""), start::cluster_with("primaries = \"spread\""));
     let client = &mut source.client(1);
     fill(client, 3_000, 10);
-    let lines = "HSET h a 1 b 2; HEXPIRE h 999 FIELDS 1 a; PFADD p x y; XADD x 1 f v; SETBIT b 9 1; \
-        XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >; BF.ADD f item; \
+    let lines = "HSET h a 1 b 2; HEXPIRE h 999 FIELDS 1 a; PFADD p x y; XADD x 1 f v; \
+        SETBIT b 9 1; XGROUP CREATE x g 0; XREADGROUP GROUP g c STREAMS x >; BF.ADD f item; \
         BOUNDED.ADD stock 7; SELECT 9; ZADD z inf m; EXPIRE z 999";
     lines.split("; ").for_each(|line| drop(say(client, line)));
     let path = source.file(1, "rdb").display().to_string();

@@ -119,8 +119,8 @@ fn copy(
         match receive_dumps(spool, source, &id, copied_count) {
             Ok(Some(receivers)) => break (id, receivers),
             Ok(None) => bail!(
-                "the source has less than half of the cluster's {copied_count} keys, perhaps after a \
-                 restart. The cluster may have the only copy: `starling import finish \
+                "the source has less than half of the cluster's {copied_count} keys, perhaps after \
+                 a restart. The cluster may have the only copy: `starling import finish \
                  --no-compare` keeps it, and FLUSHALL at the cluster gives it up"
             ),
             Err(error) if error.is::<NoReplicas>() => return Err(error),
