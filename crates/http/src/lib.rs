@@ -18,7 +18,7 @@ mod openapi;
 mod origin;
 mod parameter;
 mod parser;
-mod percent;
+pub mod percent;
 mod problem;
 mod request;
 mod response;

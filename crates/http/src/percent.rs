@@ -1,7 +1,8 @@
 //! Percent-decoding of paths and queries into arbitrary bytes (RFC 3986).
 
 /// Decodes `%41` to `A`; `None` when a percent sign is not followed by two hex digits.
-pub(crate) fn decode(text: &[u8]) -> Option<Vec<u8>> {
+#[must_use]
+pub fn decode(text: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
     while let [first, tail @ ..] = rest {

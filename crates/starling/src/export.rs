@@ -76,7 +76,7 @@ impl Export {
 
 /// Has a node send a dump, as `redis-cli --rdb` does.
 pub(crate) fn dump(node: &Endpoint, options: &[[&str; 2]], path: &Path) -> anyhow::Result<()> {
-    let mut link = Link::open(node, Some(TIMEOUT), &[&[["rdb-only", "1"]], options].concat())?;
+    let mut link = Link::open(node, TIMEOUT, &[&[["rdb-only", "1"]], options].concat())?;
     link.send(&["SYNC"]).and_then(|()| link.receive_dump(path)).context("the export has failed")
 }
 

@@ -41,10 +41,10 @@ impl Link {
     /// Connects, and sets options with `REPLCONF`. Old releases do not know them, and do without.
     pub(crate) fn open(
         endpoint: &Endpoint,
-        timeout: Option<Duration>,
+        timeout: Duration,
         options: &[[&str; 2]],
     ) -> anyhow::Result<Self> {
-        let mut client = Client::connect(endpoint, timeout.unwrap_or(READ_TIMEOUT))?;
+        let mut client = Client::connect(endpoint, timeout)?;
         for [name, value] in [["capa", "eof"]].iter().chain(options) {
             client.ask(&[b"REPLCONF", name.as_bytes(), value.as_bytes()])?;
         }
@@ -57,7 +57,8 @@ impl Link {
         known: Option<(&str, u64)>,
     ) -> anyhow::Result<(Self, Sync)> {
         // Valkey sends the expiries of fields only to a replica of a release that has them.
-        let mut link = Self::open(endpoint, None, &[["capa", "psync2"], ["version", "9.1.0"]])?;
+        let mut link =
+            Self::open(endpoint, READ_TIMEOUT, &[["capa", "psync2"], ["version", "9.1.0"]])?;
         let (id, next) = known.map_or(("?", "-1".into()), |(id, end)| (id, (end + 1).to_string()));
         link.send(&["PSYNC", id, &next])?;
         let line = link.line()?;

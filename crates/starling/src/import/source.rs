@@ -222,16 +222,7 @@ fn scan(master: &Endpoint, path: &Path) -> anyhow::Result<()> {
 
 /// Replaces `%40` and the like.
 fn unescape(text: &str) -> anyhow::Result<String> {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let split = part.split_at_checked(2);
-        let byte =
-            split.and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)));
-        let (byte, rest) = byte.context("a % in a URL is written %25")?;
-        bytes.push(byte);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
+    let bytes = http::percent::decode(text.as_bytes()).context("a % in a URL is written %25")?;
     Ok(String::from_utf8(bytes)?)
 }
 

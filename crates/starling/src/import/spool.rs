@@ -230,16 +230,9 @@ impl Drop for Receiver {
 }
 
 /// The source does not let this client be its replica.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}. It cannot be followed; --once copies it key by key")]
 pub(super) struct NoReplicas(String);
-
-impl std::fmt::Display for NoReplicas {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}. It cannot be followed; --once copies it key by key", self.0)
-    }
-}
-
-impl std::error::Error for NoReplicas {}
 
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_or_else`")]
 fn down(error: anyhow::Error) -> Health {

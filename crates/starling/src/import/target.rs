@@ -1,6 +1,5 @@
 //! The cluster that is imported into: batches of commands, and failures that pass.
 
-use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -23,16 +22,9 @@ const NAME: &str = "starling-import";
 const PASSING: [&str; 6] = ["NOREPLICAS ", "TRYAGAIN ", "BUSY ", "INDOUBT ", "IOERR ", "OOM "];
 
 /// A failure after which the same commands may succeed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(super) struct Interruption(String);
-
-impl fmt::Display for Interruption {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Interruption {}
 
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 fn interruption(error: anyhow::Error) -> anyhow::Error {

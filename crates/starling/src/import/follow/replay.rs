@@ -1,7 +1,6 @@
 //! Applies spooled writes to the cluster, each exactly once.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use anyhow::{Context as _, bail, ensure};
 use resp::{Parsed, Parser, Reply};
@@ -21,16 +20,9 @@ const PART_SIZE_MAX: usize = 4 << 20;
 const WARNINGS_COUNT_MAX: usize = 100;
 
 /// Why only a new copy can make the cluster equal to the source.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct CopyAgain(pub(crate) String);
-
-impl fmt::Display for CopyAgain {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for CopyAgain {}
 
 pub(crate) struct Replay<'a> {
     pub(crate) target: &'a mut Target,
