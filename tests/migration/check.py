@@ -6,6 +6,7 @@ live     A server is followed under load, while the import, the primary, the lin
          killed at random. Then the import is finished.
 cluster  The same for a Redis Cluster, with a failover and slots that move.
 edges    Writes that are too large, a server that is still written to, and one that loses its data.
+spooled  Finishing without the server applies what is spooled, and names what it leaves out.
 once     A server that allows no replica is copied key by key, and MIGRATE is used.
 
 SEED repeats the random choices.
@@ -13,6 +14,7 @@ SEED repeats the random choices.
 
 import contextlib
 import os
+import pathlib
 import random
 import shutil
 import subprocess
@@ -346,6 +348,24 @@ def edges(up, cluster, _):
         cluster.client().flushall()
 
 
+def spooled(up, cluster, _):
+    with Server("redis-server-8.8") as server, Import(up, server) as running:
+        client, ours = server.client(), cluster.client()
+        until("the import follows", lambda: "following" in running.output())
+        ours.client_pause(60_000, all=False)
+        client.set("a", 1)
+        client.execute_command("BITOP", "DIFF", "left-out", "a", "b")
+        writes = lambda: pathlib.Path(running.spool).rglob("*.writes")
+        until("it is spooled", lambda: any(b"left-out" in it.read_bytes() for it in writes()))
+        running.kill()
+        server.kill()
+        ours.client_kill_filter(_type="normal", skipme=True)
+        ours.client_unpause()
+        said = starling("import", "finish", "--no-compare")
+        assert ours.get("a") == b"1" and "not applied: BITOP DIFF" in said, said
+        ours.flushall()
+
+
 def once(up, cluster, rng):
     with Server("redis-server-7.4", "--rename-command", "psync", "") as server:
         data.fill(server, (7, 4), rng)
@@ -362,7 +382,10 @@ def once(up, cluster, rng):
         cluster.client().flushall()
 
 
-CHECKS = {"files": files, "live": live, "cluster": redis_cluster, "edges": edges, "once": once}
+CHECKS = {
+    "files": files, "live": live, "cluster": redis_cluster, "edges": edges, "spooled": spooled,
+    "once": once,
+}
 
 if __name__ == "__main__":
     os.environ["STARLING_NODE"] = f"127.0.0.1:{PORT}"

@@ -111,7 +111,9 @@ fn drain(target: &mut Target, spool: &Spool, progress: Progress) -> anyhow::Resu
     let receivers = follow::resume(spool, &Arc::new(spool.source()?), &progress)?;
     let ends: Vec<_> = receivers.iter().map(|receiver| receiver.feed.end()).collect();
     let mut replay = Replay::new(target, &receivers, progress)?;
-    while replay.advance(&ends)? {}
+    while replay.advance(&ends)? {
+        replay.warnings.drain(..).for_each(|warning| output::note(&warning));
+    }
     Ok(())
 }
 
