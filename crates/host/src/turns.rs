@@ -203,6 +203,7 @@ impl<'a> Turns<'a> {
     ) -> Result<(), HostError> {
         let now = at.instant();
         self.shared.node.borrow_mut().set_steady_time(at);
+        order::stamp(&mut self.shared.node.borrow_mut(), now);
         // Commands need cluster time, which a starting node does not know yet.
         if !self.shared.node.borrow().is_starting() {
             self.clients.take_commands();
@@ -403,8 +404,7 @@ impl<'a> Turns<'a> {
         now: Instant,
         outputs_count: usize,
     ) -> Result<(), HostError> {
-        let time = node.time(now);
-        node.store_mut().set_time(time.0);
+        order::stamp(node, now);
         let may_checkpoint = self.owes_checkpoint && !node.store_mut().is_in_transaction();
         let kept = if may_checkpoint { checkpoint(node) } else { Ok(()) };
         match kept.and_then(|()| Ok(node.store_mut().write_turn()?)) {

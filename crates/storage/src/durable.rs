@@ -10,6 +10,7 @@
 mod budget;
 mod checkpoint;
 mod compaction;
+mod history;
 mod last_lookup;
 mod loads;
 mod lookup;
@@ -75,6 +76,8 @@ pub struct Usage {
     pub changed_bytes: usize,
     /// Bytes of the log's segments.
     pub log_bytes: u64,
+    /// Bytes of the segments that are kept for archivers.
+    pub history_bytes: u64,
     /// Bytes of the table files.
     pub table_bytes: u64,
     /// How many tables there are.
@@ -193,12 +196,6 @@ impl DurableStore {
         self.log.flush(&mut *self.disk)
     }
 
-    /// Sets the cluster time, in milliseconds, that the log's next marks record.
-    pub const fn set_time(&mut self, time: u64) {
-        self.times.now = time;
-        self.log.set_time(time);
-    }
-
     /// Returns whether a transaction is open, so that no checkpoint can begin.
     #[must_use]
     pub const fn is_in_transaction(&self) -> bool {
@@ -245,7 +242,8 @@ impl DurableStore {
     ) -> Result<(), StoreError> {
         self.write_identity()?;
         let segment = self.log.segment();
-        write(&mut self.log, &mut *self.disk)?;
+        // The next attempt finds the space that the history took.
+        write(&mut self.log, &mut *self.disk).inspect_err(|_| _ = self.trim_history(0))?;
         // Record a new segment in the identity: nothing else does until it has a successor.
         self.is_identity_changed |= self.log.segment() != segment;
         self.enforce_budgets()
@@ -395,6 +393,10 @@ impl Store for DurableStore {
 
     fn log_order(&self) -> Option<&dyn crate::LogOrder> {
         Some(&self.log)
+    }
+
+    fn history(&mut self) -> Option<&mut dyn crate::LogHistory> {
+        Some(self)
     }
 
     fn replay(&mut self, out: &mut Vec<Entry>) -> Result<bool, StoreError> {

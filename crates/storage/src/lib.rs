@@ -43,6 +43,7 @@ mod by_shard;
 mod checksummed;
 mod disk;
 mod durable;
+mod history;
 mod identity;
 mod log;
 mod manifest;
@@ -61,6 +62,7 @@ pub use disk::{
     give_back,
 };
 pub use durable::{DurableStore, PendingRead, ReadResult, Ticket, Usage, Work};
+pub use history::{LogHistory, LogMark, Logged};
 pub use log::{FlushResult, GroupCommit, PendingFlush};
 pub use memory::MemoryStore;
 pub use options::{FlushPolicy, Millis, Options};

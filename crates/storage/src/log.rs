@@ -11,6 +11,7 @@
 mod checkpoint;
 mod flushing;
 mod group_commit;
+mod history;
 mod index;
 mod marks;
 mod preallocation;
@@ -75,6 +76,7 @@ pub(crate) struct Log {
     /// Segments to delete once the log is durable through the mark after their `DropSegment`.
     obsolete: Vec<(u32, Option<Position>)>,
     marks: Marks,
+    history: history::History,
     /// The disk had no room for a part of a transaction, which stays in the buffer.
     is_full: bool,
     is_failed: bool,
@@ -386,20 +388,6 @@ impl Log {
             self.synced = self.written;
         }
         self.remove_obsolete(disk)
-    }
-
-    /// Deletes the segments whose `DropSegment` record is durable, with a mark after it.
-    fn remove_obsolete(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
-        let synced = self.synced;
-        let is_safe = |(_, mark): &mut (u32, Option<Position>)| mark.is_some_and(|at| at <= synced);
-        for (number, _) in self.obsolete.extract_if(.., is_safe) {
-            if let Some(segment) = self.segments.remove(&number) {
-                self.marks.index.forget(number);
-                disk.remove(&segment.name)
-                    .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
-            }
-        }
-        Ok(())
     }
 
     fn roll_if_long(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {

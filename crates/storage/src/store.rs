@@ -252,6 +252,11 @@ pub trait Store: fmt::Debug {
         None
     }
 
+    /// Returns the log as archivers read it; `None` if the store keeps none.
+    fn history(&mut self) -> Option<&mut dyn crate::LogHistory> {
+        None
+    }
+
     /// Returns the entries that the last checkpoint does not cover, in order and in batches,
     /// appending them to `out`. False when there are no more. To be applied before anything else is
     /// written; the entries are in the log already.

@@ -1,5 +1,9 @@
 //! Remembers across a restart that the node is unordered: its log and rows still are.
 
+use causality::Instant;
+use node::Node;
+use storage::DurableStore;
+
 use crate::platform::Directory;
 
 /// The file in the data directory. It is empty, or absent, while the node is ordered.
@@ -17,4 +21,10 @@ pub(super) fn save(directory: &dyn Directory, saved: &mut bool, is_unordered: bo
     {
         *saved = is_unordered;
     }
+}
+
+/// Has the log's next marks record the time, and whether the node is unordered.
+pub(crate) fn stamp(node: &mut Node<DurableStore>, now: Instant) {
+    let (time, is_unordered) = (node.time(now), node.is_unordered());
+    node.store_mut().set_time(time.0, is_unordered);
 }

@@ -39,6 +39,7 @@ impl DurableStore {
             other_bytes: self.other_bytes(),
             changed_bytes: self.memtable.changed_bytes(),
             log_bytes: self.log.bytes(),
+            history_bytes: self.log.history_bytes(),
             table_bytes: self.tables.iter().map(|table| table.info.bytes()).sum(),
             table_count: self.tables.len(),
             eviction_step_count: self.memtable.eviction_step_count(),
@@ -114,6 +115,7 @@ impl DurableStore {
     pub(super) fn check_disk(&mut self) -> Result<(), StoreError> {
         self.turns_since_disk_check = 0;
         let free = self.free_bytes()?;
+        let free = free.saturating_add(self.trim_history(free));
         self.disk_free_bytes = free.saturating_add(reserved_bytes(&mut *self.disk));
         if self.is_disk_low() {
             self.pins.give_back_space(&mut *self.disk);

@@ -102,7 +102,7 @@ impl DurableStore {
         self.next_age += 1;
         let writer = TableWriter::new(self.hash_seed, number, age, 0);
         self.begin_joining(age);
-        self.pins.begin_checkpoint();
+        self.pins.begin_checkpoint(self.log.last_mark());
         let (log, states) = (self.log.checkpoint(), self.states.clone());
         let ranges = self.range_tombstones.ranges.clone();
         let left = self.owed_bytes.saturating_sub(self.worked_bytes);

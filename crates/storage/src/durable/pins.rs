@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::disk::Disk;
+use crate::history::LogMark;
 use crate::manifest::Manifest;
 use crate::range_tombstones::RangeTombstones;
 use crate::store::{Pin, Pinned, Row, RowKey, StoreError};
@@ -14,6 +15,8 @@ use crate::table::{Blocks, Direction, Extent, Merge, Table};
 pub(super) struct Pins {
     open: BTreeMap<Pin, Stage>,
     last: u64,
+    /// Where the latest checkpoint began.
+    mark: LogMark,
     /// Tables that compaction has replaced; their files go when no pin has them.
     replaced: Vec<Arc<Table>>,
 }
@@ -30,6 +33,7 @@ enum Stage {
 
 #[derive(Debug)]
 struct Checkpoint {
+    mark: LogMark,
     tables: Vec<Arc<Table>>,
     range_tombstones: RangeTombstones,
     states: BTreeMap<u16, Arc<[u8]>>,
@@ -47,7 +51,8 @@ impl Pins {
         self.remove_unpinned(disk);
     }
 
-    pub(super) fn begin_checkpoint(&mut self) {
+    pub(super) fn begin_checkpoint(&mut self, mark: LogMark) {
+        self.mark = mark;
         self.open.values_mut().filter(|it| it.is_pending()).for_each(|it| *it = Stage::Begun);
     }
 
@@ -56,7 +61,12 @@ impl Pins {
         for stage in self.open.values_mut().filter(|stage| matches!(stage, Stage::Begun)) {
             let checkpoint = checkpoint.get_or_insert_with(|| {
                 let Manifest { range_tombstones, states, .. } = manifest.clone();
-                Arc::new(Checkpoint { tables: tables.to_vec(), range_tombstones, states })
+                Arc::new(Checkpoint {
+                    mark: self.mark,
+                    tables: tables.to_vec(),
+                    range_tombstones,
+                    states,
+                })
             });
             *stage = Stage::Ready(Arc::clone(checkpoint), None);
         }
@@ -114,6 +124,11 @@ impl Pins {
             }
             None => Pinned::Gone,
         }
+    }
+
+    pub(super) fn mark_of(&self, pin: Pin) -> Option<LogMark> {
+        let Stage::Ready(checkpoint, _) = self.open.get(&pin)? else { return None };
+        Some(checkpoint.mark)
     }
 
     /// Whether a pin waits for a checkpoint.

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::Log;
+use super::history::UNORDERED;
 use super::record::{Body, Position};
 use super::segment::file_name;
 use crate::disk::Disk;
@@ -27,7 +28,7 @@ const SPACING_MAX: u32 = 64 << 10;
 pub(super) struct Marks {
     /// The end of the last mark.
     pub(super) last: Position,
-    /// The cluster time for the next one, in milliseconds.
+    /// The cluster time for the next one, in milliseconds, and [`UNORDERED`].
     pub(super) time: u64,
     pub(super) is_in_transaction: bool,
     pub(super) index: MarkIndex,
@@ -87,8 +88,8 @@ impl Log {
         self.marks.is_in_transaction
     }
 
-    pub(crate) const fn set_time(&mut self, time: u64) {
-        self.marks.time = time;
+    pub(crate) const fn set_time(&mut self, time: u64, is_unordered: bool) {
+        self.marks.time = if is_unordered { time | UNORDERED } else { time };
     }
 
     /// Returns a position from which on all that was appended survives a crash, apart from an open

@@ -61,7 +61,8 @@ pub(crate) enum Body<'a> {
     Synced { through: Position },
     /// A segment was removed on purpose.
     DropSegment { segment: u32 },
-    /// No transaction is open here. The time is the cluster's, in milliseconds.
+    /// No transaction is open here. The time is the cluster's, in milliseconds; its highest bit
+    /// says that the node was unordered.
     Mark { time: u64 },
 }
 

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use codec::Reader;
 
 use super::checkpoint::{Checkpoint, Forgotten, ShardMarks};
+use super::history::History;
 use super::marks::{MarkIndex, Marks, cut_after};
 use super::record::{Body, MARK_BYTES, Position, Record};
 use super::segment::{Parsed, file_name, file_segment, parse};
@@ -111,7 +112,8 @@ impl Log {
             settle_last(disk, &file_name(last), scan.end)
                 .map_err(|source| StoreError::Disk { doing: "settling the log", source })?;
         }
-        scan.remove_dropped(disk)?;
+        let mut history = History::open(disk, &names);
+        scan.remove_dropped(disk, &mut history)?;
         let (replay, end) = (scan.replay(), scan.end);
         let is_dropped = |(shard, held): (u16, &ShardLog)| {
             (held.marks.dropped >= checkpoint.position && held.marks.dropped > Position(0))
@@ -137,6 +139,7 @@ impl Log {
             preallocation: Preallocation::new(options.flush, options.segment_bytes, 0),
             obsolete: Vec::new(),
             marks: Marks { last: end, index: scan.mark_index, ..Marks::default() },
+            history,
             is_full: false,
             is_failed: false,
         };
@@ -398,11 +401,14 @@ impl<'a> Scan<'a> {
         }
     }
 
-    fn remove_dropped(&mut self, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    fn remove_dropped(
+        &mut self,
+        disk: &mut dyn Disk,
+        history: &mut History,
+    ) -> Result<(), StoreError> {
         for number in &self.dropped_segments {
-            if self.segments.remove(number).is_some() {
-                disk.remove(&file_name(*number))
-                    .map_err(|source| StoreError::Disk { doing: "removing a segment", source })?;
+            if let Some(segment) = self.segments.remove(number) {
+                history.retire(disk, *number, segment.end)?;
             }
         }
         Ok(())

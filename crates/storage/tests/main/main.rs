@@ -9,6 +9,7 @@ mod crash;
 mod damage;
 mod disk_full;
 mod flushing;
+mod history;
 mod identity;
 mod kill;
 mod large;
