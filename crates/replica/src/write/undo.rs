@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use causality::{Actor, Clock, Dot, Millis};
+use causality::{Actor, Clock, Dot, HybridTime, Millis};
 use cells::{Body, Cell, CellAddress, Family, KeyAddress, Keyspace, Op};
 use storage::{EntryId, Store};
 
@@ -180,7 +180,8 @@ impl Replica {
             // So it leaves an empty removal.
             let column = Family::Register.column(&[]);
             let key = KeyAddress { keyspace: Keyspace::OWN, key: b"withdrawn" };
-            let (cell, time) = (CellAddress { key, column: &column }, self.time.last());
+            let cell = CellAddress { key, column: &column };
+            let time = self.time.last().max(HybridTime::at(now));
             let op = Op { dot: next, time, cell, removed: &[], body: Body::Remove };
             if let Err(error) = self.apply_over(store, now, &op, None) {
                 self.stop_serving(&error);
@@ -207,6 +208,12 @@ impl Replica {
             last.dot == dot || rows.binary_search_by_key(&dot, |row| row.dot).is_ok()
         };
         rows.back().is_some_and(is_listed) && self.condition == Condition::Serving
+    }
+
+    /// Returns whether a clock has an operation that can still be withdrawn.
+    #[must_use]
+    pub fn has_tentative_among(&self, clock: &Clock) -> bool {
+        self.undo.rows.front().is_some_and(|first| clock.contains(first.dot))
     }
 
     /// Returns whether a key has a tentative operation. The empty key stands for any.
