@@ -15,6 +15,7 @@ pub(crate) mod membership;
 pub(crate) mod notice;
 pub(crate) mod peer;
 pub(crate) mod progress;
+pub(crate) mod restoring;
 pub(crate) mod retired;
 pub(crate) mod roster;
 pub(crate) mod settings;

@@ -28,7 +28,7 @@ mod receipts;
 mod replies;
 mod rerouting;
 mod rights;
-mod routing;
+pub(crate) mod routing;
 pub(crate) mod sampling;
 pub(crate) mod sessions;
 mod sloppy;

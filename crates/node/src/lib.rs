@@ -44,10 +44,11 @@ pub use anti_entropy::verification::rebuilding::AcceptError;
 pub use anti_entropy::verification::report::{VerificationCounts, VerificationStatus};
 pub use cluster::changes::{Admission, ChangeError, Copies, Forecast, Loss, MemberChange};
 pub use cluster::homes::HomeError;
-pub use cluster::incarnations::{incarnation_after, incarnation_at};
+pub use cluster::incarnations::{incarnation_after, incarnation_at, last_incarnation_of};
 pub use cluster::liveness::Liveness;
 pub use cluster::notice::ClusterNotice;
 pub use cluster::progress::{Progress, Wait};
+pub use cluster::restoring::{founding_shards, save_restored_founder};
 pub use config::{
     Config, CoordinationConfig, GossipConfig, MemberConfig, Origin, ReadRepair, VerificationConfig,
 };

@@ -10,6 +10,8 @@ pub(crate) mod calls;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(not(feature = "mutation"), expect(unreachable_pub, reason = "set by the suite only"))]
 pub enum Mutation {
+    /// An archiver gets writes that may still be withdrawn.
+    TentativeArchived,
     /// A write waits only for its causes in its own shard.
     AfterPerShard,
     /// A write waits only for the earlier ones of its own node.

@@ -4,6 +4,7 @@
 //! [`timers`].
 
 mod admin;
+mod archiving;
 mod calls;
 mod changes;
 mod cold_messages;
@@ -49,6 +50,7 @@ pub struct Node<S: ?Sized> {
     startup: Startup,
     deferred: Deferred,
     cold_messages: ColdMessages,
+    pins: archiving::Pins,
     /// When the background tasks ran last.
     timers_ran: Instant,
     /// When the stream of changes is next told of expiries.

@@ -38,6 +38,7 @@ pub use repair::scrub::Scrubbed;
 pub use replica::{Condition, Replica, Settings};
 pub use sealing::remint::Reminted;
 pub use sealing::{Ballot, Freeze, SealingRound};
+pub use snapshot::restoring::{Restoring, describe_record};
 pub use snapshot::source::{Page, Snapshot};
 pub use snapshot::{SnapshotState, SyncProgress};
 pub use tracking::changed_keys::ChangedKey;

@@ -17,10 +17,12 @@
 mod install;
 mod join;
 mod receiver;
+pub(crate) mod restoring;
 pub(crate) mod source;
 
 use causality::{Clock, Millis, Sealed};
 use storage::{Pin, Pinned, Store};
+use wire::archive::Sum;
 
 use crate::error::ReplicaError;
 use crate::format::Saved;
@@ -87,6 +89,12 @@ impl SnapshotState {
     #[must_use]
     pub const fn applied(&self) -> &Clock {
         &self.0.state.applied
+    }
+
+    /// What its rows add up to.
+    #[must_use]
+    pub fn sum(&self) -> Option<Sum> {
+        self.0.state.sum()
     }
 
     /// Its retired actors.

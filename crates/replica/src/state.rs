@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use causality::{Actor, Clock, Counters, Dot, HybridTime, Millis, Sealed};
+use wire::archive::Sum;
 
 use crate::replica::Settings;
 use crate::sealing::Freezes;
@@ -72,6 +73,14 @@ impl DurableState {
             let known = self.applied.get(actor).or_else(|| self.sealed.get(actor));
             known.is_some_and(|known| known.covers(counters))
         })
+    }
+
+    /// Returns what the rows add up to, unless versions were lost.
+    #[expect(clippy::cast_possible_truncation, reason = "the halves are meant")]
+    pub(crate) fn sum(&self) -> Option<Sum> {
+        let Self { horizon, digest, element_count, .. } = *self;
+        let digest = ((digest >> 64) as u64, digest as u64);
+        (!self.has_losses).then_some(Sum { horizon, digest, element_count })
     }
 
     pub(crate) fn floor(&self, actor: Actor) -> u64 {

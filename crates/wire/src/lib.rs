@@ -23,6 +23,7 @@
 #[macro_use]
 mod numbered;
 
+pub mod archive;
 mod clients;
 mod control;
 mod frame;

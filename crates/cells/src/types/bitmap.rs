@@ -57,6 +57,17 @@ pub fn visit(
     })
 }
 
+/// Returns the bytes that the chunk with a subkey stores, if there is one.
+///
+/// # Errors
+/// Reading failed, or a `Malformed` cell.
+pub fn chunk(cells: &mut impl ReadCells, subkey: &[u8]) -> Result<Option<Vec<u8>>, TypeError> {
+    cells.read(&Family::Chunk.column(subkey), |cell| {
+        let chunk = (!cell.live.is_empty()).then(|| Chunk::of(cell)).transpose()?;
+        Ok(chunk.map(|chunk| chunk.bits[..chunk.size].to_vec()))
+    })?
+}
+
 /// Replaces the key, of any type, with a bitmap that has no expiry.
 ///
 /// # Errors
@@ -220,7 +231,11 @@ fn column(number: usize) -> Vec<u8> {
     Family::Chunk.column(&u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes())
 }
 
-fn offset_of(subkey: &[u8]) -> Result<usize, TypeError> {
+/// Returns the offset of the chunk with a subkey.
+///
+/// # Errors
+/// The subkey is `Malformed`.
+pub fn offset_of(subkey: &[u8]) -> Result<usize, TypeError> {
     let number = subkey.try_into().ok().map(|bytes| u32::from_be_bytes(bytes) as usize);
     let number = number.filter(|number| *number < BITMAP_SIZE_MAX / CHUNK_SIZE);
     number.map(|number| number * CHUNK_SIZE).ok_or(TypeError::Malformed(Family::Chunk))

@@ -167,8 +167,13 @@ fn next_incarnation(cx: &Context, above: Incarnation) -> Incarnation {
 
 /// The highest of this node's incarnations that appears in a clock.
 pub(crate) fn last_incarnation_in(cx: &Context, clock: &Clock) -> Option<Incarnation> {
-    let mine = clock.iter().map(|(actor, _)| actor);
-    let mine = mine.filter(|actor| actor.node() == cx.config.me);
+    last_incarnation_of(cx.config.me, clock)
+}
+
+/// Returns the highest of a node's incarnations that appears in a clock.
+#[must_use]
+pub fn last_incarnation_of(node: NodeId, clock: &Clock) -> Option<Incarnation> {
+    let mine = clock.iter().map(|(actor, _)| actor).filter(|actor| actor.node() == node);
     let incarnations = mine.map(node_incarnation);
     incarnations.filter(|incarnation| incarnation.0 <= LAST_INCARNATION).max()
 }

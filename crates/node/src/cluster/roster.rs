@@ -122,7 +122,7 @@ pub(super) fn first(config: &Config) -> Result<Roster, String> {
 }
 
 /// The roster of a new cluster: all configured members.
-fn founding(config: &Config) -> Roster {
+pub(super) fn founding(config: &Config) -> Roster {
     let members = config.members.iter().map(|member| Member {
         id: member.id,
         incarnation: Incarnation(0),

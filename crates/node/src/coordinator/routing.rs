@@ -365,7 +365,7 @@ impl Coordinator {
 }
 
 /// Returns a call's shard; `None` if the call needs a key and has none.
-pub(super) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
+pub(crate) fn shard_of_call(cx: &Context, call: &Call) -> Option<u16> {
     match call.operation {
         Operation::OnShard { shard, .. } => Some(shard),
         _ => (!call.key.is_empty()).then(|| cx.topology.shard_of(&call.key)),

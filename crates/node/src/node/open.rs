@@ -122,6 +122,7 @@ impl<S: Store + 'static> Node<S> {
             startup: Startup::new(cx.now),
             deferred: Deferred::default(),
             cold_messages: super::ColdMessages::default(),
+            pins: super::archiving::Pins::default(),
             expiries_due: Instant(0),
             timers_ran: Instant(0),
             cx,

@@ -29,6 +29,7 @@ const EACH_ROUND: &[Task] = &[
     |Node { maintenance, anti_entropy, cx, .. }| {
         maintenance.begin_round(cx, &anti_entropy.snapshot_syncs);
     },
+    |Node { pins, cx, .. }| pins.time_out(cx),
     |Node { cx, .. }| tracking::update_ledger_owners(cx),
     |Node { cx, .. }| forget_withdrawn(cx),
     |Node { cx, .. }| cx.restore_order(),

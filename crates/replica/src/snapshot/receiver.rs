@@ -30,6 +30,52 @@ pub(super) struct Copying {
 }
 
 impl Copying {
+    /// Makes room for the rows of a replica that has only its state and totals.
+    pub(super) fn begin(staged: &Replica, store: &mut dyn Store) -> Self {
+        let size = staged.state.element_count.saturating_mul(ROW_SIZE);
+        store.drop_rows(staged.rows);
+        store.begin_load(staged.rows, size.saturating_add(staged.data_bytes()));
+        Self { reader: PageReader::default(), digests: staged.empty_digests() }
+    }
+
+    /// Loads a page of rows, which may be about to replace those of another replica.
+    pub(super) fn copy(
+        &mut self,
+        staged: &mut Replica,
+        store: &mut dyn Store,
+        page: &Page,
+        replaced: Option<&Replica>,
+    ) -> Result<(), ReplicaError> {
+        let (Self { reader, digests }, mut rows) = (self, Reader::new(&page.rows));
+        while !rows.is_empty() {
+            let next = reader.next(&mut rows);
+            let ((group, column), value) = next.map_err(|_| ReplicaError::Unexpected("page"))?;
+            if let Some((key, key_hash)) = split_group(group).filter(|_| is_cell_column(column)) {
+                let cell = decode_cell(value).map_err(|_| ReplicaError::SnapshotDamaged)?;
+                digests.add(&staged.state, CellAddress { key, column }, key_hash, &cell);
+                if let Some(old) = replaced {
+                    staged.orphans.extend(old.orphans_in(
+                        store,
+                        CellAddress { key, column },
+                        &cell,
+                    )?);
+                }
+            }
+            store.load(Row { shard: staged.rows, group, column }, value)?;
+        }
+        if !page.is_last {
+            return Ok(());
+        }
+        let is_sound = digests.judge(&staged.state) == Scrubbed::Sound;
+        if !is_sound && !staged.is_mutated(Mutation::SourceUnverified) {
+            return Err(ReplicaError::SnapshotDamaged);
+        }
+        staged.time.note(digests.newest);
+        staged.tree = std::mem::take(&mut digests.tree);
+        store.end_load(staged.rows)?;
+        Ok(())
+    }
+
     pub(super) const fn version_count(&self) -> u64 {
         self.digests.tree.count()
     }
@@ -59,10 +105,7 @@ impl Replica {
         staged.totals = sums.expect("a snapshot has them").totals;
         #[cfg(feature = "mutation")]
         staged.mutate(self.mutation);
-        let size = staged.state.element_count.saturating_mul(ROW_SIZE);
-        store.drop_rows(staged.rows);
-        store.begin_load(staged.rows, size.saturating_add(staged.data_bytes()));
-        let copying = Copying { reader: PageReader::default(), digests: staged.empty_digests() };
+        let copying = Copying::begin(&staged, store);
         let sync = self.sync.as_mut().expect("it was asked for");
         (sync.stage, sync.staged) = (Stage::Copying(Box::new(copying)), Some(staged));
         Ok(())
@@ -88,32 +131,10 @@ impl Replica {
         let (Stage::Copying(copying), Some(staged)) = (&mut sync.stage, &mut sync.staged) else {
             return Err(ReplicaError::SnapshotGone);
         };
-        let (Copying { reader, digests }, mut rows) = (&mut **copying, Reader::new(&page.rows));
-        while !rows.is_empty() {
-            let next = reader.next(&mut rows);
-            let ((group, column), value) = next.map_err(|_| ReplicaError::Unexpected("page"))?;
-            if let Some((key, key_hash)) = split_group(group).filter(|_| is_cell_column(column)) {
-                let cell = decode_cell(value).map_err(|_| ReplicaError::SnapshotDamaged)?;
-                digests.add(&staged.state, CellAddress { key, column }, key_hash, &cell);
-                staged.orphans.extend(self.orphans_in(
-                    store,
-                    CellAddress { key, column },
-                    &cell,
-                )?);
-            }
-            store.load(Row { shard: staged.rows, group, column }, value)?;
+        copying.copy(staged, store, page, Some(self))?;
+        if page.is_last {
+            sync.await_checkpoint(store, Stage::Loading);
         }
-        if !page.is_last {
-            return Ok(());
-        }
-        let is_sound = digests.judge(&staged.state) == Scrubbed::Sound;
-        if !is_sound && !self.is_mutated(Mutation::SourceUnverified) {
-            return Err(ReplicaError::SnapshotDamaged);
-        }
-        staged.time.note(digests.newest);
-        staged.tree = std::mem::take(&mut digests.tree);
-        store.end_load(staged.rows)?;
-        sync.await_checkpoint(store, Stage::Loading);
         Ok(())
     }
 }

@@ -28,6 +28,7 @@ pub const TARGETS: &[Target] = &[
     ("wire_stream", link::wire_stream),
     ("wire_message", link::wire_message),
     ("wire_news", link::wire_news),
+    ("wire_archive", link::wire_archive),
     ("merkle_walk", link::merkle_walk),
     ("replica_state", stored::replica_state),
     ("replica_records", stored::replica_records),

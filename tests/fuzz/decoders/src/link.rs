@@ -30,6 +30,23 @@ fn assert_round_trip(message: &Message) {
     assert_eq!(Decoder::new().message(&frame).as_ref(), Ok(message));
 }
 
+/// What an archiver and a node say to each other.
+pub(crate) fn wire_archive(input: &[u8]) {
+    use codec::Coded as _;
+    use wire::archive::{Logged, Request, Response};
+    if let Ok(request) = Request::from_argument(input) {
+        assert_eq!(Request::from_argument(&request.to_argument()), Ok(request));
+    }
+    if let Ok(response) = Response::from_bytes(input) {
+        assert_eq!(Response::from_bytes(&response.to_bytes()), Ok(response));
+    }
+    for logged in Logged::all(input).flatten() {
+        let mut bytes = Vec::new();
+        logged.put(&mut bytes);
+        assert!(Logged::all(&bytes).eq([Ok(logged)]));
+    }
+}
+
 /// A stream of frames, the first under the handshake's size limit.
 pub(crate) fn wire_stream(input: &[u8]) {
     let mut decoder = Decoder::new();

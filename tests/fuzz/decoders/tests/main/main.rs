@@ -113,6 +113,7 @@ target_tests!(
     wire_stream,
     wire_message,
     wire_news,
+    wire_archive,
     merkle_walk,
     replica_state,
     replica_records,

@@ -28,6 +28,7 @@ pub(crate) fn of(name: &str, rng: &mut Rng) -> Vec<u8> {
         "wire_stream" => wire_stream(rng),
         "wire_message" => wire_message(rng),
         "wire_news" => wire_news(rng),
+        "wire_archive" => wire_archive(rng),
         "merkle_walk" => (0..rng.usize(..200)).map(|_| rng.u8(..=9)).collect(),
         "replica_state" => replica_state(rng),
         "replica_records" => replica_records(rng),
@@ -124,6 +125,21 @@ fn wire_message(rng: &mut Rng) -> Vec<u8> {
     let (kind, mut body) = messages.swap_remove(rng.usize(..messages.len()));
     body.insert(0, choice_of(kind));
     body
+}
+
+fn wire_archive(rng: &mut Rng) -> Vec<u8> {
+    use wire::archive::{Logged, Report, Request, Response};
+    let mut records = Vec::new();
+    Logged::Mark { time: causality::Millis(rng.u64(..)), is_unordered: rng.bool() }
+        .put(&mut records);
+    let report =
+        Report { restorable: Some(causality::Millis(rng.u64(..))), changes_url: Some("/".into()) };
+    match rng.u8(..4) {
+        0 => Request::Head { sealed_hash: rng.u64(..), report: Some(report) }.to_argument(),
+        1 => Request::Pin(vec![rng.u16(..); 3]).to_argument(),
+        2 => Response::Log { start: 1, next: rng.u64(..), records }.to_bytes(),
+        _ => records,
+    }
 }
 
 /// The first messages between two gossip peers.
