@@ -129,3 +129,11 @@ groups:
         annotations:
           summary: "{{ $value }} calls wait for other owners at {{ $labels.instance }}"
           action: "Owners answer slowly: check the lag, their disks and the network."
+      - alert: StarlingBackupLate
+        # A node that the archiver does not reach has an old figure.
+        expr: min without (instance) (starling_backup_age_seconds) > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "the newest moment that can be restored is {{ $value | humanizeDuration }} old"
+          action: "Read the archiver's log, and `starling backup list`. `starling backup stop` ends this for good."

@@ -233,3 +233,18 @@ tests:
             exp_annotations:
               summary: "busy drops messages to node 2"
               action: "The peer or the network is too slow for the load. Exchange repairs it."
+  - interval: 1m
+    input_series:
+      - { series: 'starling_backup_age_seconds{job="a", instance="cut"}', values: "900+60x20" }
+      - { series: 'starling_backup_age_seconds{job="a", instance="read"}', values: "0x5 60+60x15" }
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: StarlingBackupLate
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: StarlingBackupLate
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations:
+              summary: "the newest moment that can be restored is 10m 0s old"
+              action: "Read the archiver's log, and `starling backup list`. `starling backup stop` ends this for good."

@@ -1,5 +1,6 @@
 //! Status, diagnosis and membership changes for operators, shared by the Redis and HTTP ports.
 
+pub(crate) mod backups;
 mod convergence;
 mod failover;
 mod homes;

@@ -36,12 +36,17 @@ pub struct Config {
     pub ready_lag_max_ms: u64,
     /// Writes are refused below this much free disk space, in bytes.
     pub disk_free_min: u64,
+    /// The most bytes of old log that are kept for archivers.
+    pub log_history_size: u64,
     /// Turns do this many times less work than they could. The simulator raises it, so that short
     /// runs meet what a loaded node meets.
     pub work_divisor: u64,
 }
 
 impl Config {
+    /// The default size of the history.
+    pub const LOG_HISTORY_SIZE: u64 = 8 << 30;
+
     /// The defaults. A test of the server checks that its default settings give the same.
     #[must_use]
     pub fn new(node: node::Config, members: Vec<Member>) -> Self {
@@ -59,6 +64,7 @@ impl Config {
             has_clients_tls: false,
             ready_lag_max_ms: 30_000,
             disk_free_min: 256 << 20,
+            log_history_size: Self::LOG_HISTORY_SIZE,
             work_divisor: 1,
         }
     }

@@ -10,6 +10,7 @@ use node::{Node, Reply};
 use redis::{Guard, MemoryBudget};
 use storage::DurableStore;
 
+use crate::admin::backups::state::Backups;
 use crate::admin::peer_queries::PeerQueries;
 use crate::clients::{Clients, eviction, view};
 use crate::config::Config;
@@ -67,6 +68,7 @@ impl Host {
             clients_count: Cell::new(0),
             memory: Rc::new(MemoryBudget::new(config.clients_memory)),
             metadata,
+            backups: Backups::open(&*directory),
             admissions: Throttle::new("cluster secret in a request to join", &platform),
             profile: Profile::default(),
             space: FreeSpace::default(),
@@ -74,6 +76,7 @@ impl Host {
             platform,
             directory,
         });
+        shared.limit_history();
         let clients = Clients::new(Rc::clone(&shared), view);
         Self { http: Rc::new(Http::new(&shared)), shared, clients }
     }
@@ -110,6 +113,14 @@ impl Host {
     /// Makes a call without a surface, and returns the wait for its outcome.
     pub fn call(&self, call: Call) -> impl Future<Output = Reply> + use<> {
         self.shared.caller.begin(api::UserTag::default(), call)
+    }
+
+    /// Answers the argument of `STARLING ARCHIVE`.
+    ///
+    /// # Errors
+    /// The text of an error reply.
+    pub fn answer_archiver(&self, request: &[u8]) -> Result<Vec<u8>, String> {
+        self.shared.answer_archiver(request)
     }
 
     /// Borrows the node between two turns.

@@ -5,6 +5,7 @@
 
 mod access;
 mod background_tasks;
+mod changes;
 mod connection;
 mod dispatch;
 mod event_stream;

@@ -12,6 +12,7 @@ use node::Node;
 use redis::{MemoryBudget, Now};
 use storage::{DurableStore, Usage};
 
+use crate::admin::backups::state::Backups;
 use crate::admin::peer_queries::PeerQueries;
 use crate::config::Config;
 use crate::error::HostError;
@@ -43,6 +44,7 @@ pub(crate) struct Shared {
     /// What is held for Redis and HTTP connections.
     pub(crate) memory: Rc<MemoryBudget>,
     pub(crate) metadata: Metadata,
+    pub(crate) backups: Backups,
     /// Throttles the proofs of nodes that ask to join.
     pub(crate) admissions: Rc<Throttle>,
     /// Written only by the turns.

@@ -75,6 +75,7 @@ pub(crate) async fn watch(shared: Rc<Shared>) {
                 lasts / 3_600_000
             ));
         }
+        shared.limit_history();
         shared.platform.sleep(INTERVAL).await;
     }
 }

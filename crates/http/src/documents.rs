@@ -5,6 +5,7 @@
 
 #![expect(missing_docs, reason = "a comment becomes a description, which not every member needs")]
 
+pub mod changes;
 pub mod cluster;
 pub mod data;
 pub mod node;

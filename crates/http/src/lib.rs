@@ -41,6 +41,7 @@ pub use problem::{PROBLEMS, Problem, ProblemKind};
 pub use request::{Method, Request};
 pub use response::{Persistence, Response, Shape};
 pub use route::Matched;
+pub use routes::changes::ChangesQuery;
 use routes::data::{Part, ResponseFormat};
 pub use routes::keys::{KeyScan, cursor};
 
@@ -100,6 +101,8 @@ pub enum Query {
     },
     /// The predicted latency and staleness of each level.
     Predict,
+    /// The feed of changes.
+    Changes(ChangesQuery),
     /// A page of keys.
     Keys(KeyScan),
     /// Accept the remaining rows of a damaged shard as correct.

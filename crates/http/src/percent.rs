@@ -1,4 +1,15 @@
-//! Percent-decoding of paths and queries into arbitrary bytes (RFC 3986).
+//! Percent-encoding of arbitrary bytes in paths and queries (RFC 3986).
+
+/// Encodes bytes as one segment of a path, or one value of a query.
+#[must_use]
+pub fn encode(bytes: &[u8]) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
+    let code = |byte: &u8| match is_plain(*byte) {
+        true => char::from(*byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    bytes.iter().map(code).collect()
+}
 
 /// Decodes `%41` to `A`; `None` when a percent sign is not followed by two hex digits.
 #[must_use]
@@ -36,6 +47,12 @@ fn digit(byte: u8) -> Option<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn any_bytes_encode_as_one_path_segment() {
+        assert_eq!(encode(b"plain-1"), "plain-1");
+        assert_eq!(encode(b"a/b c\xff.."), "a%2Fb%20c%FF%2E%2E");
+    }
 
     #[test]
     fn percent_escapes_are_decoded() {

@@ -66,6 +66,8 @@ problems! {
         "Keyspaces are db0 to db15, as SELECT 0 to SELECT 15 of the Redis protocol.";
     NO_SUCH_REPAIR = "no-such-repair", 404, "There is no such repair",
         "A node keeps only its last sixteen repairs, and none across a restart.";
+    NO_FEED = "no-feed", 404, "No archiver serves the feed of changes",
+        "Run `starling backup run URL --changes ADDRESS`.";
     METHOD_NOT_ALLOWED = "method-not-allowed", 405, "The resource does not take this method",
         "The Allow header lists those it takes.";
     TOO_SLOW = "too-slow", 408, "The request did not arrive in time",
@@ -87,6 +89,8 @@ problems! {
     ANSWER_NOT_KEPT = "answer-not-kept", 409, "The request was already executed",
         "Nothing was written twice. An answer must fit into client_memory_max, and into 1 MiB to \
          be kept for repeats.";
+    POSITION_GONE = "position-gone", 410, "The archive does not have this position",
+        "Empty the copy and start again with from=data, which sends all keys and then the changes.";
     IDEMPOTENCY_KEY_REUSED = "idempotency-key-reused", 422, "The idempotency key was reused",
         "Nothing was written. Give each request an Idempotency-Key of its own.";
     PRECONDITION_FAILED = "precondition-failed", 412, "The key is not as the condition says",
@@ -163,6 +167,30 @@ impl Problem {
     #[must_use]
     pub fn not_ready(detail: &str) -> Self {
         Self::new(NOT_READY, detail).with_header("Retry-After", "5")
+    }
+
+    /// No archiver has said lately that it serves the feed.
+    #[must_use]
+    pub fn no_feed() -> Self {
+        Self::new(NO_FEED, "none has called in the last 30 seconds")
+    }
+
+    /// The feed no longer has what follows a position.
+    #[must_use]
+    pub fn position_gone(detail: &str) -> Self {
+        Self::new(POSITION_GONE, detail)
+    }
+
+    /// The driver does not have the resource.
+    #[must_use]
+    pub fn not_found(detail: &str) -> Self {
+        Self::new(NOT_FOUND, detail)
+    }
+
+    /// A parameter that the driver reads is invalid.
+    #[must_use]
+    pub fn bad_parameter(detail: &str) -> Self {
+        Self::new(BAD_PARAMETER, detail)
     }
 
     /// No repair has this number.

@@ -3,6 +3,7 @@
 mod batch;
 mod body;
 mod bounded;
+pub(crate) mod changes;
 mod collections;
 mod dashboard;
 pub(crate) mod data;
@@ -23,6 +24,7 @@ pub(crate) const TABLES: &[&[Route]] = &[
     bounded::ROUTES,
     keys::ROUTES,
     batch::ROUTES,
+    changes::ROUTES,
     operations::ROUTES,
     repairs::ROUTES,
     dashboard::ROUTES,

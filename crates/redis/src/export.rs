@@ -10,6 +10,7 @@
 //! It is no snapshot: keys are read one after another. A key is read at once, unless it is large.
 
 mod large;
+pub(crate) mod local;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,6 +22,7 @@ use api::{
     Call, CallError, KEYSPACE_COUNT, KeyType, ListOperation, Operation, Outcome, StringOperation,
     ZsetOperation,
 };
+use cells::Keyspace;
 use rdb::{Dialect, FileWriter, Key, Layout, Value};
 use resp::Writer;
 
@@ -31,6 +33,7 @@ use crate::clock::Now;
 use crate::continuation::{Caller, Next, Then};
 use crate::dump;
 use crate::families::scan_positions::{ScanPosition, TypedKey, page, take_round};
+use crate::glob;
 use crate::refusal::Refusal;
 use crate::reply::{check_failures, unexpected_outcome};
 use crate::request::Request;
@@ -52,11 +55,13 @@ const WHOLE_COUNT_MAX: usize = 50_000;
 struct Export {
     /// `None` once it has ended.
     file: Option<FileWriter>,
-    mark: String,
     /// Whose layout a hash gets if fields of it expire.
     field_expiry: Option<Dialect>,
     has_libraries: bool,
     databases: std::ops::Range<u32>,
+    pattern: Option<Vec<u8>>,
+    /// `None` if texts and bounded counters become strings.
+    set_aside: Option<Vec<local::SetAside>>,
     database: Database,
     /// What is left of the current database: shards to list, keys to measure, keys to read.
     unlisted: VecDeque<ScanPosition>,
@@ -76,23 +81,13 @@ enum Asked {
 
 /// Begins an export.
 pub(crate) fn begin(request: &mut Request<'_, '_>, options: ExportOptions) -> Step {
-    let mark = [(); 3].map(|()| format!("{:016x}", request.session.seed())).concat()[..40].into();
+    let mark: String =
+        [(); 3].map(|()| format!("{:016x}", request.session.seed())).concat()[..40].into();
     request.writer.raw(format!("$EOF:{mark}\r\n").as_bytes());
-    let export = Rc::new(RefCell::new(Export {
-        file: Some(FileWriter::new(options.dialect)),
-        mark,
-        field_expiry: Some(options.dialect).filter(|_| !options.drops_field_expiry),
-        has_libraries: false,
-        databases: 0..KEYSPACE_COUNT,
-        database: Database::default(),
-        unlisted: VecDeque::new(),
-        unmeasured: Vec::new(),
-        unread: VecDeque::new(),
-        large: None,
-    }));
+    let export = Rc::new(RefCell::new(Export::new(options.dialect, options.drops_field_expiry)));
     let shard_count = request.view.shard_count;
     request.session.export = Some(ExportSteps(Rc::new(move |caller, now, writer| {
-        step(Rc::clone(&export), (caller, shard_count), now, writer)
+        step(Rc::clone(&export), (caller, shard_count), (&mark, now), writer)
     })));
     Step::Reply
 }
@@ -100,15 +95,16 @@ pub(crate) fn begin(request: &mut Request<'_, '_>, options: ExportOptions) -> St
 fn step(
     shared: Rc<RefCell<Export>>,
     (caller, shard_count): (Caller, u16),
-    now: Now,
+    (mark, now): (&str, Now),
     writer: &mut Writer<'_>,
 ) -> Step {
     let mut export = shared.borrow_mut();
-    let asked = export.file.is_some().then(|| export.ask(caller.clone(), shard_count));
+    let make = |keyspace, key, operation| Call { keyspace, ..caller.make(key, operation) };
+    let asked = export.file.is_some().then(|| export.ask(&make, shard_count));
     let Some((calls, asked)) = asked.flatten() else {
         if let Some(file) = export.file.take() {
             writer.raw(&file.finish());
-            writer.raw(export.mark.as_bytes());
+            writer.raw(mark.as_bytes());
         }
         return Step::Close;
     };
@@ -129,8 +125,28 @@ fn step(
 }
 
 impl Export {
+    fn new(dialect: Dialect, drops_field_expiry: bool) -> Self {
+        Self {
+            file: Some(FileWriter::new(dialect)),
+            field_expiry: Some(dialect).filter(|_| !drops_field_expiry),
+            has_libraries: false,
+            databases: 0..KEYSPACE_COUNT,
+            pattern: None,
+            set_aside: None,
+            database: Database::default(),
+            unlisted: VecDeque::new(),
+            unmeasured: Vec::new(),
+            unread: VecDeque::new(),
+            large: None,
+        }
+    }
+
     /// Returns the calls of the next step; `None` when all is written.
-    fn ask(&mut self, caller: Caller, shard_count: u16) -> Option<(Vec<Call>, Asked)> {
+    fn ask(
+        &mut self,
+        make: &dyn Fn(Keyspace, Vec<u8>, Operation) -> Call,
+        shard_count: u16,
+    ) -> Option<(Vec<Call>, Asked)> {
         if !std::mem::replace(&mut self.has_libraries, true) {
             return Some((
                 vec![script_store::call(FUNCTIONS, Operation::MapAll)],
@@ -151,7 +167,7 @@ impl Export {
                 && *size > WHOLE_COUNT_MAX
                 && self.read_in_pages(name, *kind)
             {
-                return self.ask(caller, shard_count);
+                return self.ask(make, shard_count);
             }
             (keys.iter().flat_map(|(key, _)| self.reads_of(key)).collect(), Asked::Values(keys))
         } else if !self.unmeasured.is_empty() {
@@ -165,8 +181,8 @@ impl Export {
             let round = take_round(&mut self.unlisted, SHARDS_COUNT);
             (round.iter().map(|at| at.keys(KEYS_COUNT)).collect(), Asked::Names(round))
         };
-        let caller = Caller { keyspace: self.database.keyspace(), ..caller };
-        Some((operations.into_iter().map(|(key, one)| caller.make(key, one)).collect(), asked))
+        let keyspace = self.database.keyspace();
+        Some((operations.into_iter().map(|(key, one)| make(keyspace, key, one)).collect(), asked))
     }
 
     fn key_ref(&self, name: &[u8]) -> KeyRef {
@@ -201,6 +217,15 @@ impl Export {
         reads.into_iter().flatten()
     }
 
+    fn write(&mut self, file: &mut FileWriter, (key, kind): (Key, KeyType), value: Value) {
+        match (&mut self.set_aside, kind, value) {
+            (Some(aside), KeyType::Text | KeyType::Bounded, Value::String(bytes)) => {
+                aside.push((key, kind, bytes));
+            }
+            (.., value) => file.key(&key, Layout::of(&value, self.field_expiry), &value),
+        }
+    }
+
     fn take(
         &mut self,
         asked: Asked,
@@ -221,7 +246,10 @@ impl Export {
                 check_failures(outcomes)?;
                 for (at, outcome) in round.into_iter().zip(outcomes) {
                     let (keys, next) = page(outcome)?;
-                    self.unmeasured.extend_from_slice(keys);
+                    let is_wanted = |(name, _): &&TypedKey| {
+                        self.pattern.as_ref().is_none_or(|it| glob::matches_exactly(it, name))
+                    };
+                    self.unmeasured.extend(keys.iter().filter(is_wanted).cloned());
                     self.unlisted.extend(next.map(|position| ScanPosition { position, ..at }));
                 }
             }
@@ -240,8 +268,7 @@ impl Export {
                     match read_value(own.ok_or_else(unexpected_outcome)?, now) {
                         Ok(None) => {}
                         Ok(Some((value, expiry))) => {
-                            let layout = Layout::of(&value, self.field_expiry);
-                            file.key(&Key { expiry, ..self.key(name) }, layout, &value);
+                            self.write(file, (Key { expiry, ..self.key(name) }, kind), value);
                         }
                         // A `HyperLogLog`, or a key that was replaced.
                         Err(Refusal::Failed(CallError::WrongType)) if kind == KeyType::String => {
@@ -311,9 +338,13 @@ const fn is_limit(refusal: &Refusal) -> bool {
     )
 }
 
-fn about_key(refusal: &Refusal, Key { database, name, .. }: &Key) -> Refusal {
+fn error_text(refusal: &Refusal) -> Vec<u8> {
     let mut line = Vec::new();
     refusal.write("sync", &mut Writer::new(&mut line, resp::Protocol::Resp2));
-    let (why, name) = (line[1..].trim_ascii_end(), name[..name.len().min(128)].escape_ascii());
-    Refusal::owned([why, format!(" (key '{name}' of db{database})").as_bytes()].concat())
+    line[1..].trim_ascii_end().to_vec()
+}
+
+fn about_key(refusal: &Refusal, Key { database, name, .. }: &Key) -> Refusal {
+    let (why, name) = (error_text(refusal), name[..name.len().min(128)].escape_ascii());
+    Refusal::owned([why, format!(" (key '{name}' of db{database})").into_bytes()].concat())
 }

@@ -25,7 +25,8 @@ pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// Whether all of `text` matches `pattern`, case-sensitively.
-pub(crate) fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
+#[must_use]
+pub fn matches_exactly(pattern: &[u8], text: &[u8]) -> bool {
     matches_as(pattern, text, Case::Sensitive, &mut steps_for(pattern, text))
 }
 

@@ -60,6 +60,8 @@ pub use cluster_view::{ClusterNode, ClusterView, Liveness, SlotRange};
 pub use command_timer::{CommandRow, CommandTimer, SlowLogArgs, has_secret};
 pub use continuation::{AcksWanted, Blocked, Pending, finish};
 pub use dispatch::begin;
+pub use export::local::{LocalExport, Selection, SetAside};
+pub use glob::matches_exactly;
 pub use hub::crossings::Crossing;
 pub use hub::settings::parse_memory;
 pub use hub::tracking::Origin;

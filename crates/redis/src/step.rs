@@ -87,6 +87,8 @@ pub enum Query {
     },
     /// Wait up to this many milliseconds for all acknowledged writes to reach all owners: 1 or 0.
     AwaitConverged(u64),
+    /// The request of an archiver: a bulk string, or an error.
+    Archive(Vec<u8>),
     /// The session token: a bulk string.
     Token,
     /// A membership command, as the arguments of `STARLING NODE`: a bulk string of JSON, or an

@@ -95,6 +95,8 @@ pub struct Config {
     pub disk_free_min: u64,
     /// Above this size in bytes, the log is not kept for owners that are down; 0 for no limit.
     pub log_size_max: u64,
+    /// The most bytes of old log that are kept for archivers.
+    pub log_history_size: u64,
     /// The size limit of the send queue to one peer, in bytes.
     pub peer_queue_size_max: usize,
     /// How calls are coordinated.
@@ -170,6 +172,7 @@ impl Config {
             has_clients_tls: self.clients_tls() != ClientsTls::Off,
             ready_lag_max_ms: self.ready_lag_max_ms,
             disk_free_min: self.disk_free_min,
+            log_history_size: self.log_history_size,
             ..host::Config::new(node, self.members.clone())
         }
     }

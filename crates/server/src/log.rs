@@ -92,8 +92,8 @@ pub(crate) fn name_of(level: Level) -> &'static str {
 }
 
 /// A time, displayed as RFC 3339 in UTC.
-#[derive(Clone, Copy)]
-struct Timestamp(Millis);
+#[derive(Clone, Copy, Debug)]
+pub struct Timestamp(pub Millis);
 
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

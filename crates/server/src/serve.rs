@@ -272,7 +272,10 @@ impl Port {
 }
 
 /// Waits for a signal to stop, or for the parent to be gone.
-async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
+///
+/// # Errors
+/// A signal handler cannot be set up.
+pub async fn stop_requested(parent: Option<u32>) -> io::Result<()> {
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
     tokio::select! {

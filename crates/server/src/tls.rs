@@ -27,7 +27,7 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-pub use client::{ClientTls, Stream, connect, explain_io_error};
+pub use client::{ClientTls, ServerTls, Stream, accept, connect, explain_io_error};
 pub use config::{ClientsTls, TlsConfig, TlsError};
 use files::Identity;
 pub(crate) use subject::Subject;
@@ -128,7 +128,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Cryptographically secure random bytes.
-pub(crate) fn random<const SIZE: usize>() -> [u8; SIZE] {
+#[must_use]
+pub fn random<const SIZE: usize>() -> [u8; SIZE] {
     let mut bytes = [0; SIZE];
     fill_random(&mut bytes);
     bytes

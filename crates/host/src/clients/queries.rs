@@ -36,6 +36,10 @@ pub(super) fn answer_now(
     writer.set_protocol(session.protocol());
     match query {
         Query::Status => writer.bulk(json!(shared.describe()).to_string().as_bytes()),
+        Query::Archive(request) => match shared.answer_archiver(request) {
+            Ok(response) => writer.bulk(&response),
+            Err(text) => writer.error(text),
+        },
         Query::Last => session.write_last(writer),
         Query::Token => writer.bulk(shared.node.borrow().session_token(id).to_string().as_bytes()),
         Query::AdoptToken(token) => match shared.node.borrow_mut().adopt_token(id, token) {
@@ -90,7 +94,7 @@ pub(super) async fn answer_later(
             shared.change_home(keyspace, home, is_forced).await.map(|()| Answer::Done)
         }
         Query::SetParameters(pairs) => shared.set_parameters(&pairs).await.map(|()| Answer::Done),
-        Query::Status | Query::Last | Query::Token | Query::AdoptToken(_) => {
+        Query::Status | Query::Archive(_) | Query::Last | Query::Token | Query::AdoptToken(_) => {
             Err("ERR this request cannot be answered here".into())
         }
     }

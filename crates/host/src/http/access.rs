@@ -61,6 +61,8 @@ impl Http {
                 check(AccessRequest { key: Some(key), ..access("starling|siblings", *keyspace) })
             }
             Step::Query(Query::Keys(scan)) => check(access("scan", scan.keyspace)),
+            // Its answer is what the user may read.
+            Step::Query(Query::Changes(_)) => Ok(()),
             // The list of conflicts reveals the key names of all users.
             Step::Query(
                 Query::Conflicts | Query::BeginRepair { .. } | Query::AcceptLosses { .. },

@@ -110,6 +110,9 @@ impl Http {
                     None => Problem::busy("no owner of the key answered").response(),
                 }
             }
+            Query::Changes(query) => {
+                self.redirect_to_feed(&query, user).unwrap_or_else(Problem::response)
+            }
             Query::Predict => Response::json(200, &self.shared.predict().await),
             Query::Keys(scan) => self.scan(scan, user).await,
             Query::AcceptLosses { shard } => repairs::accept(&self.shared, shard),

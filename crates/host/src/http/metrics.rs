@@ -60,6 +60,11 @@ families! { |it|
         => count(it.usage.disk_free_bytes);
     Gauge "starling_disk_used_bytes" "Disk space used by the store's log and tables."
         => count(it.usage.log_bytes + it.usage.table_bytes);
+    Gauge "starling_log_history_bytes" "Disk space used by old log that is kept for archivers."
+        => count(it.usage.history_bytes);
+    Gauge "starling_backup_age_seconds"
+        "The age of the newest moment that can be restored, while an archiver is expected."
+        => value(it.shared.backup_age_ms().map(seconds));
     Gauge "starling_store_memory_bytes" "Memory used by the store."
         => count((it.usage.rows_bytes + it.usage.cache_bytes + it.usage.other_bytes) as u64);
     Histogram "starling_turn_seconds"

@@ -7,7 +7,7 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, ReplaceBoolSchemas};
 use serde_json::{Map, Value, json};
 
-use super::{cluster, data, node, problems, requests};
+use super::{changes, cluster, data, node, problems, requests};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/openapi/schemas.json");
 
@@ -26,6 +26,8 @@ fn derive() -> Map<String, Value> {
     all.insert("Text".into(), json!({ "type": "string" }));
     all.extend(schemas!(
         settings().for_serialize(),
+        changes::Changes,
+        changes::FeedAccess,
         cluster::Cluster,
         cluster::Node,
         cluster::Trace,

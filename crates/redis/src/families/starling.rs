@@ -25,6 +25,9 @@ const fn subcommand(name: &'static str, arity: i32, summary: &'static str) -> Ro
 
 pub(crate) const COMMANDS: &[Row] =
     &[row("starling", -2, "0.1.0", "A container for Starling-specific commands").subcommands(&[
+        subcommand("archive", 3, "Read the log or a checkpoint, for `starling backup`")
+            .flags(&[Flag::Admin, Flag::Loading, Flag::Stale])
+            .run(archive),
         subcommand(
             "await",
             4,
@@ -110,6 +113,14 @@ pub(crate) const COMMANDS: &[Row] =
             .run(trace),
         HELP,
     ])];
+
+fn archive(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
+    let [bytes] = request.args_after_name() else { return Err(Refusal::Arity) };
+    if request.permissions.is_some() {
+        return Err(Refusal::text("NOPERM only a user with all commands and keys may back up"));
+    }
+    Ok(Step::Query(Query::Archive(bytes.to_vec())))
+}
 
 fn doubt(request: &mut Request<'_, '_>) -> Result<Step, Refusal> {
     request.session.on_doubt = match request.args_after_name() {

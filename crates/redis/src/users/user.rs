@@ -94,6 +94,11 @@ impl User {
         &self.passwords
     }
 
+    /// The patterns of the keys that the user may read.
+    pub fn readable_patterns(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().filter(|one| one.may_read).map(|one| &one.pattern[..])
+    }
+
     /// Whether the user has all permissions, so that checks can be skipped.
     pub(crate) fn is_unrestricted(&self) -> bool {
         self.commands.all

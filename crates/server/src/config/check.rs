@@ -72,6 +72,7 @@ impl Settings {
             store_memory_max: given_memory.unwrap_or_else(|| store_memory(1)),
             disk_free_min: required(settings.disk_free_min, "disk_free_min")?.0,
             log_size_max: required(settings.log_size_max, "log_size_max")?.0,
+            log_history_size: required(settings.log_history_size, "log_history_size")?.0,
             peer_queue_size_max: memory(settings.peer_queue_size_max, "peer_queue_size_max")?,
             simulated_latency_ms: millis(settings.simulated_latency_ms, "simulated_latency_ms")?,
             simulated_cuts: settings.simulated_cuts,

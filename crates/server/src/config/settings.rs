@@ -133,6 +133,8 @@ settings! {
     disk_free_min: Size, "SIZE", "STARLING_DISK_FREE_MIN";
     /// Stop keeping the log for owners that are down above this size; 0 for no limit
     log_size_max: Size, "SIZE", "STARLING_LOG_SIZE_MAX";
+    /// Keep this much of the old log for an archiver that is away
+    log_history_size: Size, "SIZE", "STARLING_LOG_HISTORY_SIZE";
     /// A parameter of Redis with its value, as CONFIG SET takes it; several, or joined by ';'
     #[arg(value_delimiter = ';')]
     redis_parameters: Vec<String>, "NAME VALUE", "STARLING_REDIS_PARAMETERS";

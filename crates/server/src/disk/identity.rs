@@ -49,6 +49,9 @@ pub enum DirectoryError {
     /// It is not empty, but has no identity file.
     #[error("{0} is not empty and not a Starling data directory: choose another `data_directory`")]
     Unknown(PathBuf),
+    /// A restore would replace what it has.
+    #[error("{0} is not empty: a restore needs a new `data_directory`")]
+    NotEmpty(PathBuf),
     /// The identity file is corrupt.
     #[error(
         "{path} is damaged ({what}): remove the whole data directory to have this node fetch \

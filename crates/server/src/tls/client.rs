@@ -1,4 +1,4 @@
-//! The blocking client side, plain or encrypted, for programs that talk to one node.
+//! Blocking connections, plain or encrypted, for the programs beside the nodes.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 
 use super::files::{self, Identity};
 use super::{TlsError, explain, provider};
@@ -40,6 +40,34 @@ impl ClientTls {
         };
         Ok(Self(Arc::new(config)))
     }
+}
+
+/// The TLS configuration of a port that asks clients for no certificate.
+#[derive(Clone, Debug)]
+pub struct ServerTls(Arc<ServerConfig>);
+
+impl ServerTls {
+    /// Reads a certificate and its key.
+    ///
+    /// # Errors
+    /// A file cannot be read or parsed.
+    pub fn new(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+        let Identity { chain, key } = Identity::read(certificate, key)?;
+        let config = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(&[&TLS13, &TLS12])?
+            .with_no_client_auth();
+        Ok(Self(Arc::new(config.with_single_cert(chain, key)?)))
+    }
+}
+
+/// Encrypts an accepted connection if `tls` is given.
+///
+/// # Errors
+/// The configuration is of no use.
+pub fn accept(socket: TcpStream, tls: Option<&ServerTls>) -> io::Result<Box<dyn Stream>> {
+    let Some(ServerTls(config)) = tls else { return Ok(Box::new(socket)) };
+    let connection = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
+    Ok(Box::new(StreamOwned::new(connection, socket)))
 }
 
 /// Connects to `address`, which is a host and a port, and encrypts the connection if `tls` is

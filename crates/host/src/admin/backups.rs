@@ -1,0 +1,85 @@
+//! Archivers: their requests, the history that is kept for them, and what they say of themselves.
+
+pub(crate) mod state;
+
+use codec::Coded;
+use node::Event;
+use wire::archive::{Report, Request};
+
+use crate::shared::Shared;
+use state::FILE;
+
+/// How often the file is brought up to date.
+const SAVE_INTERVAL_MS: u64 = 60_000;
+/// How long history is kept for an archiver that runs once, and a feed's address is handed out.
+const LEASE_MS: u64 = 30_000;
+
+impl Shared {
+    /// Answers the bytes of a request; an error is the text of an error reply.
+    pub(crate) fn answer_archiver(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
+        let request = Request::from_argument(bytes).map_err(|error| {
+            format!("ERR this is no request of an archiver of this release: {error}")
+        })?;
+        let (backups, now) = (&self.backups, self.platform.now());
+        match &request {
+            Request::Head { report, .. } => {
+                backups.asked_at.set(Some(now));
+                report.iter().for_each(|report| self.note_report(report));
+            }
+            Request::Stop => {
+                self.directory.write(FILE, "").map_err(|error| format!("ERR {error}"))?;
+                backups.restorable.set(None);
+                backups.saved.set(None);
+                backups.asked_at.set(None);
+            }
+            _ => {}
+        }
+        self.limit_history();
+        let mut node = self.node.borrow_mut();
+        crate::turns::order::stamp(&mut node, now);
+        let response = node.answer_archiver(now, &request);
+        // A new mark must be written, and a new pin needs a checkpoint.
+        if matches!(request, Request::Head { .. } | Request::Pin(_)) {
+            self.inbox.push(Event::Woken);
+        }
+        Ok(response.to_bytes())
+    }
+
+    /// Has the store keep history as long as an archiver may come for it.
+    pub(crate) fn limit_history(&self) {
+        let (backups, now) = (&self.backups, self.platform.now());
+        let is_wanted = backups.restorable.get().is_some()
+            || backups.asked_at.get().is_some_and(|at| now.since(at) < LEASE_MS);
+        let size = if is_wanted { self.config.log_history_size } else { 0 };
+        self.node.borrow_mut().store_mut().keep_history(size);
+    }
+
+    /// How old the newest date that can be restored is; `None` if no archiver is expected.
+    pub(crate) fn backup_age_ms(&self) -> Option<u64> {
+        Some(self.now().date.minus(self.backups.restorable.get()?.0).0)
+    }
+
+    /// Where an archiver serves the feed of changes.
+    pub(crate) fn changes_url(&self) -> Option<String> {
+        let (at, url) = self.backups.changes_url.borrow().clone()?;
+        (self.platform.now().since(at) < LEASE_MS).then_some(url)
+    }
+
+    fn note_report(&self, Report { restorable, changes_url }: &Report) {
+        let backups = &self.backups;
+        let date = restorable.or(backups.restorable.get()).unwrap_or_else(|| self.now().date);
+        backups.restorable.set(Some(date));
+        // It goes into a header.
+        if let Some(url) =
+            changes_url.clone().filter(|it| it.bytes().all(|it| it.is_ascii_graphic()))
+        {
+            backups.changes_url.replace(Some((self.platform.now(), url)));
+        }
+        if backups.saved.get().is_none_or(|saved| saved.0.abs_diff(date.0) >= SAVE_INTERVAL_MS) {
+            backups.saved.set(Some(date));
+            if let Err(error) = self.directory.write(FILE, &format!("{}\n", date.0)) {
+                self.platform.warn(error);
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! What a node knows of archivers.
+//!
+//! ```text
+//! DIR/backup   the newest date that could be restored; it has one while an archiver is expected
+//! ```
+
+use std::cell::{Cell, RefCell};
+
+use causality::{Instant, Millis};
+
+use crate::platform::Directory;
+
+pub(super) const FILE: &str = "backup";
+
+#[derive(Debug, Default)]
+pub(crate) struct Backups {
+    /// The newest date that can be restored, or that at which an archiver came and had none.
+    pub(super) restorable: Cell<Option<Millis>>,
+    pub(super) saved: Cell<Option<Millis>>,
+    pub(super) asked_at: Cell<Option<Instant>>,
+    pub(super) changes_url: RefCell<Option<(Instant, String)>>,
+}
+
+impl Backups {
+    pub(crate) fn open(directory: &dyn Directory) -> Self {
+        let saved = directory.read(FILE).and_then(|text| text.trim().parse().ok()).map(Millis);
+        Self { restorable: Cell::new(saved), saved: Cell::new(saved), ..Self::default() }
+    }
+}
