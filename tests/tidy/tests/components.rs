@@ -8,7 +8,15 @@ use crate::tree::TREE;
 const COMPONENTS: &[(&str, &[&str])] = &[
     (
         "node",
-        &["startup", "coordinator", "replication", "anti_entropy", "maintenance", "primaries"],
+        &[
+            "startup",
+            "coordinator",
+            "replication",
+            "anti_entropy",
+            "maintenance",
+            "execute",
+            "primaries",
+        ],
     ),
     ("report", &["node", "coordinator", "replication", "anti_entropy", "primaries"]),
     ("startup", &["replication"]),

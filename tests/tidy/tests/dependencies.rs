@@ -48,6 +48,7 @@ const TABLE: &[(&str, May)] = &[
             "replica",
         ]),
     ),
+    ("archive", Use(&["causality", "cells", "wire", "storage", "replica"])),
     // Client protocols: translation only. They use the value types of `causality` and `cells`.
     ("resp", Use(&[])),
     ("rdb", Use(&[])),

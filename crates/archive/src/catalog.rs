@@ -1,0 +1,195 @@
+//! The catalog: what an archive holds. It is the sum of the log's records, and is saved among them
+//! now and then, so that a reader needs only the last few.
+
+pub(crate) mod spans;
+
+use std::collections::BTreeMap;
+
+use causality::{Clock, Millis, NodeId};
+use codec::{DecodeError, coded_struct};
+use wire::archive::{Cluster, Logged};
+
+use crate::error::Error;
+use crate::objects::{Archive, LATEST, LOG, log_name, number_in};
+use crate::records::{Base, Doubt, Latest, LogObject, Record};
+
+/// What an archive holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Catalog {
+    /// The number of the log's next object.
+    pub next: u64,
+    /// The cluster, as it was last seen.
+    pub cluster: Cluster,
+    /// Oldest first.
+    pub bases: Vec<Base>,
+    pub(crate) shards: Vec<Progress>,
+    /// Doubtful spans that have ended, with their first and last dates.
+    pub(crate) doubts: Vec<(Millis, Millis)>,
+    /// By node and shard, a position before which the node's log has nothing that the archive
+    /// lacks. A wrong one costs a base, and never makes the archive wrong.
+    pub(crate) bookmarks: BTreeMap<NodeId, BTreeMap<u16, u64>>,
+}
+coded_struct!(Catalog { next, cluster, bases, shards, doubts, bookmarks });
+
+/// How far one shard is archived.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// All its operations, those of retired actors too.
+    pub(crate) clock: Clock,
+    /// All units up to this date are there.
+    pub(crate) through: Millis,
+    /// The earliest date that the next unit may have.
+    pub(crate) floor: Millis,
+    /// The bytes of its entries since its last base.
+    pub(crate) log_size: u64,
+    /// Since when it is doubtful, and why.
+    pub(crate) doubt: Option<(Millis, Doubt)>,
+}
+coded_struct!(Progress { clock, through, floor, log_size, doubt });
+
+impl Catalog {
+    /// Reads what an archive holds now.
+    ///
+    /// # Errors
+    /// One of the log's last objects cannot be read.
+    pub fn load(archive: &Archive) -> Result<Self, Error> {
+        let latest: Option<Latest> = archive.find(LATEST)?;
+        let known = latest.as_ref().and_then(|latest| latest.next.checked_sub(1));
+        let later = archive.list(LOG, &known.map(log_name).unwrap_or_default())?;
+        let Some(last) = later.last().and_then(|name| number_in(name)).or(known) else {
+            let shards = vec![Progress::default(); archive.shard_count().into()];
+            return Ok(Self { shards, ..Self::default() });
+        };
+        let first = archive.get::<LogObject>(&log_name(last))?.catalog_at.min(last);
+        let name = log_name(first);
+        let saved = archive.get::<LogObject>(&name)?.catalog;
+        let saved = saved.filter(|saved| saved.shards.len() == usize::from(archive.shard_count()));
+        let mut catalog = saved.ok_or_else(|| Error::damaged(&name, "it has no catalog"))?;
+        for object in archive.logs(first + 1..last + 1) {
+            let (name, object) = object?;
+            let mut records = object.records.iter();
+            records.try_for_each(|it| catalog.apply(it)).map_err(|it| Error::damaged(&name, it))?;
+        }
+        catalog.next = last + 1;
+        if let Some(latest) = latest.filter(|latest| latest.next == catalog.next) {
+            catalog.shards.iter_mut().zip(latest.through).for_each(|(it, date)| it.reach(date));
+        }
+        Ok(catalog)
+    }
+
+    /// The number of the oldest object of the log that is kept.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        self.bases.first().map_or(0, |base| base.log)
+    }
+
+    /// The date of the latest record. It rises as long as an archiver gets on.
+    #[must_use]
+    pub fn floor(&self) -> Millis {
+        self.shards.iter().map(|shard| shard.floor).max().unwrap_or_default()
+    }
+
+    /// The operations of a shard that the archive has at its end.
+    #[must_use]
+    pub fn clock(&self, shard: u16) -> &Clock {
+        &self.shard(shard).clock
+    }
+
+    pub(crate) fn shard(&self, shard: u16) -> &Progress {
+        &self.shards[usize::from(shard)]
+    }
+
+    /// The bases of a shard, oldest first.
+    pub(crate) fn bases_of(&self, shard: u16) -> impl DoubleEndedIterator<Item = &Base> {
+        self.bases.iter().filter(move |base| base.shards.contains_key(&shard))
+    }
+
+    pub(crate) fn next_base(&self) -> u64 {
+        self.bases.last().map_or(0, |base| base.id + 1)
+    }
+
+    pub(crate) fn apply(&mut self, record: &Record) -> Result<(), DecodeError> {
+        match record {
+            Record::Unit { time, entries } => {
+                for logged in Logged::all(entries) {
+                    let Logged::Entry { shard, dot, record } = logged? else { continue };
+                    let progress = self.shard_mut(shard)?;
+                    progress.clock.insert(dot);
+                    progress.floor = progress.floor.max(time.date);
+                    progress.log_size += record.len() as u64;
+                }
+            }
+            Record::Through { time, shards } => {
+                for shard in shards {
+                    self.shard_mut(*shard)?.reach(time.date);
+                }
+            }
+            Record::Base { base, clocks } => self.add_base(base, clocks)?,
+            Record::Copied { id, state } => {
+                self.bases.iter_mut().filter(|it| it.id == *id).for_each(|it| it.state = *state);
+            }
+            Record::Doubt { from, doubt, shards } => {
+                for shard in shards {
+                    let known = self.shard_mut(*shard)?.doubt.get_or_insert((*from, *doubt));
+                    *known = (known.0.min(*from), known.1.max(*doubt));
+                }
+            }
+            Record::Settled { from, shards } => {
+                for shard in shards {
+                    let doubt = self.shard_mut(*shard)?.doubt.take();
+                    self.end_doubt(doubt.filter(|(_, doubt)| *doubt == Doubt::Partial), *from);
+                }
+            }
+            Record::Late { from, until } => self.add_doubt(*from, *until),
+            Record::Cluster(cluster) => self.cluster = cluster.clone(),
+            Record::Pruned(id) => {
+                self.bases.retain(|base| base.id >= *id);
+                let oldest = self.bases.iter().map(|base| base.time.date).min().unwrap_or_default();
+                self.doubts.retain(|(_, last)| *last >= oldest);
+            }
+            Record::Sums { .. } => {}
+        }
+        Ok(())
+    }
+
+    fn add_base(&mut self, base: &Base, clocks: &BTreeMap<u16, Clock>) -> Result<(), DecodeError> {
+        let date = base.time.date;
+        for shard in base.shards.keys() {
+            let progress = self.shard_mut(*shard)?;
+            progress.log_size = 0;
+            progress.reach(date.minus(1));
+        }
+        for (shard, clock) in clocks {
+            let (clock, through) = (clock.clone(), date.minus(1));
+            let new = Progress { clock, through, floor: date, ..Progress::default() };
+            let old = std::mem::replace(self.shard_mut(*shard)?, new);
+            self.end_doubt(old.doubt, date);
+        }
+        self.bases.push(base.clone());
+        Ok(())
+    }
+
+    fn end_doubt(&mut self, doubt: Option<(Millis, Doubt)>, settled: Millis) {
+        if let Some((from, _)) = doubt.filter(|(from, _)| *from < settled) {
+            self.add_doubt(from, settled.minus(1));
+        }
+    }
+
+    fn add_doubt(&mut self, from: Millis, until: Millis) {
+        match self.doubts.last_mut().filter(|last| from <= last.1.plus(1) && last.0 <= until) {
+            Some(last) => *last = (last.0.min(from), last.1.max(until)),
+            None => self.doubts.push((from, until)),
+        }
+    }
+
+    fn shard_mut(&mut self, shard: u16) -> Result<&mut Progress, DecodeError> {
+        self.shards.get_mut(usize::from(shard)).ok_or(DecodeError::Unknown("shard"))
+    }
+}
+
+impl Progress {
+    fn reach(&mut self, date: Millis) {
+        self.through = self.through.max(date);
+        self.floor = self.floor.max(date.plus(1));
+    }
+}

@@ -1,0 +1,168 @@
+//! Reading the feed from a position.
+
+use std::fmt;
+use std::str::FromStr;
+
+use super::change::{Change, ChangesPart};
+use crate::error::Error;
+use crate::objects::{Archive, CHANGES, LATEST, changes_name, number_in};
+use crate::records::Latest;
+
+/// The end of the feed is first looked for among so many of the last objects.
+const RECENT_COUNT: u64 = 256;
+
+/// A place between two changes. Later ones of an archive sort later, also as text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position {
+    archive: u64,
+    /// The object of the log.
+    pub(crate) number: u64,
+    /// How many of its changes come before.
+    index: u64,
+}
+
+/// A reader of the feed. Nothing else knows of it.
+#[derive(Debug)]
+pub struct ChangeReader {
+    archive: Archive,
+    position: Position,
+    /// The next part of the position's object, and how many changes the parts before it have.
+    part: u32,
+    passed_count: u64,
+}
+
+impl Position {
+    /// Returns the position after the last change.
+    ///
+    /// # Errors
+    /// `NoFeed`, or the bucket failed.
+    pub fn newest(archive: &Archive) -> Result<Self, Error> {
+        Self::before(archive, end_of_feed(archive)?)
+    }
+
+    /// Returns the position before the oldest change from which the feed is unbroken.
+    ///
+    /// # Errors
+    /// As [`Self::newest`].
+    pub fn oldest(archive: &Archive) -> Result<Self, Error> {
+        let names = archive.list(CHANGES, "")?;
+        let firsts =
+            names.iter().filter_map(|it| number_in(it).filter(|at| *it == changes_name(*at, 0)));
+        let unbroken = firsts.fold(None, |run: Option<(u64, u64)>, number| match run {
+            Some((first, last)) if last + 1 == number => Some((first, number)),
+            _ => Some((number, number)),
+        });
+        Self::before(archive, unbroken.map(|(first, _)| first))
+    }
+
+    /// Returns the object of the log whose changes follow.
+    #[must_use]
+    pub const fn object(self) -> u64 {
+        self.number
+    }
+
+    /// Returns whether no change of that object comes before, so that every transaction is whole.
+    #[must_use]
+    pub const fn is_between_objects(self) -> bool {
+        self.index == 0
+    }
+
+    fn before(archive: &Archive, number: Option<u64>) -> Result<Self, Error> {
+        Ok(Self { archive: archive.id(), number: number.ok_or(Error::NoFeed)?, index: 0 })
+    }
+}
+
+impl ChangeReader {
+    /// Begins to read after a position.
+    ///
+    /// # Errors
+    /// `Gone` if it is not of this archive.
+    pub fn new(archive: Archive, position: Position) -> Result<Self, Error> {
+        if position.archive != archive.id() {
+            return Err(Error::Gone(format!("{position} is a position in another archive")));
+        }
+        Ok(Self { archive, position, part: 0, passed_count: 0 })
+    }
+
+    /// Returns where it is.
+    #[must_use]
+    pub const fn position(&self) -> Position {
+        self.position
+    }
+
+    /// Returns the next changes, each with the position after it; there may be none among them.
+    /// `None` if the next object is not there: [`Self::check`] tells whether it will be.
+    ///
+    /// # Errors
+    /// The object cannot be read.
+    pub fn read(&mut self) -> Result<Option<Vec<(Position, Change)>>, Error> {
+        let name = changes_name(self.position.number, self.part);
+        let Some(ChangesPart { changes, is_last }) = self.archive.find(&name)? else {
+            return Ok(None);
+        };
+        let (from, mut read) = (self.position, Vec::new());
+        for change in changes {
+            self.passed_count += 1;
+            if self.passed_count > from.index {
+                self.position.index = self.passed_count;
+                read.push((self.position, change));
+            }
+        }
+        self.part += 1;
+        if is_last {
+            self.position = Position { number: from.number + 1, index: 0, ..from };
+            (self.part, self.passed_count) = (0, 0);
+        }
+        Ok(Some(read))
+    }
+
+    /// Checks that the next object is there, or is yet to come.
+    ///
+    /// # Errors
+    /// `Gone` if it has been deleted, or the position lies beyond the feed.
+    pub fn check(&self) -> Result<(), Error> {
+        let Position { number, .. } = self.position;
+        let (name, end) =
+            (changes_name(number, self.part), Position::newest(&self.archive)?.number);
+        if number > end {
+            return Err(Error::Gone(format!("the feed has not reached {}", self.position)));
+        }
+        match number == end || self.archive.find::<ChangesPart>(&name)?.is_some() {
+            true => Ok(()),
+            false => Err(Error::Gone(format!(
+                "the changes after {} are gone: {name} is missing",
+                self.position
+            ))),
+        }
+    }
+}
+
+/// Returns the first object of the log whose changes are not all written.
+pub(super) fn end_of_feed(archive: &Archive) -> Result<Option<u64>, Error> {
+    let recent = archive.find::<Latest>(LATEST)?.and_then(|it| it.next.checked_sub(RECENT_COUNT));
+    let mut names =
+        archive.list(CHANGES, &recent.map(|it| changes_name(it, 0)).unwrap_or_default())?;
+    if names.is_empty() && recent.is_some() {
+        names = archive.list(CHANGES, "")?;
+    }
+    let Some(name) = names.pop() else { return Ok(None) };
+    let is_whole = archive.get::<ChangesPart>(&name)?.is_last;
+    Ok(number_in(&name).map(|number| number + u64::from(is_whole)))
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}-{:010x}-{:08x}", self.archive, self.number, self.index)
+    }
+}
+
+impl FromStr for Position {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        let parts: Vec<_> =
+            text.split('-').map(|part| u64::from_str_radix(part, 16).ok()).collect();
+        let [Some(archive), Some(number), Some(index)] = parts[..] else { return Err(()) };
+        Some(Self { archive, number, index }).filter(|it| it.to_string() == text).ok_or(())
+    }
+}

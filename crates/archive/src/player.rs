@@ -1,0 +1,306 @@
+//! The player: loads bases into a store, and replays the log on them as a node does after a crash.
+//!
+//! So counters, clears, streams and expiry need no rule of their own here.
+
+use std::collections::BTreeMap;
+
+use causality::Millis;
+use replica::{Condition, Page, Replica, ReplicaError, Restoring, SnapshotState};
+use storage::{DurableStore, Entry, EntryId};
+use wire::archive::{Logged, Sum};
+
+use crate::catalog::Catalog;
+use crate::error::Error;
+use crate::objects::{Archive, base_name};
+use crate::records::{Base, BasePart, Record, Time};
+
+/// The store's budgets are enforced after so many bytes.
+const UPKEEP_SIZE: usize = 256 << 10;
+/// The bytes of compaction after each checkpoint: enough to keep up with it.
+const COMPACTION_SIZE: usize = 256 << 20;
+
+/// Where a replay ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// After the last unit of this date.
+    Date(Millis),
+    /// Before this object of the log.
+    Object(u64),
+}
+
+/// What a player has done so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Played {
+    /// The shards that are loaded from bases.
+    pub shards_count: usize,
+    /// The bytes of their rows, and of the operations.
+    pub size: u64,
+    /// The operations that are replayed.
+    pub operations_count: u64,
+    /// The date of the last of them.
+    pub date: Millis,
+    /// The cluster's digests that were compared.
+    pub sums_count: u64,
+}
+
+/// Replicas in a store of their own.
+#[derive(Debug)]
+pub struct Player {
+    archive: Archive,
+    store: DurableStore,
+    shards: BTreeMap<u16, Shard>,
+    played: Played,
+    /// Whether a digest that differs ends the replay.
+    is_strict: bool,
+    unkept_size: usize,
+    entry: Entry,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shard {
+    pub(crate) replica: Replica,
+    pub(crate) time: Time,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// For the record of its base.
+    Waiting(u64),
+    Playing,
+    /// It has reached the goal, or a break in the log.
+    Ended,
+}
+
+impl Player {
+    /// Makes a player over an empty store.
+    #[must_use]
+    pub fn new(archive: Archive, store: DurableStore) -> Self {
+        let entry = Entry { shard: 0, id: EntryId { actor: 0, counter: 0 }, record: Vec::new() };
+        let (shards, played) = Default::default();
+        Self { archive, store, shards, played, is_strict: true, unkept_size: 0, entry }
+    }
+
+    /// Goes on where a digest differs from the cluster's.
+    pub const fn ignore_digests(&mut self) {
+        self.is_strict = false;
+    }
+
+    /// Brings shards to a goal, from the last complete base before it.
+    ///
+    /// # Errors
+    /// The shards are then at no particular moment, and must not be used.
+    pub fn restore(
+        &mut self,
+        catalog: &Catalog,
+        (shards, goal): (&[u16], Goal),
+        progress: &mut dyn FnMut(&Played),
+    ) -> Result<(), Error> {
+        let (until, end) = match goal {
+            Goal::Date(date) => (date, catalog.next),
+            Goal::Object(number) => (Millis(u64::MAX), number),
+        };
+        let mut first = end;
+        for shard in shards.iter().copied() {
+            let is_usable = |it: &&Base| it.is_complete() && it.time.date <= until && it.log < end;
+            let base = catalog.bases_of(shard).rfind(is_usable).ok_or(Error::NoBase(shard))?;
+            self.load(base, shard, progress)?;
+            self.shards.entry(shard).and_modify(|it| it.stage = Stage::Waiting(base.id));
+            first = first.min(base.log);
+        }
+        self.store.checkpoint()?;
+        let archive = self.archive.clone();
+        for object in archive.logs(first..end) {
+            let (name, object) = object?;
+            for record in &object.records {
+                self.play(&name, record, until)?;
+            }
+            progress(&self.played);
+            if self.shards.values().all(|shard| shard.stage == Stage::Ended) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what it has done.
+    #[must_use]
+    pub const fn played(&self) -> Played {
+        self.played
+    }
+
+    /// Returns the cluster time of a date, as the clocks were related at the end of the replay.
+    #[must_use]
+    pub fn cluster_time(&self, date: Millis) -> Millis {
+        let latest = self.shards.values().map(|shard| shard.time).max_by_key(|time| time.date);
+        latest.unwrap_or_default().at(date).cluster
+    }
+
+    /// Returns the replicas, and their store.
+    #[must_use]
+    pub fn finish(self) -> (Vec<Replica>, DurableStore) {
+        (self.shards.into_values().map(|shard| shard.replica).collect(), self.store)
+    }
+
+    pub(crate) fn shard(&mut self, shard: u16) -> (&Shard, &mut DurableStore) {
+        (&self.shards[&shard], &mut self.store)
+    }
+
+    /// Whether the next units of a shard are replayed.
+    pub(crate) fn is_playing(&self, shard: u16) -> bool {
+        self.shards.get(&shard).is_some_and(|shard| shard.stage == Stage::Playing)
+    }
+
+    /// Replaces a shard by its copy in a base, at the base's record.
+    pub(crate) fn replace(&mut self, base: &Base, shard: u16) -> Result<(), Error> {
+        self.load(base, shard, &mut |_| {})?;
+        Ok(self.store.checkpoint()?)
+    }
+
+    /// Lets time pass in a shard.
+    pub(crate) fn reach(&mut self, shard: u16, time: Time) {
+        if let Some(shard) = self.shards.get_mut(&shard).filter(|it| it.time.date < time.date) {
+            shard.time = Time { cluster: time.cluster.max(shard.time.cluster), ..time };
+        }
+    }
+
+    /// Plays a record of the object `name`, unless it is later than `until`.
+    pub(crate) fn play(&mut self, name: &str, record: &Record, until: Millis) -> Result<(), Error> {
+        match record {
+            Record::Unit { time, entries } if time.date <= until => {
+                self.replay(name, *time, entries)?;
+            }
+            Record::Sums { time, sums } if time.date <= until => {
+                for (shard, sum) in sums {
+                    self.compare(name, (*shard, *time), *sum)?;
+                }
+            }
+            Record::Through { time, shards } => {
+                for shard in shards.iter().copied() {
+                    if self.is_playing(shard) {
+                        self.reach(shard, time.at(time.date.min(until)));
+                    }
+                    if self.is_playing(shard) && time.date >= until {
+                        self.shards.entry(shard).and_modify(|it| it.stage = Stage::Ended);
+                    }
+                }
+            }
+            Record::Base { base, .. } => {
+                for (number, shard) in &mut self.shards {
+                    shard.stage = match shard.stage {
+                        Stage::Waiting(id) if id == base.id => Stage::Playing,
+                        Stage::Playing if base.breaks(*number) => Stage::Ended,
+                        stage => stage,
+                    };
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Compares a shard with what a replica of the same clock has summed.
+    pub(crate) fn compare(
+        &mut self,
+        name: &str,
+        (shard, time): (u16, Time),
+        sum: Sum,
+    ) -> Result<(), Error> {
+        if !self.is_playing(shard) {
+            return Ok(());
+        }
+        self.reach(shard, time);
+        let Shard { replica, time, .. } = self.shards.get_mut(&shard).expect("it is playing");
+        // Horizons differ among replicas, and none may drop what has not expired by this time.
+        if !(replica.horizon()..=time.cluster).contains(&sum.horizon) {
+            return Ok(());
+        }
+        replica.adopt_horizon(&mut self.store, time.cluster, sum.horizon)?;
+        replica.forget_side_effects();
+        self.played.sums_count += 1;
+        match replica.sum() == Some(sum) || !self.is_strict {
+            true => Ok(()),
+            false => Err(Error::Differs { name: name.into(), shard, date: time.date }),
+        }
+    }
+
+    fn replay(&mut self, name: &str, time: Time, entries: &[u8]) -> Result<(), Error> {
+        for logged in Logged::all(entries) {
+            let logged = logged.map_err(|error| Error::damaged(name, error))?;
+            let Logged::Entry { shard, dot, record } = logged else { continue };
+            if !self.is_playing(shard) {
+                continue;
+            }
+            self.reach(shard, time);
+            let Self { shards, entry, store, played, .. } = self;
+            (entry.shard, entry.id) =
+                (shard, EntryId { actor: dot.actor.bits(), counter: dot.counter });
+            record.clone_into(&mut entry.record);
+            let replica = &mut shards.get_mut(&shard).expect("it is playing").replica;
+            replica.replay(store, time.cluster, entry)?;
+            if replica.condition() != Condition::Serving {
+                return Err(ReplicaError::Quarantined.into());
+            }
+            (played.operations_count, played.date) = (played.operations_count + 1, time.date);
+            self.keep_up(record.len())?;
+        }
+        Ok(())
+    }
+
+    /// Loads a shard. It may be used after the next checkpoint.
+    fn load(
+        &mut self,
+        base: &Base,
+        shard: u16,
+        progress: &mut dyn FnMut(&Played),
+    ) -> Result<(), Error> {
+        let mut restoring = None;
+        for number in 0.. {
+            let name = base_name(base.id, shard, number);
+            let BasePart { state, pages, is_last } = self.archive.get(&name)?;
+            if let Some(state) = state.as_deref().and_then(SnapshotState::decode) {
+                restoring = Some(Restoring::begin(shard, &mut self.store, state));
+            }
+            let restoring = restoring.as_mut().filter(|_| !pages.is_empty());
+            let restoring = restoring.ok_or_else(|| Error::damaged(&name, "it has no state"))?;
+            let count = pages.len();
+            for (index, rows) in pages.into_iter().enumerate() {
+                let page = Page { rows: rows.into(), is_last: is_last && index + 1 == count };
+                restoring.add(&mut self.store, &page).map_err(|error| match error {
+                    ReplicaError::Store(error) => Error::Store(error),
+                    error => Error::damaged(&name, error),
+                })?;
+                self.keep_up(page.rows.len())?;
+            }
+            self.played.shards_count += usize::from(is_last);
+            progress(&self.played);
+            if is_last {
+                break;
+            }
+        }
+        let replica = restoring.expect("there was a part").finish();
+        self.shards.insert(shard, Shard { replica, time: base.time, stage: Stage::Playing });
+        Ok(())
+    }
+
+    /// Keeps the store within its memory. No states are saved: an unfinished store is of no use.
+    fn keep_up(&mut self, size: usize) -> Result<(), Error> {
+        self.played.size += size as u64;
+        self.unkept_size += size;
+        if self.unkept_size < UPKEEP_SIZE {
+            return Ok(());
+        }
+        self.unkept_size = 0;
+        self.shards.values_mut().for_each(|shard| shard.replica.forget_side_effects());
+        self.store.write_turn()?;
+        if self.store.is_checkpoint_due() {
+            self.store.checkpoint()?;
+            for _ in 0..COMPACTION_SIZE / UPKEEP_SIZE {
+                if self.store.maintain(UPKEEP_SIZE)? == storage::Work::Done {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,61 @@
+//! Verification: reads every object that a restore may need, and compares with the cluster's
+//! digests.
+
+use causality::Millis;
+use replica::SnapshotState;
+
+use crate::catalog::Catalog;
+use crate::error::Error;
+use crate::objects::{Archive, base_name};
+use crate::player::{Played, Player};
+use crate::records::{Base, BasePart, Record};
+
+/// What a verification has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Verified {
+    /// Complete bases.
+    pub bases_count: usize,
+    /// Objects of the log.
+    pub objects_count: u64,
+    /// Their content.
+    pub played: Played,
+}
+
+/// Replays a whole archive. Each base must add up to its own digests, and the log before it to the
+/// same.
+///
+/// # Errors
+/// The first object that is missing, damaged, or differs.
+pub fn verify(
+    (archive, catalog): (&Archive, &Catalog),
+    mut player: Player,
+    progress: &mut dyn FnMut(&Verified),
+) -> Result<Verified, Error> {
+    let mut verified = Verified::default();
+    for object in archive.logs(catalog.first()..catalog.next) {
+        let (name, object) = object?;
+        for record in &object.records {
+            player.play(&name, record, Millis(u64::MAX))?;
+            let Record::Base { base, .. } = record else { continue };
+            let is_it = |listed: &&Base| listed.id == base.id && listed.is_complete();
+            if let Some(base) = catalog.bases.iter().find(is_it) {
+                base.shards.keys().try_for_each(|it| take_base(archive, &mut player, base, *it))?;
+                verified.bases_count += 1;
+            }
+        }
+        (verified.objects_count, verified.played) = (verified.objects_count + 1, player.played());
+        progress(&verified);
+    }
+    Ok(verified)
+}
+
+fn take_base(archive: &Archive, player: &mut Player, base: &Base, shard: u16) -> Result<(), Error> {
+    let name = base_name(base.id, shard, 0);
+    if player.is_playing(shard)
+        && let Some(state) = archive.get::<BasePart>(&name)?.state
+        && let Some(sum) = SnapshotState::decode(&state).and_then(|state| state.sum())
+    {
+        player.compare(&name, (shard, base.time), sum)?;
+    }
+    player.replace(base, shard)
+}
