@@ -21,8 +21,10 @@ mod shows;
 mod staleness;
 mod transfers;
 
+use std::collections::BTreeMap;
+
 use api::Outcome;
-use causality::Millis;
+use causality::{Clock, Dot, Millis};
 use wire::Message;
 
 use crate::actions::{self, Place, Seen};
@@ -212,6 +214,17 @@ impl World<'_> {
     /// Returns the first violation so far.
     pub(crate) fn verdict(&self) -> CheckResult {
         self.violation.clone().map_or(Ok(()), Err)
+    }
+
+    /// Checks that restored clocks have whole units, each with those of its causes that `survived`.
+    pub(crate) fn check_whole(
+        &self,
+        clocks: &BTreeMap<u16, Clock>,
+        survived: &dyn Fn(u16, Dot) -> bool,
+    ) -> Result<(), String> {
+        let is_one_scope = self.processes().all(|node| node.orders_all_shards());
+        let checkers = self.checkers.as_ref().expect("none is running");
+        checkers.causal.check_whole(clocks, is_one_scope, survived)
     }
 
     /// Turns what a checker has found into a violation.

@@ -11,6 +11,7 @@
 mod actions;
 mod aimed;
 mod applications;
+mod backups;
 mod check;
 mod churn;
 mod clients;

@@ -384,7 +384,8 @@ impl Machine {
         let own = format!("{id},dc{},r{id},{address},{address}", self.datacenter);
         let own: Member = own.parse().expect("it has the format of a member");
         let usual = host::Config::new(self.config(setup), vec![own]);
-        host::Config { work_divisor: setup.work_divisor, ..usual }
+        let Setup { work_divisor, log_history_size, .. } = *setup;
+        host::Config { work_divisor, log_history_size, ..usual }
     }
 
     fn config(&self, setup: &Setup) -> Config {

@@ -15,6 +15,9 @@ pub enum Mutation {
     /// A bug in the host.
     #[cfg(feature = "mutation")]
     Host(host::Mutation),
+    /// A bug in the archiver or the feed.
+    #[cfg(feature = "mutation")]
+    Archive(archive::Mutation),
     /// A restart reuses the old incarnation, although the store may have lost minted dots.
     IncarnationKept,
     /// The log is not replayed.

@@ -29,7 +29,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -54,6 +54,7 @@ impl Profile {
         Self { name: "truncated", draw: truncated },
         Self { name: "homes", draw: homes },
         Self { name: "linearizable", draw: linearizable },
+        Self { name: "backups", draw: backups },
     ];
 
     /// Finds a profile by name.
@@ -295,6 +296,28 @@ fn truncated(rng: &mut Rng) -> Setup {
         _ => mixed(rng),
     };
     Setup { log_bytes_max: *pick(rng, &[0, 0, 16 << 10]), ..setup }
+}
+
+/// Archivers and the feed of changes, on top of several other profiles.
+fn backups(rng: &mut Rng) -> Setup {
+    let setup = match rng.u8(0..24) {
+        0 => wilder(rng),
+        1 => clocks(rng),
+        2 => large(rng),
+        3 => editors(rng),
+        4 => sessions(rng),
+        5 => stock(rng),
+        6 => linearizable(rng),
+        7 => failover(rng),
+        8 => ordeal(rng),
+        9 | 10 => truncated(rng),
+        11 | 12 => behind(rng),
+        13..=16 => applications(rng),
+        _ => mixed(rng),
+    };
+    let log_history_size =
+        *pick(rng, &[0, 16 << 10, setup.log_history_size, setup.log_history_size]);
+    Setup { has_archive: true, log_history_size, ..setup }
 }
 
 /// Wall clocks drift and are hours off, at one node or all, while keys of every type expire.

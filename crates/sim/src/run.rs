@@ -121,6 +121,7 @@ fn run_steps(world: &mut World<'_>, plan: &Plan) -> Result<Report, Violation> {
     if !matches!(setup.workload, Workload::Calls | Workload::Connections) {
         world.end_applications();
     }
+    world.end_backups();
     let verdict = world.check_order();
     world.verdict()?;
     Ok(Report {

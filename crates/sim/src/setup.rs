@@ -98,6 +98,10 @@ pub struct Setup {
     pub has_homes: bool,
     /// Whether the keyspace that they share is linearizable.
     pub is_linearizable: bool,
+    /// Whether archivers run beside the cluster.
+    pub has_archive: bool,
+    /// How much of the old log nodes keep for them.
+    pub log_history_size: u64,
     /// Read and write levels; each command takes one of these.
     pub levels: Vec<(Level, Level)>,
     /// Where single calls run.
@@ -308,6 +312,8 @@ impl Default for Setup {
             workload: Workload::Calls,
             has_homes: false,
             is_linearizable: false,
+            has_archive: false,
+            log_history_size: host::Config::LOG_HISTORY_SIZE,
             levels: vec![(consistency.read, consistency.write)],
             order: consistency.order,
             staleness: Vec::new(),

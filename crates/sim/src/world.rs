@@ -11,6 +11,7 @@ use node::{Event, Node, RequestId};
 use storage::{Crash, FlushPolicy};
 
 use crate::applications::Applications;
+use crate::backups::{self, Backups};
 use crate::check::{self, Checkers, Observed, Order};
 use crate::clients::Open;
 use crate::clock::Clock;
@@ -64,6 +65,8 @@ pub(crate) enum Due {
     Survey,
     /// Take a measurement sample.
     Sample,
+    /// Something happens to the archivers.
+    Backups(backups::Event),
 }
 
 pub(crate) struct World<'a> {
@@ -79,6 +82,8 @@ pub(crate) struct World<'a> {
     pub(crate) applications: Applications,
     pub(crate) order: Order,
     pub(crate) connections: Connections,
+    /// `None` in a run without archivers, and while they act.
+    pub(crate) backups: Option<Backups>,
     pub(crate) event_count: u64,
     /// `None` unless the run is measured.
     pub(crate) meter: Option<Meter>,
@@ -88,7 +93,7 @@ pub(crate) struct World<'a> {
     pub(crate) with_data_loss: BTreeSet<NodeId>,
     pub(crate) data_loss_count: usize,
     /// `None` while a checker runs, and during the final reads.
-    checkers: Option<Checkers>,
+    pub(crate) checkers: Option<Checkers>,
     pub(crate) orders: Orders,
     pub(crate) open: BTreeMap<RequestId, Open>,
     wakes: BTreeSet<(Millis, usize)>,
@@ -122,6 +127,7 @@ impl<'a> World<'a> {
             applications: Applications::default(),
             order: Order::default(),
             connections: Connections::default(),
+            backups: setup.has_archive.then(|| Backups::new(seed)),
             event_count: 0,
             meter: None,
             violation: None,
@@ -140,6 +146,9 @@ impl<'a> World<'a> {
             world.boot(at);
         }
         world.after(SURVEY_MS, Due::Survey);
+        if setup.has_archive {
+            world.after(0, Due::Backups(backups::Event::Tick));
+        }
         world
     }
 
@@ -344,6 +353,7 @@ impl<'a> World<'a> {
             }
             Due::Restart(at) => self.boot(at),
             Due::RemoveLostMember => self.remove_lost_member(),
+            Due::Backups(event) => self.run_backups(event),
             Due::Sample => self.sample(),
             Due::Survey => {
                 self.survey();

@@ -89,9 +89,32 @@ impl Causal {
                 checked.get(&shard).map_or_else(|| Clock::clone(clock), |it| clock.difference(it));
             for (actor, counters) in new.iter() {
                 let last = Dot::new(actor, counters.highest());
-                self.check(&node, &now, shard, last).map_err(|lack| {
+                let lacking = |of, dots: &Clock| self.lacking(&node, &now, of, dots);
+                self.check((shard, last), node.orders_all_shards(), &lacking).map_err(|lack| {
                     format!("n{} has {last} of shard {shard} without {lack}", at + 1)
                 })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks clocks that no node has. Only operations that have `survived` count as lacking.
+    pub(super) fn check_whole(
+        &self,
+        clocks: &BTreeMap<u16, Clock>,
+        is_one_scope: bool,
+        survived: &dyn Fn(u16, Dot) -> bool,
+    ) -> Result<(), String> {
+        let lacking = |shard, dots: &Clock| {
+            let is_withdrawn = |dot| self.withdrawn.get(&shard).is_some_and(|it| it.contains(dot));
+            let counts = |dot: &Dot| survived(shard, *dot) && !is_withdrawn(*dot);
+            let lacking: Clock = dots.difference(&clocks[&shard]).dots().filter(counts).collect();
+            (!lacking.is_empty()).then(|| format!("{} of shard {shard}", describe::clock(&lacking)))
+        };
+        for (shard, clock) in clocks {
+            for last in clock.iter().map(|(actor, counters)| Dot::new(actor, counters.highest())) {
+                self.check((*shard, last), is_one_scope, &lacking)
+                    .map_err(|lack| format!("has {last} of shard {shard} without {lack}"))?;
             }
         }
         Ok(())
@@ -119,19 +142,17 @@ impl Causal {
     /// Checks an actor's last new dot; those before it have less of a past.
     fn check(
         &self,
-        node: &node::Node<SimStore>,
-        now: &Clocks,
-        shard: u16,
-        dot: Dot,
+        (shard, dot): (u16, Dot),
+        is_one_scope: bool,
+        lacking: &dyn Fn(u16, &Clock) -> Option<String>,
     ) -> Result<(), String> {
-        let is_in_scope = |of: u16| of == shard || node.orders_all_shards();
+        let is_in_scope = |of: u16| of == shard || is_one_scope;
         let is_own = |(of, first, _): &Part| *of == shard && *first <= dot;
         let unit = self.units.range((shard, dot)..).next().map(|(_, unit)| unit);
         let unit = unit.filter(|unit| unit.iter().any(|part| is_own(part) && dot <= part.2));
         for (of, first, last) in unit.iter().flat_map(|unit| unit.iter()) {
             let dots = [*first, *last].into_iter().collect();
-            if let Some(lacking) = self.lacking(node, now, *of, &dots).filter(|_| is_in_scope(*of))
-            {
+            if let Some(lacking) = lacking(*of, &dots).filter(|_| is_in_scope(*of)) {
                 return Err(format!("the rest of its unit: {lacking}"));
             }
         }
@@ -142,7 +163,7 @@ impl Causal {
         };
         for (of, past) in minted.past.iter() {
             let counts = *of == shard || minted.is_one_scope && is_in_scope(*of);
-            if let Some(lacking) = self.lacking(node, now, *of, past).filter(|_| counts) {
+            if let Some(lacking) = lacking(*of, past).filter(|_| counts) {
                 return Err(format!("its causes: {lacking}"));
             }
         }
