@@ -3,7 +3,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --profile dist --locked --bin starling
+RUN cargo build --profile dist --locked --bin starling --features s3
 
 FROM debian:bookworm-slim
 RUN useradd --system --uid 10001 --home-dir /var/lib/starling --create-home starling

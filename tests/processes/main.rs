@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test reports and stops")]
 
 mod addresses;
+mod backups;
 mod bounded;
 mod bounds;
 mod caching;

@@ -68,6 +68,11 @@ impl NodeAddress {
         Ok(Endpoint { address: normalize(&self.node)?, access: Arc::new(self.access()?) })
     }
 
+    /// Whether a client certificate is given.
+    pub(crate) const fn has_certificate(&self) -> bool {
+        self.tls_certificate.is_some()
+    }
+
     fn access(&self) -> anyhow::Result<Access> {
         let own = self.tls_certificate.as_deref().zip(self.tls_key.as_deref());
         let tls = self.tls_ca.as_deref().map(|ca| ClientTls::new(ca, own)).transpose()?;

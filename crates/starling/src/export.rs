@@ -34,7 +34,7 @@ pub(crate) struct Export {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Server {
+pub(crate) enum Server {
     /// Redis 7.4 or later
     Redis,
     /// Valkey 9
@@ -51,27 +51,32 @@ impl Export {
             Server::Older => &[["rdb-without", "field-expiry"]],
         };
         dump(&self.node.endpoint()?, options, &self.file)?;
-        let Contents { keys_count, expiring_count, unportable } = Contents::read(&self.file)?;
-        let size = self.file.metadata()?.len();
-        let name = self.file.display();
-        output::line(format!("exported {keys_count} keys to {name}, {}", meter::size(size)))?;
-        if expiring_count > 0 && self.server == Server::Redis {
-            output::line(format!(
-                "{expiring_count} hashes have fields that expire, so it takes Redis 7.4 or later; \
-                 others need --for valkey or --for older"
-            ))?;
-        }
-        if !unportable.is_empty() {
-            let warning = format!(
-                "do not load it into Redis 7, which crashes on a value of 16,378 or 2,097,146 \
-                 bytes in a stream that a current release has written: {}",
-                unportable.join(", ")
-            );
-            anyhow::ensure!(self.server != Server::Older, warning);
-            output::line(warning)?;
-        }
-        Ok(Exit::Done)
+        report(&self.file, self.server)
     }
+}
+
+/// Says what a dump file has, and who cannot load it.
+pub(crate) fn report(path: &Path, server: Server) -> anyhow::Result<Exit> {
+    let Contents { keys_count, expiring_count, unportable } = Contents::read(path)?;
+    let size = path.metadata()?.len();
+    let name = path.display();
+    output::line(format!("exported {keys_count} keys to {name}, {}", meter::size(size)))?;
+    if expiring_count > 0 && server == Server::Redis {
+        output::line(format!(
+            "{expiring_count} hashes have fields that expire, so it takes Redis 7.4 or later; \
+                 others need --for valkey or --for older"
+        ))?;
+    }
+    if !unportable.is_empty() {
+        let warning = format!(
+            "do not load it into Redis 7, which crashes on a value of 16,378 or 2,097,146 \
+                 bytes in a stream that a current release has written: {}",
+            unportable.join(", ")
+        );
+        anyhow::ensure!(server != Server::Older, warning);
+        output::line(warning)?;
+    }
+    Ok(Exit::Done)
 }
 
 /// Has a node send a dump, as `redis-cli --rdb` does.

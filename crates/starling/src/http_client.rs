@@ -37,8 +37,10 @@ pub(crate) fn post(address: &Endpoint, path: &str) -> anyhow::Result<Value> {
 }
 
 fn ask(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<Value> {
-    let (status, body) =
-        exchange(address, method, path).with_context(|| format!("{address} does not answer"))?;
+    let credentials = address.access.credentials.as_ref();
+    let who = credentials.map(|Credentials { user, password }| format!("Bearer {user}:{password}"));
+    let (status, body) = exchange(address, (method, path), who.as_deref())
+        .with_context(|| format!("{address} does not answer"))?;
     let document: Value = serde_json::from_slice(&body).context("the answer is not JSON")?;
     if !(200..300).contains(&status) {
         let part = |name: &str| document[name].as_str().unwrap_or_default().to_owned();
@@ -47,25 +49,15 @@ fn ask(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<Value> {
     Ok(document)
 }
 
-/// Percent-encodes a path segment.
-pub(crate) fn path_part(bytes: &[u8]) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
-    let code = |byte: &u8| match is_plain(*byte) {
-        true => char::from(*byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    bytes.iter().map(code).collect()
-}
-
-fn exchange(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<(u16, Vec<u8>)> {
+/// Sends a request, and returns the status and the body.
+pub(crate) fn exchange(
+    address: &Endpoint,
+    (method, path): (&str, &str),
+    authorization: Option<&str>,
+) -> anyhow::Result<(u16, Vec<u8>)> {
     let mut socket = address.connect(TIMEOUT)?;
+    let who = authorization.map(|who| format!("Authorization: {who}\r\n")).unwrap_or_default();
     // HTTP/1.0: the body ends with the connection.
-    let who = match &address.access.credentials {
-        Some(Credentials { user, password }) => {
-            format!("Authorization: Bearer {user}:{password}\r\n")
-        }
-        None => String::new(),
-    };
     let request = format!(
         "{method} {path} HTTP/1.0\r\nHost: {address}\r\nAccept: application/json\r\n{who}\
          Content-Length: 0\r\n\r\n"
@@ -78,15 +70,4 @@ fn exchange(address: &Endpoint, method: &str, path: &str) -> anyhow::Result<(u16
     let head = String::from_utf8_lossy(&answer[..end]);
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     Ok((status.context("no status")?, answer[end + 4..].to_vec()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_bytes_encode_as_one_path_segment() {
-        assert_eq!(path_part(b"plain-1"), "plain-1");
-        assert_eq!(path_part(b"a/b c\xff.."), "a%2Fb%20c%FF%2E%2E");
-    }
 }

@@ -24,14 +24,17 @@ mod translate;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use api::KeyType;
 use clap::{Args, Subcommand};
+use rdb::Key;
+use redis::SetAside;
 
-use crate::address::NodeAddress;
+use crate::address::{Endpoint, NodeAddress};
 use crate::{Exit, output};
 use commands::Expiries;
 use progress::Progress;
 use source::Source;
-use target::Target;
+use target::{Batch, Target};
 
 /// Copy the data of Redis or Valkey into the cluster: a dump file, or a running server or cluster
 #[derive(Debug, Args)]
@@ -127,6 +130,44 @@ impl Options {
             output::line(comparison.to_string())?;
             Ok(if comparison.is_equal() { Exit::Done } else { Exit::Broken })
         })
+    }
+}
+
+/// Connects to the cluster for [`replace_keys`].
+pub(crate) fn connect(endpoint: Endpoint) -> anyhow::Result<Target> {
+    Target::connect(endpoint)
+}
+
+/// Replaces keys by those of a dump, and by texts and bounded counters, which no dump can hold.
+pub(crate) fn replace_keys(
+    target: &mut Target,
+    dump: &Path,
+    others: &[SetAside],
+) -> anyhow::Result<Exit> {
+    import_files(target, &[dump.into()])?;
+    let now = crate::clock::date();
+    let living: Vec<_> = others.iter().filter(|it| it.0.expiry.is_none_or(|at| at > now)).collect();
+    for (Key { database, name, expiry }, kind, value) in living.iter().copied() {
+        let mut batch = Batch::default();
+        batch.select(*database);
+        batch.push(&[&b"DEL"[..], name]);
+        let left = expiry.map(|at| at.saturating_sub(crate::clock::date()).max(1).to_string());
+        match (kind, &left) {
+            (KeyType::Text, _) => batch.push(&[&b"TEXT.EDIT"[..], name, b"0", b"0", value]),
+            (_, None) => batch.push(&[&b"BOUNDED.ADD"[..], name, value]),
+            (_, Some(left)) => {
+                batch.push(&[&b"BOUNDED.ADD"[..], name, value, b"PX", left.as_bytes()]);
+            }
+        }
+        expiry
+            .filter(|_| *kind == KeyType::Text)
+            .inspect(|at| commands::expire(&mut batch, name, *at));
+        ensure!(batch.oversized.is_empty(), "the text {} is too long", compare::shown(name));
+        target.call(&batch)?;
+    }
+    match living.len() {
+        0 => Ok(Exit::Done),
+        count => output::line(format!("and {count} texts or bounded counters")),
     }
 }
 

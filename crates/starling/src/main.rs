@@ -3,8 +3,10 @@
 //! Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 cluster degraded, 5 check failed.
 
 mod address;
+mod backup;
 mod bench;
 mod cert;
+mod changes;
 mod check;
 mod client;
 mod clock;
@@ -55,7 +57,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Up(up::Up),
+    Up(Box<up::Up>),
     Serve(Box<serve::Serve>),
     Status(status::Status),
     Sim(Box<sim::Sim>),
@@ -63,6 +65,8 @@ enum Command {
     Keyspace(keyspace::Keyspace),
     Import(Box<import::Import>),
     Export(export::Export),
+    Backup(backup::Backup),
+    Changes(changes::Changes),
     Get(data::Get),
     Set(data::Set),
     Del(data::Del),
@@ -113,6 +117,8 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Keyspace(keyspace) => keyspace.run(),
         Command::Import(import) => import.run(),
         Command::Export(export) => export.run(),
+        Command::Backup(backup) => backup.run(),
+        Command::Changes(changes) => changes.run(),
         Command::Get(get) => get.run(),
         Command::Set(set) => set.run(),
         Command::Del(del) => del.run(),

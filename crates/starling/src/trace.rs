@@ -29,7 +29,7 @@ pub(crate) struct Trace {
 
 impl Trace {
     pub(crate) fn run(&self) -> anyhow::Result<Exit> {
-        let (keyspace, key) = (&self.keyspace, http_client::path_part(self.key.as_bytes()));
+        let (keyspace, key) = (&self.keyspace, http::percent::encode(self.key.as_bytes()));
         let path = format!("/v1/keyspaces/{keyspace}/keys/{key}/trace");
         let found = http_client::get(&http_client::address_of(&self.address)?, &path)?;
         output::line(if self.json { found.to_string() } else { show(&found) })?;

@@ -8,13 +8,16 @@ mod supervisor;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use crate::backup::dates::{self, Moment};
+use crate::backup::location::Location;
+use crate::backup::restore::Source;
 use crate::table::Table;
 use crate::{Exit, duration, output, status};
-use layout::Layout;
+use layout::{Layout, NAME};
 pub(crate) use local_cluster::LocalCluster;
 use supervisor::Supervisor;
 
@@ -47,6 +50,18 @@ pub(crate) struct Up {
     /// Encrypt everything, with certificates made for it in the directory
     #[arg(long)]
     tls: bool,
+    /// Back the cluster up into this directory or bucket, with a feed of changes
+    #[arg(long, value_name = "URL")]
+    archive: Option<String>,
+    /// Begin with the data of this archive; --data must be new
+    #[arg(long, value_name = "URL")]
+    restore: Option<String>,
+    /// The moment to restore: like 2031-05-04T07:08:09Z or '90s ago' [default: latest]
+    #[arg(long, value_name = "TIME", requires = "restore")]
+    to: Option<Moment>,
+    /// A file with the key of the archives
+    #[arg(long, value_name = "FILE", env = "STARLING_BACKUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
     #[command(flatten)]
     place: Directory,
 }
@@ -132,8 +147,19 @@ impl Up {
     }
 
     fn run_cluster(self) -> anyhow::Result<Exit> {
+        let root = absolute(&self.place.data)?;
+        let location = |url| Location { url, key_file: self.key_file.clone() };
+        let earlier = Layout::read(&root)?;
+        let is_new = earlier.is_none() || self.restore.is_none();
+        ensure!(is_new, "{} holds a cluster: a restore needs another --data", root.display());
+        let open = |url| Source::open(location(url), self.to.unwrap_or(Moment::Latest), false);
+        let source = self.restore.clone().map(open).transpose()?;
         let layout = Layout {
-            root: absolute(&self.place.data)?,
+            name: match &source {
+                Some(source) => format!("{NAME}@{}", dates::show(source.date)),
+                None => earlier.map_or_else(|| NAME.into(), |earlier| earlier.name),
+            },
+            root,
             nodes_count: self.nodes,
             datacenters_count: self.dcs,
             port: self.port,
@@ -142,10 +168,12 @@ impl Up {
         };
         layout.check()?;
         layout.check_earlier()?;
+        source.map_or(Ok(()), |source| restore(&layout, &source))?;
+        let archive = self.archive.clone().map(location);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let is_json = self.place.json;
         runtime.block_on(async {
-            Supervisor::new(layout)?.run(|layout| announce(layout, is_json)).await
+            Supervisor::new(layout, archive)?.run(|layout| announce(layout, is_json)).await
         })?;
         Ok(Exit::Done)
     }
@@ -214,6 +242,15 @@ impl Directory {
         }
         output::line(table.text())
     }
+}
+
+/// Writes the data directories of all nodes, or of none.
+fn restore(layout: &Layout, source: &Source) -> anyhow::Result<()> {
+    let restore_node = |node| source.restore_node(&layout.directory(node).join("starling.toml"));
+    let restored = layout.write().and_then(|()| {
+        layout.nodes().try_for_each(|node| restore_node(node).map(|said| output::note(&said)))
+    });
+    restored.inspect_err(|_| layout.remove())
 }
 
 /// Prints the ready line.

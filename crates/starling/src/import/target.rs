@@ -84,7 +84,7 @@ pub(super) fn first_words<'a>(args: impl Iterator<Item = &'a [u8]>) -> String {
 }
 
 /// A connection to one node, which is opened again when it has failed.
-pub(super) struct Target {
+pub(crate) struct Target {
     pub(super) endpoint: Endpoint,
     client: Option<Client>,
 }

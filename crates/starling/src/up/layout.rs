@@ -4,6 +4,7 @@
 //! DIR/cluster.json      how many nodes and datacenters, and the first port
 //! DIR/control           socket of the process that runs the cluster
 //! DIR/certs/            certificates, with --tls
+//! DIR/archiver/log      the log of the archiver, with --archive
 //! DIR/n1/starling.toml  configuration    DIR/n1/data  data directory
 //! DIR/n1/log            its log          DIR/n1/pid   its process, while it runs
 //! DIR/n1/cut            the nodes it is cut off from
@@ -29,6 +30,10 @@ use crate::{cert, status};
 const HTTP_PORT_OFFSET: u16 = 1000;
 /// The offset of a node's peer port from its Redis port.
 const PEER_PORT_OFFSET: u16 = 2000;
+/// The offset of the feed's port from the first node's Redis port.
+const FEED_PORT_OFFSET: u16 = 3000;
+/// The name of a cluster that is not restored.
+pub(super) const NAME: &str = "up";
 const NODES_COUNT_MAX: u16 = 64;
 /// Node certificates are recreated at every start.
 const CERTIFICATE_DAYS: u32 = 90;
@@ -39,6 +44,7 @@ pub(super) type Links = BTreeSet<(u16, u16)>;
 /// The shape of a local cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Layout {
+    pub(super) name: String,
     pub(super) root: PathBuf,
     /// Total number of nodes.
     pub(super) nodes_count: u16,
@@ -69,6 +75,7 @@ impl Layout {
         let value: Value = serde_json::from_str(&text).with_context(damaged)?;
         let number = |key: &str| value[key].as_u64().with_context(damaged);
         Ok(Some(Self {
+            name: value["name"].as_str().unwrap_or(NAME).into(),
             root: root.into(),
             nodes_count: u16::try_from(number("nodes")?)?,
             datacenters_count: u16::try_from(number("dcs")?)?,
@@ -92,10 +99,17 @@ impl Layout {
             write_file(&directory.join("cut"), "")?;
         }
         let description = json!({
-            "nodes": self.nodes_count, "dcs": self.datacenters_count,
+            "name": self.name, "nodes": self.nodes_count, "dcs": self.datacenters_count,
             "port": self.port, "dc_latency_ms": self.latency_ms, "tls": self.is_tls,
         });
         write_file(&self.root.join("cluster.json"), &description.to_string())
+    }
+
+    /// Removes a cluster that has never run.
+    pub(super) fn remove(&self) {
+        // What stays is refused by the next attempt.
+        self.nodes().for_each(|node| _ = fs::remove_dir_all(self.directory(node)));
+        let _ = fs::remove_file(self.root.join("cluster.json"));
     }
 
     /// The ids of all nodes.
@@ -121,6 +135,11 @@ impl Layout {
 
     pub(super) fn peers(&self, node: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port + PEER_PORT_OFFSET + node - 1).into()
+    }
+
+    /// Where the archiver serves the feed of changes; any port if the usual one is too high.
+    pub(super) fn feed(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.port.checked_add(FEED_PORT_OFFSET).unwrap_or(0)).into()
     }
 
     pub(super) fn certificates(&self) -> PathBuf {
@@ -229,9 +248,10 @@ impl Layout {
         let text = |path: &Path| json!(path.to_string_lossy()).to_string();
         let mut config = format!(
             "# Written by `starling up`; it will write it again.\n\
-             node_id = {node}\ncluster_id = \"up\"\ncluster_secret = \"{secret:016x}\"\n\
+             node_id = {node}\ncluster_id = \"{}\"\ncluster_secret = \"{secret:016x}\"\n\
              data_directory = {}\nsimulated_cuts = {}\nsimulated_latency_ms = {}\n\
              store_memory_max = \"{}mb\"\n",
+            self.name,
             text(&directory.join("data")),
             text(&directory.join("cut")),
             self.latency_ms,
@@ -279,6 +299,7 @@ mod tests {
 
     fn layout(root: &Path) -> Layout {
         Layout {
+            name: NAME.into(),
             root: root.into(),
             nodes_count: 5,
             datacenters_count: 2,

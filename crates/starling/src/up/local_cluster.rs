@@ -56,7 +56,8 @@ impl LocalCluster {
         let node = self.layout.node(name)?;
         let deadline = now() + START_TIMEOUT;
         while self.layout.status(node).is_err() {
-            let last_line = || process::last_log_line(&self.layout, node);
+            let last_line =
+                || process::Process::new(node, self.layout.directory(node)).last_log_line();
             ensure!(self.running()?.contains(&node), "node {node} exited: {}", last_line());
             ensure!(now() < deadline, "node {node} runs, but does not answer");
             sleep(process::POLL_INTERVAL);

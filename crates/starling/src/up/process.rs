@@ -1,5 +1,6 @@
-//! One node of a local cluster as a process of this machine.
+//! One node of a local cluster, or its archiver, as a process of this machine.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -8,30 +9,74 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::layout::Layout;
+use super::layout::{Layout, create_directory};
+use crate::backup::location::Location;
 
 #[derive(Debug)]
 pub(super) struct Process {
+    /// 0 for the archiver.
     pub(super) node: u16,
     directory: PathBuf,
+    arguments: Vec<OsString>,
     child: Option<Child>,
     is_paused: bool,
 }
 
 impl Process {
-    pub(super) const fn new(node: u16, directory: PathBuf) -> Self {
-        Self { node, directory, child: None, is_paused: false }
+    pub(super) fn new(node: u16, directory: PathBuf) -> Self {
+        let arguments =
+            vec!["serve".into(), "--config".into(), directory.join("starling.toml").into()];
+        Self { node, directory, arguments, child: None, is_paused: false }
+    }
+
+    pub(super) fn archiver(layout: &Layout, archive: Location) -> Self {
+        let directory = layout.root.join("archiver");
+        let mut arguments: Vec<OsString> = ["backup", "run", &archive.url].map(Into::into).into();
+        let mut add = |flag: &str, value: OsString| arguments.extend([flag.into(), value]);
+        add("--node", layout.redis(1).to_string().into());
+        add("--changes", layout.feed().to_string().into());
+        add("--scratch", directory.clone().into());
+        archive.key_file.into_iter().for_each(|path| add("--key-file", path.into()));
+        let files = [
+            ("--tls-ca", "ca.pem"),
+            ("--changes-certificate", "n1.pem"),
+            ("--changes-key", "n1.key"),
+        ];
+        for (flag, name) in files.into_iter().filter(|_| layout.is_tls) {
+            add(flag, layout.certificates().join(name).into());
+        }
+        Self { node: 0, directory, arguments, child: None, is_paused: false }
+    }
+
+    /// Whether it has said that it is ready, since its log had a length.
+    pub(super) fn is_ready_since(&self, length: usize) -> bool {
+        self.log()
+            .get(length..)
+            .is_some_and(|log| log.lines().any(|line| line.starts_with("ready:")))
+    }
+
+    pub(super) fn log(&self) -> String {
+        fs::read_to_string(self.directory.join("log")).unwrap_or_default()
+    }
+
+    /// The last line of its log, which usually explains its exit.
+    pub(super) fn last_log_line(&self) -> String {
+        let log = self.log();
+        log.lines()
+            .last()
+            .unwrap_or("it produced no output")
+            .trim_start_matches("starling: ")
+            .into()
     }
 
     /// Starts the node; it stops by itself if this process is gone.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "node {} is already running", self.node);
+        create_directory(&self.directory)?;
         let log = File::options().create(true).append(true).open(self.directory.join("log"))?;
         let child = Command::new(std::env::current_exe()?)
-            .arg("serve")
+            .args(&self.arguments)
             .args(["--parent", &std::process::id().to_string()])
-            .arg("--config")
-            .arg(self.directory.join("starling.toml"))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -105,12 +150,6 @@ impl Process {
     fn child(&mut self) -> anyhow::Result<&mut Child> {
         self.child.as_mut().with_context(|| format!("node {} is not running", self.node))
     }
-}
-
-/// The last line of a node's log, which usually explains its exit.
-pub(super) fn last_log_line(layout: &Layout, node: u16) -> String {
-    let text = fs::read_to_string(layout.directory(node).join("log")).unwrap_or_default();
-    text.lines().last().unwrap_or("it produced no output").trim_start_matches("starling: ").into()
 }
 
 /// How often processes are polled.

@@ -16,7 +16,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
 use super::layout::{Layout, Links, create_directory};
-use super::process::{POLL_INTERVAL, Process, last_log_line};
+use super::process::{POLL_INTERVAL, Process};
+use crate::backup::location::Location;
 use crate::{output, status};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +28,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct Supervisor {
     layout: Layout,
     processes: Vec<Process>,
+    archiver: Option<Process>,
     cuts: Links,
     is_stopping: bool,
     interrupted: Signal,
@@ -34,12 +36,13 @@ pub(super) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(super) fn new(layout: Layout) -> anyhow::Result<Self> {
+    pub(super) fn new(layout: Layout, archive: Option<Location>) -> anyhow::Result<Self> {
         let processes =
             layout.nodes().map(|node| Process::new(node, layout.directory(node))).collect();
         let interrupted = signal(SignalKind::interrupt())?;
         let terminated = signal(SignalKind::terminate())?;
         Ok(Self {
+            archiver: archive.map(|archive| Process::archiver(&layout, archive)),
             layout,
             processes,
             cuts: Links::new(),
@@ -77,7 +80,7 @@ impl Supervisor {
         for process in &mut self.processes {
             process.start()?;
         }
-        if !self.wait_until_ready().await? {
+        if !self.wait_until_ready().await? || !self.start_archiver().await? {
             return Ok(());
         }
         ready(&self.layout)?;
@@ -91,7 +94,7 @@ impl Supervisor {
             for process in &mut self.processes {
                 if process.ended().is_some() {
                     let node = process.node;
-                    bail!("node {node} did not start: {}", last_log_line(&self.layout, node));
+                    bail!("node {node} did not start: {}", process.last_log_line());
                 }
             }
             if self.layout.nodes().all(|node| is_ready(&self.layout, node)) {
@@ -102,6 +105,29 @@ impl Supervisor {
                 return Ok(false);
             }
         }
+    }
+
+    /// Starts the archiver, if there is one, and waits until the present can be restored; false if
+    /// a stop signal comes first.
+    async fn start_archiver(&mut self) -> anyhow::Result<bool> {
+        let Some(archiver) = &mut self.archiver else { return Ok(true) };
+        let (length, deadline) = (archiver.log().len(), Instant::now() + READY_TIMEOUT);
+        archiver.start()?;
+        // The first base of much data takes longer, and the cluster serves meanwhile.
+        while let Some(archiver) = &mut self.archiver
+            && !archiver.is_ready_since(length)
+            && Instant::now() < deadline
+        {
+            ensure!(
+                archiver.ended().is_none(),
+                "the archiver did not start: {}",
+                archiver.last_log_line()
+            );
+            if timeout(POLL_INTERVAL, self.stop_requested()).await.is_ok() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn supervise(&mut self, control: &UnixListener) -> anyhow::Result<()> {
@@ -119,6 +145,11 @@ impl Supervisor {
     }
 
     fn report_exits(&mut self) {
+        if let Some(archiver) = &mut self.archiver
+            && let Some(how) = archiver.ended()
+        {
+            output::note(&format!("the archiver died ({how}): {}", archiver.last_log_line()));
+        }
         for process in &mut self.processes {
             if let Some(how) = process.ended() {
                 let (node, root) = (process.node, self.layout.root.display());
@@ -199,10 +230,19 @@ impl Supervisor {
 
     /// Stops every node gracefully, and kills those that exceed the timeout.
     async fn stop(&mut self) -> anyhow::Result<()> {
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        // The archiver needs the nodes for the last writes.
+        if let Some(mut archiver) = self.archiver.take() {
+            archiver.ask_to_stop();
+            let end = Instant::now() + STOP_TIMEOUT / 2;
+            while archiver.pid().is_some() && archiver.ended().is_none() && Instant::now() < end {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            self.processes.push(archiver);
+        }
         for process in &mut self.processes {
             process.ask_to_stop();
         }
-        let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {
             self.processes
                 .retain_mut(|process| process.pid().is_some() && process.ended().is_none());

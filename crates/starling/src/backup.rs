@@ -1,0 +1,131 @@
+//! `starling backup`: archives a running cluster, and restores it to any moment.
+//!
+//! The rules are in the crate `archive`. Here are its buckets, its connections and its threads.
+
+pub(crate) mod dates;
+mod directory;
+mod keys;
+mod list;
+pub(crate) mod location;
+mod nodes;
+mod patient;
+pub(crate) mod restore;
+mod run;
+#[cfg(feature = "s3")]
+mod s3;
+pub(crate) mod scratch;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use archive::{Catalog, Player};
+use clap::{Args, Subcommand};
+use wire::archive::Request;
+
+use crate::address::NodeAddress;
+use crate::import::meter::{self, Meter};
+use crate::{Exit, output};
+use location::Location;
+use scratch::ScratchPlace;
+
+/// Back the cluster up while it runs, and restore it to any moment
+#[derive(Debug, Args)]
+#[command(after_help = "\
+URL is a directory, or s3://BUCKET/PREFIX with the usual AWS_ variables of the environment.
+
+Examples:
+  starling backup run /backups/shop
+  starling backup list /backups/shop
+  starling backup restore /backups/shop --to '5m ago' --keys 'cart:*'")]
+pub(crate) struct Backup {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Archive every write until it is stopped; a later run goes on where this one ends
+    Run(Box<run::Run>),
+    /// Archive the present moment, and end
+    Create(Box<run::Create>),
+    /// Show the moments that can be restored, and the bases
+    List(list::List),
+    /// Replay the whole archive, and compare it with the cluster's own digests
+    Verify {
+        #[command(flatten)]
+        location: Location,
+        #[command(flatten)]
+        scratch: ScratchPlace,
+    },
+    /// Restore a moment: into a node of a new cluster, into the running one, or as a dump file
+    Restore(Box<restore::Restore>),
+    /// Tell the nodes that no archiver will come again: they drop their history, and its alert
+    Stop(NodeAddress),
+}
+
+impl Backup {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        match self.action {
+            Action::Run(run) => run.run(),
+            Action::Create(create) => create.run(),
+            Action::List(list) => list.run(),
+            Action::Verify { location, scratch } => verify(&location, &scratch),
+            Action::Restore(restore) => restore.run(),
+            Action::Stop(node) => stop(&node),
+        }
+    }
+}
+
+/// Writes a line of the log.
+pub(crate) fn log(text: &str) {
+    output::note(&format!("{} {text}", dates::show(causality::Millis(crate::clock::date()))));
+}
+
+fn verify(location: &Location, scratch: &ScratchPlace) -> anyhow::Result<Exit> {
+    let (archive, scratch) = (location.open()?, scratch.create()?);
+    let (player, mut meter) =
+        (Player::new(archive.clone(), scratch.empty_store()?), Meter::start());
+    let verified = Catalog::load(&archive).and_then(|catalog| {
+        let all = catalog.next - catalog.first();
+        let verified = archive::verify((&archive, &catalog), player, &mut |so_far| {
+            let size = meter::size(so_far.played.size);
+            meter.show(|_| format!("verifying: {} of {all} objects, {size}", so_far.objects_count));
+        });
+        Ok((verified?, catalog.newest()))
+    });
+    drop(meter);
+    let (verified, newest) = match verified {
+        Err(error @ (archive::Error::Bucket { .. } | archive::Error::Store(_))) => {
+            return Err(error).context(location.to_string());
+        }
+        Err(error) => {
+            output::note(&format!("starling: {location}: {error}"));
+            return Ok(Exit::Broken);
+        }
+        Ok(verified) => verified,
+    };
+    let Some(newest) = newest else {
+        output::note(&format!("starling: {location} has no moment that can be restored"));
+        return Ok(Exit::Broken);
+    };
+    output::line(format!(
+        "sound up to {}: {} base(s), {} operations, {} of the cluster's digests compared",
+        dates::show(newest),
+        verified.bases_count,
+        verified.played.operations_count,
+        verified.played.sums_count,
+    ))
+}
+
+fn stop(node: &NodeAddress) -> anyhow::Result<Exit> {
+    let (seed, mut failed) = (node.endpoint()?, Vec::new());
+    let head = nodes::first_head(&seed)?;
+    for (id, (_, address)) in &head.cluster.members {
+        let endpoint = if *id == head.actor.node() { seed.clone() } else { seed.at(address)? };
+        let mut client = crate::client::Client::connect(&endpoint, Duration::from_secs(5));
+        let told = client.as_mut().map(|client| nodes::ask(client, &Request::Stop));
+        failed.extend((!told.is_ok_and(|answer| answer.is_ok())).then(|| id.0.to_string()));
+    }
+    ensure!(failed.is_empty(), "node {} did not answer: repeat this later", failed.join(" and "));
+    output::line("no node expects an archiver now")
+}

@@ -1,0 +1,76 @@
+//! `starling backup list`: what an archive can restore.
+
+use anyhow::Context as _;
+use archive::{Base, BaseState, Catalog, Quality, Span};
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::dates;
+use super::location::Location;
+use crate::import::meter;
+use crate::table::Table;
+use crate::{Exit, output};
+
+#[derive(Debug, Args)]
+pub(super) struct List {
+    #[command(flatten)]
+    location: Location,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl List {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let catalog = Catalog::load(&self.location.open()?).context(self.location.to_string())?;
+        let spans: Vec<Value> = catalog.spans().iter().map(describe_span).collect();
+        let bases = catalog.bases.iter().filter(|base| base.state != BaseState::Abandoned);
+        let bases: Vec<Value> = bases.map(describe_base).collect();
+        let exit = if catalog.newest().is_some() { Exit::Done } else { Exit::NotFound };
+        let text = match self.json {
+            true => {
+                let newest = catalog.newest().map(dates::show);
+                json!({ "newest": newest, "spans": spans, "bases": bases }).to_string()
+            }
+            false if spans.is_empty() => {
+                format!("nothing can be restored yet\n\n{}", table(&BASE_COLUMNS, &bases))
+            }
+            false => format!(
+                "{}\n\n{}",
+                table(&["from", "until", "moments"], &spans),
+                table(&BASE_COLUMNS, &bases)
+            ),
+        };
+        output::line(text).map(|_| exit)
+    }
+}
+
+const BASE_COLUMNS: [&str; 4] = ["base", "taken", "shards", "size"];
+
+pub(super) const fn quality_name(quality: Quality) -> &'static str {
+    match quality {
+        Quality::Whole => "whole",
+        Quality::Doubtful => "doubtful",
+        Quality::Gap => "gap",
+    }
+}
+
+fn describe_span(span: &Span) -> Value {
+    let (from, until) = (dates::show(span.from), dates::show(span.until));
+    json!({ "from": from, "until": until, "moments": quality_name(span.quality) })
+}
+
+fn describe_base(base: &Base) -> Value {
+    let size = match base.state {
+        BaseState::Complete(size) => meter::size(size),
+        BaseState::Copying | BaseState::Abandoned => "unfinished".into(),
+    };
+    let (taken, shards) = (dates::show(base.time.date), base.shards.len());
+    json!({ "base": base.id, "taken": taken, "shards": shards, "size": size })
+}
+
+fn table(columns: &[&str], rows: &[Value]) -> String {
+    let mut table = Table::new(columns);
+    rows.iter().for_each(|row| table.row(columns.iter().map(|column| &row[column])));
+    table.text()
+}
