@@ -99,8 +99,8 @@ fn every_type_comes_back_in_a_new_cluster_and_in_the_running_one() {
     let new = &mut restored.client(5);
     assert_eq!(say_all(new, READS), expected);
     let written =
-        say_all(new, "INCR n; BOUNDED.TAKE stock 2; XLEN x; EXISTS later; SELECT 1; INCR id");
-    assert_eq!(written, ["6", "5", "2", "0", "OK", "3"]);
+        say_all(new, "INCR n; BOUNDED.TAKE stock 7; XLEN x; EXISTS later; SELECT 1; INCR id");
+    assert_eq!(written, ["6", "1", "2", "0", "OK", "3"]);
     assert!(say(new, "STARLING KEYSPACE db1").contains("linearizable"));
     let (code, said) = run(&restored, &["backup", "create", &url]);
     assert!(code == 1 && said.contains("belongs to another cluster"), "{said}");
@@ -151,8 +151,46 @@ fn what_cannot_be_restored_is_named_and_leaves_nothing() {
     fs::write(&file, bytes).unwrap();
     let restore =
         || run(&up, &["backup", "restore", &url, "--config", &config, "--key-file", &key]);
+    let serve = || run(&up, &["serve", "--config", &config]).1;
+    assert!(serve().contains("begins with restored data"));
+    // What a restore leaves when it is killed.
+    fs::create_dir(path("data/store")).unwrap();
+    fs::write(path("data/store/part"), "").unwrap();
+    fs::write(path("data/restoring"), "").unwrap();
+    assert!(serve().contains("was interrupted"));
     assert!(restore().1.contains("64 of 64 shards, 1 keys"));
     assert!(restore().1.contains("is not empty"));
+    up.stop();
+}
+
+#[test]
+fn a_damaged_end_or_another_cluster_of_the_same_name_costs_no_earlier_moment() {
+    let (up, place) = (Up::start(binary(), &["--nodes", "1"]), TempDir::new().unwrap());
+    let path = |name: &str| place.path().join(name).display().to_string();
+    let (url, dump) = (path("archive"), path("dump.rdb"));
+    let restore = |to: &str| run(&up, &["backup", "restore", &url, "--to", to, "--dump", &dump]);
+    let create = |_| {
+        say(&mut up.client(1), "INCR n");
+        let said = run(&up, &["backup", "create", &url]).1;
+        let moment = said.split_whitespace().last().unwrap().to_owned();
+        assert_eq!(restore(&moment).0, 0, "{said}");
+        moment
+    };
+    let moments = [(); 4].map(create);
+    assert_eq!(run(&up, &["backup", "create", &url, "--keep", "7"]).0, 2);
+
+    let other = Up::start(binary(), &["--nodes", "1"]);
+    let (code, said) = run(&other, &["backup", "create", &url]);
+    assert!(code == 1 && said.contains("none of its writes"), "{said}");
+    other.stop();
+
+    fs::write(path("archive/latest"), "").unwrap();
+    assert_eq!((restore("latest").0, run(&up, &["backup", "verify", &url]).0), (0, 5));
+    let objects = fs::read_dir(path("archive/log")).unwrap().map(|it| it.unwrap().path());
+    fs::write(objects.max().unwrap(), "").unwrap();
+    let (code, said) = restore("latest");
+    assert!(code == 1 && said.contains("is damaged"), "{said}");
+    assert_eq!(restore(&moments[0]).0, 0);
     up.stop();
 }
 
@@ -205,5 +243,18 @@ fn the_feed_says_what_has_changed_to_those_who_may_read_it() {
     let (code, said) = run(&up, &["changes", &url, "--from", "data", "--match", "h*"]);
     let first: Value = serde_json::from_str(said.lines().next().unwrap()).unwrap();
     assert_eq!((code, summary(&first), said.lines().count()), (0, expected[6].into(), 2));
+
+    let url_of_feed = format!("127.0.0.1:{}", up.redis(1).port() + 3_000);
+    let _silent = [(); 300].map(|()| TcpStream::connect(&url_of_feed).unwrap());
+    assert_eq!(status("wait_ms=0", admin), 200);
+    say(client, "SET last 1");
+    moment(&up, &url);
+    let objects = fs::read_dir(format!("{url}/changes")).unwrap().map(|it| it.unwrap().path());
+    let objects: std::collections::BTreeSet<_> = objects.collect();
+    fs::remove_file(objects.iter().nth(1).unwrap()).unwrap();
+    for command in [&["backup", "verify", &url][..], &["changes", &url]] {
+        let (code, said) = run(&up, command);
+        assert!(code != 0 && said.contains("is missing"), "{said}");
+    }
     up.stop();
 }

@@ -80,6 +80,8 @@ pub enum Notice {
     BaseEnded(u64, BaseState),
     /// Moments are doubtful from now on.
     Doubtful(&'static str),
+    /// They no longer are.
+    Whole,
 }
 
 /// An archiver at work.
@@ -308,6 +310,7 @@ impl fmt::Display for Notice {
             Self::BaseEnded(id, BaseState::Complete(_)) => write!(f, "base {id} is complete"),
             Self::BaseEnded(id, _) => write!(f, "base {id} is abandoned"),
             Self::Doubtful(why) => write!(f, "moments are doubtful from now on: {why}"),
+            Self::Whole => write!(f, "moments are whole again"),
         }
     }
 }

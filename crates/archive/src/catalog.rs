@@ -7,11 +7,14 @@ use std::collections::BTreeMap;
 
 use causality::{Clock, Millis, NodeId};
 use codec::{DecodeError, coded_struct};
-use wire::archive::{Cluster, Logged};
+use wire::archive::{Cluster, Head, Logged};
 
 use crate::error::Error;
-use crate::objects::{Archive, LATEST, LOG, log_name, number_in};
-use crate::records::{Base, Doubt, Latest, LogObject, Record};
+use crate::objects::{Archive, LOG, log_name, number_in};
+use crate::records::{Base, Doubt, LogObject, Record};
+
+/// A smaller step back of the date is smoothed over.
+pub(crate) const STEP_BACK_MS_MAX: u64 = 10_000;
 
 /// What an archive holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +56,7 @@ impl Catalog {
     /// # Errors
     /// One of the log's last objects cannot be read.
     pub fn load(archive: &Archive) -> Result<Self, Error> {
-        let latest: Option<Latest> = archive.find(LATEST)?;
+        let latest = archive.latest()?;
         let known = latest.as_ref().and_then(|latest| latest.next.checked_sub(1));
         let later = archive.list(LOG, &known.map(log_name).unwrap_or_default())?;
         let Some(last) = later.last().and_then(|name| number_in(name)).or(known) else {
@@ -67,14 +70,56 @@ impl Catalog {
         let mut catalog = saved.ok_or_else(|| Error::damaged(&name, "it has no catalog"))?;
         for object in archive.logs(first + 1..last + 1) {
             let (name, object) = object?;
-            let mut records = object.records.iter();
-            records.try_for_each(|it| catalog.apply(it)).map_err(|it| Error::damaged(&name, it))?;
+            catalog.apply_all(&name, &object)?;
         }
         catalog.next = last + 1;
         if let Some(latest) = latest.filter(|latest| latest.next == catalog.next) {
             catalog.shards.iter_mut().zip(latest.through).for_each(|(it, date)| it.reach(date));
         }
         Ok(catalog)
+    }
+
+    /// Reads what an archive held before the damage that makes [`Self::load`] fail.
+    ///
+    /// # Errors
+    /// The bucket failed. `None` if no catalog is left.
+    pub fn salvage(archive: &Archive) -> Result<Option<Self>, Error> {
+        let read = |number| match archive.find::<LogObject>(&log_name(number)) {
+            Err(Error::Damaged { .. }) => Ok(None),
+            found => found,
+        };
+        for number in archive.list(LOG, "")?.iter().rev().filter_map(|name| number_in(name)) {
+            let Some(mut catalog) = read(number)?.and_then(|it| it.catalog) else { continue };
+            while let Some(object) = read(catalog.next)? {
+                let name = log_name(catalog.next);
+                catalog.apply_all(&name, &object)?;
+                catalog.next += 1;
+            }
+            return Ok(Some(catalog));
+        }
+        Ok(None)
+    }
+
+    /// Whether the archive has writes, and a node knows none of their actors: its cluster has only
+    /// the name in common with the one that was archived.
+    #[must_use]
+    pub fn is_stranger(&self, head: &Head) -> bool {
+        let mut known = head.shards.iter().flat_map(|(shard, told)| {
+            let sealed = head.sealed.as_ref().and_then(|all| all.get(shard));
+            let actors =
+                self.shards.get(usize::from(*shard)).into_iter().flat_map(|it| it.clock.iter());
+            actors.map(move |(actor, _)| {
+                told.clock.get(actor).is_some() || sealed.is_some_and(|it| it.is_retired(actor))
+            })
+        });
+        known.next().is_some_and(|first| !first) && !known.any(|other| other)
+    }
+
+    /// The first object of the log that can be played on complete bases of all shards.
+    #[must_use]
+    pub fn first_playable(&self) -> Option<u64> {
+        let first = |shard| Some(self.bases_of(shard).find(|base| base.is_complete())?.log + 1);
+        (0..).take(self.shards.len()).try_fold(0, |last, shard| Some(first(shard)?.max(last)))
     }
 
     /// The number of the oldest object of the log that is kept.
@@ -152,6 +197,11 @@ impl Catalog {
         Ok(())
     }
 
+    fn apply_all(&mut self, name: &str, object: &LogObject) -> Result<(), Error> {
+        let mut records = object.records.iter();
+        records.try_for_each(|it| self.apply(it)).map_err(|it| Error::damaged(name, it))
+    }
+
     fn add_base(&mut self, base: &Base, clocks: &BTreeMap<u16, Clock>) -> Result<(), DecodeError> {
         let date = base.time.date;
         for shard in base.shards.keys() {
@@ -164,6 +214,12 @@ impl Catalog {
             let new = Progress { clock, through, floor: date, ..Progress::default() };
             let old = std::mem::replace(self.shard_mut(*shard)?, new);
             self.end_doubt(old.doubt, date);
+        }
+        // When time has gone back in every shard, the doubts of dates to come are void.
+        let future = date.plus(STEP_BACK_MS_MAX);
+        if self.shards.iter().all(|shard| shard.through <= future) {
+            self.doubts.iter_mut().filter(|it| it.1 > future).for_each(|it| it.1 = date.minus(1));
+            self.doubts.retain(|(from, until)| from <= until);
         }
         self.bases.push(base.clone());
         Ok(())

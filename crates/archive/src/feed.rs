@@ -67,7 +67,7 @@ impl Feed {
         let catalog = Catalog::load(archive)?;
         let complete = |shard| catalog.bases_of(shard).filter(|base| base.is_complete());
         let shards: Vec<u16> = (0..archive.shard_count()).collect();
-        let is_playable = |end: &u64| shards.iter().all(|it| complete(*it).any(|it| it.log < *end));
+        let is_playable = |end: &u64| catalog.first_playable().is_some_and(|first| first <= *end);
         let newest = shards.iter().map(|shard| Some(complete(*shard).next_back()?.log + 1));
         let first = newest.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max());
         let Some(next) = end.filter(is_playable).or(first) else { return Ok(None) };

@@ -22,7 +22,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::bucket::{Bucket, BucketError, Creation};
 use crate::error::Error;
 use crate::mutation::Mutation;
-use crate::records::LogObject;
+use crate::records::{Latest, LogObject};
 
 const LABEL: &str = "archive";
 const MAGIC: &[u8] = b"starling archive";
@@ -161,6 +161,14 @@ impl Archive {
 
     pub(crate) fn get<T: Coded>(&self, name: &str) -> Result<T, Error> {
         self.find(name)?.ok_or_else(|| Error::Missing(name.into()))
+    }
+
+    /// Reads `latest`. Without it the newest moment is only earlier, so damage counts as absence.
+    pub(crate) fn latest(&self) -> Result<Option<Latest>, Error> {
+        match self.find(LATEST) {
+            Err(Error::Damaged { .. }) => Ok(None),
+            found => found,
+        }
     }
 
     /// Reads objects of the log in order, each with its name.

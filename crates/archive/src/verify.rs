@@ -6,9 +6,10 @@ use replica::SnapshotState;
 
 use crate::catalog::Catalog;
 use crate::error::Error;
-use crate::objects::{Archive, base_name};
+use crate::feed::reader::{ChangeReader, Position};
+use crate::objects::{Archive, LATEST, base_name};
 use crate::player::{Played, Player};
-use crate::records::{Base, BasePart, Record};
+use crate::records::{Base, BasePart, Latest, Record};
 
 /// What a verification has read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +46,15 @@ pub fn verify(
         }
         (verified.objects_count, verified.played) = (verified.objects_count + 1, player.played());
         progress(&verified);
+    }
+    archive.find::<Latest>(LATEST)?;
+    match Position::oldest(archive) {
+        Err(Error::NoFeed) => {}
+        oldest => {
+            let (end, mut reader) = (catalog.next, ChangeReader::new(archive.clone(), oldest?)?);
+            while reader.position().object() < end && reader.read()?.is_some() {}
+            reader.check()?;
+        }
     }
     Ok(verified)
 }

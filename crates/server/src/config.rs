@@ -49,6 +49,8 @@ pub struct Config {
     pub me: NodeId,
     /// The cluster's name, hashed: nodes of different clusters never talk.
     pub cluster: u64,
+    /// That name ends with a moment: the cluster was founded by a restore.
+    pub is_restored: bool,
     /// The shared secret that authenticates peers.
     pub secret: String,
     /// The password of the user `default`, if there is one.

@@ -95,6 +95,22 @@ pub(crate) fn name_of(level: Level) -> &'static str {
 #[derive(Clone, Copy, Debug)]
 pub struct Timestamp(pub Millis);
 
+impl Timestamp {
+    /// Reads a time of RFC 3339.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let format = &time::format_description::well_known::Rfc3339;
+        let nanos = time::OffsetDateTime::parse(text, format).ok()?.unix_timestamp_nanos();
+        u64::try_from(nanos / 1_000_000).ok().map(|millis| Self(Millis(millis)))
+    }
+
+    /// Reads the moment with which the name of a restored cluster ends.
+    #[must_use]
+    pub fn in_name(name: &str) -> Option<Self> {
+        Self::parse(name.rsplit_once('@')?.1)
+    }
+}
+
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nanos = i128::from(self.0.0) * 1_000_000;

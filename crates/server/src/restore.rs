@@ -3,7 +3,8 @@
 //! Invariant: the identity file is written last, so no node starts on an unfinished restore.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use causality::Incarnation;
 use cells::Keyspace;
@@ -14,7 +15,7 @@ use wire::HomeChoice;
 
 use crate::clock;
 use crate::config::Config;
-use crate::disk::identity::{DirectoryError, Identity};
+use crate::disk::identity::{self, DirectoryError, Identity, RESTORING, unusable};
 use crate::disk::store;
 use crate::serve::ServeError;
 
@@ -24,7 +25,7 @@ pub struct RestoredDirectory {
     identity: Identity,
     node: node::Config,
     /// `None` once it is finished.
-    store_path: Option<PathBuf>,
+    path: Option<PathBuf>,
 }
 
 impl RestoredDirectory {
@@ -33,7 +34,14 @@ impl RestoredDirectory {
     /// # Errors
     /// The directory is not empty, or cannot be used.
     pub fn create(config: &Config) -> Result<(Self, DurableStore), ServeError> {
-        let identity = match Identity::open(config, clock::wall()) {
+        let mut opened = Identity::open(config, clock::wall());
+        if let Err(DirectoryError::Unfinished(path)) = opened {
+            let lock = identity::lock(&path)?;
+            undo(&path).map_err(unusable(&path))?;
+            drop(lock);
+            opened = Identity::open(config, clock::wall());
+        }
+        let identity = match opened {
             Ok(identity) if identity.is_new() => identity,
             Ok(_) | Err(DirectoryError::Foreign { .. } | DirectoryError::Unknown(_)) => {
                 return Err(DirectoryError::NotEmpty(config.data.clone()).into());
@@ -41,7 +49,8 @@ impl RestoredDirectory {
             Err(error) => return Err(error.into()),
         };
         let node = config.of_node(identity.incarnation(), Origin::Founder);
-        let directory = Self { identity, node, store_path: Some(config.data.join("store")) };
+        fs::write(config.data.join(RESTORING), "").map_err(unusable(&config.data))?;
+        let directory = Self { identity, node, path: Some(config.data.clone()) };
         Ok((directory, store::open(config)?))
     }
 
@@ -76,7 +85,8 @@ impl RestoredDirectory {
         store.checkpoint()?;
         store.close()?;
         self.identity.set_incarnation(incarnation)?;
-        self.store_path = None;
+        // Beside an identity it means nothing.
+        self.path.take().into_iter().for_each(|path| _ = fs::remove_file(path.join(RESTORING)));
         Ok(homeless)
     }
 }
@@ -84,6 +94,15 @@ impl RestoredDirectory {
 impl Drop for RestoredDirectory {
     fn drop(&mut self) {
         // What cannot be removed keeps a node from starting there.
-        self.store_path.iter().for_each(|path| _ = std::fs::remove_dir_all(path));
+        self.path.iter().for_each(|path| _ = undo(path));
     }
+}
+
+/// Removes what an unfinished restore has written.
+fn undo(directory: &Path) -> io::Result<()> {
+    let store = directory.join("store");
+    if store.exists() {
+        fs::remove_dir_all(store)?;
+    }
+    fs::remove_file(directory.join(RESTORING))
 }

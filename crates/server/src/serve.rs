@@ -107,6 +107,9 @@ pub fn serve(
     ready: impl FnOnce(&str),
 ) -> Result<(), ServeError> {
     let identity = Identity::open(config, clock::wall())?;
+    if config.is_restored && identity.is_new() && join.is_none() {
+        return Err(DirectoryError::NotRestored(config.data.clone()).into());
+    }
     // Bind before joining: an admitted node must be able to serve.
     let ports = Ports::bind(config)?;
     let origin = origin(config, &identity, join)?;

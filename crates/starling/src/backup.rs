@@ -18,7 +18,8 @@ pub(crate) mod scratch;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use archive::{Catalog, Player};
+use archive::{Archive, Catalog, Error, Player, Verified};
+use causality::Millis;
 use clap::{Args, Subcommand};
 use wire::archive::Request;
 
@@ -26,7 +27,10 @@ use crate::address::NodeAddress;
 use crate::import::meter::{self, Meter};
 use crate::{Exit, output};
 use location::Location;
-use scratch::ScratchPlace;
+use scratch::{Scratch, ScratchPlace};
+
+/// A verification begins again when retention has overtaken it, so often in all.
+const VERIFICATIONS_COUNT_MAX: usize = 3;
 
 /// Back the cluster up while it runs, and restore it to any moment
 #[derive(Debug, Args)]
@@ -78,24 +82,56 @@ impl Backup {
 
 /// Writes a line of the log.
 pub(crate) fn log(text: &str) {
-    output::note(&format!("{} {text}", dates::show(causality::Millis(crate::clock::date()))));
+    output::note(&format!("{} {text}", dates::show(Millis(crate::clock::date()))));
+}
+
+/// Reads what an archive holds, and whether that is all: if its end is damaged, this says so and
+/// returns what is before.
+fn load_catalog(location: &Location, archive: &Archive) -> anyhow::Result<(Catalog, bool)> {
+    let loaded = match Catalog::load(archive) {
+        Err(error @ (Error::Missing(_) | Error::Damaged { .. })) => {
+            output::note(&format!("starling: {location}: {error}; only earlier moments are left"));
+            Catalog::salvage(archive).and_then(|left| Ok((left.ok_or(error)?, false)))
+        }
+        loaded => loaded.map(|catalog| (catalog, true)),
+    };
+    loaded.context(location.to_string())
+}
+
+/// Verifies an archive; `None` if retention has deleted a part of it meanwhile.
+fn verify_once(
+    archive: &Archive,
+    scratch: &Scratch,
+) -> Result<Option<(Verified, Option<Millis>)>, Error> {
+    let (catalog, mut meter) = (Catalog::load(archive)?, Meter::start());
+    let player = Player::new(archive.clone(), scratch.empty_store()?);
+    let all = catalog.next - catalog.first();
+    let verified = archive::verify((archive, &catalog), player, &mut |so_far| {
+        let size = meter::size(so_far.played.size);
+        meter.show(|_| format!("verifying: {} of {all} objects, {size}", so_far.objects_count));
+    });
+    match verified {
+        Err(Error::Missing(_) | Error::Gone(_))
+            if Catalog::load(archive)?.bases.first().map(|it| it.id)
+                != catalog.bases.first().map(|it| it.id) =>
+        {
+            Ok(None)
+        }
+        verified => Ok(Some((verified?, catalog.newest()))),
+    }
 }
 
 fn verify(location: &Location, scratch: &ScratchPlace) -> anyhow::Result<Exit> {
-    let (archive, scratch) = (location.open()?, scratch.create()?);
-    let (player, mut meter) =
-        (Player::new(archive.clone(), scratch.empty_store()?), Meter::start());
-    let verified = Catalog::load(&archive).and_then(|catalog| {
-        let all = catalog.next - catalog.first();
-        let verified = archive::verify((&archive, &catalog), player, &mut |so_far| {
-            let size = meter::size(so_far.played.size);
-            meter.show(|_| format!("verifying: {} of {all} objects, {size}", so_far.objects_count));
-        });
-        Ok((verified?, catalog.newest()))
-    });
-    drop(meter);
+    let (archive, mut verified) = (location.open()?, None);
+    for _ in 0..VERIFICATIONS_COUNT_MAX {
+        verified = verify_once(&archive, &scratch.create()?).transpose();
+        if verified.is_some() {
+            break;
+        }
+    }
+    let verified = verified.context("retention deletes objects before they are verified")?;
     let (verified, newest) = match verified {
-        Err(error @ (archive::Error::Bucket { .. } | archive::Error::Store(_))) => {
+        Err(error @ (Error::Bucket { .. } | Error::Store(_))) => {
             return Err(error).context(location.to_string());
         }
         Err(error) => {

@@ -17,7 +17,7 @@ use crate::backup::location::Location;
 use crate::backup::restore::Source;
 use crate::table::Table;
 use crate::{Exit, duration, output, status};
-use layout::{Layout, NAME};
+use layout::{Layout, NAME, RESTORING};
 pub(crate) use local_cluster::LocalCluster;
 use supervisor::Supervisor;
 
@@ -149,7 +149,15 @@ impl Up {
     fn run_cluster(self) -> anyhow::Result<Exit> {
         let root = absolute(&self.place.data)?;
         let location = |url| Location { url, key_file: self.key_file.clone() };
-        let earlier = Layout::read(&root)?;
+        let mut earlier = Layout::read(&root)?;
+        if self.restore.is_some() && root.join(RESTORING).exists() {
+            earlier.take().inspect(Layout::remove);
+        }
+        ensure!(
+            !root.join(RESTORING).exists(),
+            "a restore into {} was interrupted: repeat it",
+            root.display()
+        );
         let is_new = earlier.is_none() || self.restore.is_none();
         ensure!(is_new, "{} holds a cluster: a restore needs another --data", root.display());
         let open = |url| Source::open(location(url), self.to.unwrap_or(Moment::Latest), false);
@@ -247,8 +255,11 @@ impl Directory {
 /// Writes the data directories of all nodes, or of none.
 fn restore(layout: &Layout, source: &Source) -> anyhow::Result<()> {
     let restore_node = |node| source.restore_node(&layout.directory(node).join("starling.toml"));
+    let mark = layout.root.join(RESTORING);
     let restored = layout.write().and_then(|()| {
-        layout.nodes().try_for_each(|node| restore_node(node).map(|said| output::note(&said)))
+        std::fs::write(&mark, "")?;
+        layout.nodes().try_for_each(|node| restore_node(node).map(|said| output::note(&said)))?;
+        Ok(std::fs::remove_file(&mark)?)
     });
     restored.inspect_err(|_| layout.remove())
 }

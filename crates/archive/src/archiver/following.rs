@@ -9,6 +9,7 @@ use super::choice::Role;
 use super::pass::{Pass, Status};
 use super::source::{Seen, SeenShard, Task};
 use super::{Archiver, Notice, SPARE_POLL_MS};
+use crate::catalog::STEP_BACK_MS_MAX;
 use crate::mutation::Mutation;
 use crate::records::{Doubt, Record};
 
@@ -18,8 +19,6 @@ const CANDIDATE_MS_MAX: u64 = 30_000;
 const SUMS_INTERVALS_COUNT: u64 = 5;
 /// A write may count this much later than it was made; more makes the time between doubtful.
 const LATE_MS_MAX: u64 = 100;
-/// A smaller step back of the date is smoothed over.
-const STEP_BACK_MS_MAX: u64 = 10_000;
 
 impl Archiver {
     pub(super) fn on_head(&mut self, node: NodeId, head: Head) {
@@ -205,6 +204,8 @@ impl Archiver {
         if !equal.is_empty() {
             let from = self.floor(shards).max(head.time.date);
             self.writer.push(Record::Settled { from, shards: equal });
+            let is_over = self.writer.catalog.shards.iter().all(|shard| shard.doubt.is_none());
+            self.notices.extend(is_over.then_some(Notice::Whole));
         }
     }
 

@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::change::{Change, ChangesPart};
+use crate::catalog::Catalog;
 use crate::error::Error;
-use crate::objects::{Archive, CHANGES, LATEST, changes_name, number_in};
-use crate::records::Latest;
+use crate::objects::{Archive, CHANGES, changes_name, number_in};
 
 /// The end of the feed is first looked for among so many of the last objects.
 const RECENT_COUNT: u64 = 256;
@@ -40,19 +40,24 @@ impl Position {
         Self::before(archive, end_of_feed(archive)?)
     }
 
-    /// Returns the position before the oldest change from which the feed is unbroken.
+    /// Returns the position before the oldest change.
     ///
     /// # Errors
-    /// As [`Self::newest`].
+    /// As [`Self::newest`]; or a later object is missing.
     pub fn oldest(archive: &Archive) -> Result<Self, Error> {
         let names = archive.list(CHANGES, "")?;
         let firsts =
             names.iter().filter_map(|it| number_in(it).filter(|at| *it == changes_name(*at, 0)));
-        let unbroken = firsts.fold(None, |run: Option<(u64, u64)>, number| match run {
-            Some((first, last)) if last + 1 == number => Some((first, number)),
-            _ => Some((number, number)),
-        });
-        Self::before(archive, unbroken.map(|(first, _)| first))
+        let firsts: Vec<u64> = firsts.collect();
+        let Some([last, next]) = firsts.array_windows().rfind(|[one, next]| one + 1 != *next)
+        else {
+            return Self::before(archive, firsts.first().copied());
+        };
+        // A feed leaves objects out only if retention has overtaken it.
+        match Catalog::load(archive)?.first_playable().is_some_and(|first| first <= last + 1) {
+            true => Err(Error::Missing(changes_name(last + 1, 0))),
+            false => Self::before(archive, Some(*next)),
+        }
     }
 
     /// Returns the object of the log whose changes follow.
@@ -122,12 +127,12 @@ impl ChangeReader {
     /// `Gone` if it has been deleted, or the position lies beyond the feed.
     pub fn check(&self) -> Result<(), Error> {
         let Position { number, .. } = self.position;
-        let (name, end) =
-            (changes_name(number, self.part), Position::newest(&self.archive)?.number);
-        if number > end {
+        // Retention leaves no feed at all if that has stood still for long enough.
+        let (name, end) = (changes_name(number, self.part), end_of_feed(&self.archive)?);
+        if end.is_some_and(|end| number > end) {
             return Err(Error::Gone(format!("the feed has not reached {}", self.position)));
         }
-        match number == end || self.archive.find::<ChangesPart>(&name)?.is_some() {
+        match Some(number) == end || self.archive.find::<ChangesPart>(&name)?.is_some() {
             true => Ok(()),
             false => Err(Error::Gone(format!(
                 "the changes after {} are gone: {name} is missing",
@@ -139,7 +144,7 @@ impl ChangeReader {
 
 /// Returns the first object of the log whose changes are not all written.
 pub(super) fn end_of_feed(archive: &Archive) -> Result<Option<u64>, Error> {
-    let recent = archive.find::<Latest>(LATEST)?.and_then(|it| it.next.checked_sub(RECENT_COUNT));
+    let recent = archive.latest()?.and_then(|it| it.next.checked_sub(RECENT_COUNT));
     let mut names =
         archive.list(CHANGES, &recent.map(|it| changes_name(it, 0)).unwrap_or_default())?;
     if names.is_empty() && recent.is_some() {

@@ -17,7 +17,8 @@ pub struct Selection {
     pub dialect: Dialect,
     /// Fields of hashes lose their expiry.
     pub drops_field_expiry: bool,
-    /// Texts and bounded counters are set aside, instead of becoming strings.
+    /// Texts and bounded counters are set aside, instead of becoming strings, and functions are
+    /// left out.
     pub sets_aside: bool,
 }
 
@@ -37,7 +38,7 @@ impl LocalExport {
     pub fn new(selection: Selection, shard_count: u16) -> Self {
         let Selection { database, pattern, dialect, drops_field_expiry, sets_aside } = selection;
         let export = Export {
-            has_libraries: database.is_some() || pattern.is_some(),
+            has_libraries: sets_aside || database.is_some() || pattern.is_some(),
             databases: database.map_or(0..KEYSPACE_COUNT, |number| number..number + 1),
             pattern,
             set_aside: sets_aside.then(Vec::new),

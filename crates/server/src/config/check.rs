@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::memory::{STORE_MEMORY_MIN, store_memory};
 use super::units::{Size, Span};
 use super::{Address, Config, ConfigError, Flush, Listen, Member, Settings};
+use crate::Timestamp;
 use crate::log::{Format, LEVELS, Log};
 use crate::tls::{ClientsTls, TlsConfig};
 
@@ -47,6 +48,7 @@ impl Settings {
             me,
             members,
             listen,
+            is_restored: settings.cluster_id.as_deref().and_then(Timestamp::in_name).is_some(),
             cluster: xxh3_64(required(settings.cluster_id, "cluster_id")?.as_bytes()),
             secret,
             tls,

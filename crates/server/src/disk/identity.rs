@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DIR/lock            held by the process that serves the directory
+//! DIR/restoring       is there while a restore writes the store
 //! DIR/identity.toml   cluster, node, incarnation, and a checksum of all
 //! ```
 //!
@@ -22,6 +23,9 @@ use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::config::Config;
+
+/// The file by which an unfinished restore is known.
+pub(crate) const RESTORING: &str = "restoring";
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, Error)]
@@ -52,6 +56,15 @@ pub enum DirectoryError {
     /// A restore would replace what it has.
     #[error("{0} is not empty: a restore needs a new `data_directory`")]
     NotEmpty(PathBuf),
+    /// A restore has not ended.
+    #[error("a restore into {0} was interrupted, or still runs: repeat it")]
+    Unfinished(PathBuf),
+    /// It is empty, and the node would found its shards without the restored data.
+    #[error(
+        "{0} is empty, and this cluster begins with restored data: run `starling backup restore \
+         --config` here too. If the cluster has run and only this node's data is lost, pass --join"
+    )]
+    NotRestored(PathBuf),
     /// The identity file is corrupt.
     #[error(
         "{path} is damaged ({what}): remove the whole data directory to have this node fetch \
@@ -106,6 +119,9 @@ impl Identity {
         make_private(directory).map_err(unusable(directory))?;
         let path = directory.join("identity.toml");
         let known = read(&path)?;
+        if known.is_none() && directory.join(RESTORING).exists() {
+            return Err(DirectoryError::Unfinished(directory.clone()));
+        }
         if known.is_none() && !is_unused(directory)? {
             return Err(DirectoryError::Unknown(directory.clone()));
         }
@@ -214,7 +230,7 @@ fn is_unused(directory: &Path) -> Result<bool, DirectoryError> {
     Ok(true)
 }
 
-fn lock(directory: &Path) -> Result<File, DirectoryError> {
+pub(crate) fn lock(directory: &Path) -> Result<File, DirectoryError> {
     let path = directory.join("lock");
     let file = File::create(&path).map_err(unusable(&path))?;
     match file.try_lock() {

@@ -5,8 +5,6 @@ use std::str::FromStr;
 use causality::Millis;
 use server::Timestamp;
 use server::config::Span;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The moment that a restore is to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,11 +18,8 @@ impl FromStr for Moment {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let ago = |span: &str| {
-            let Span(span_ms) =
-                span.parse().ok().filter(|_| span.ends_with(char::is_alphabetic))?;
-            Some(Millis(crate::clock::date()).minus(span_ms))
-        };
+        let ago = |text| Some(Millis(crate::clock::date()).minus(span(text).ok()?.0));
+        let parse = |text| Timestamp::parse(text).map(|it| it.0);
         match text.strip_suffix(" ago").map_or_else(|| parse(text), ago) {
             Some(date) => Ok(Self::At(date)),
             None if text == "latest" => Ok(Self::Latest),
@@ -35,10 +30,10 @@ impl FromStr for Moment {
     }
 }
 
-/// Reads a time of RFC 3339.
-pub(crate) fn parse(text: &str) -> Option<Millis> {
-    let nanos = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos();
-    u64::try_from(nanos / 1_000_000).ok().map(Millis)
+/// Reads a duration that has a unit: to keep "7" must not mean milliseconds.
+pub(super) fn span(text: &str) -> Result<Span, &'static str> {
+    let span = text.parse().ok().filter(|_| text.ends_with(char::is_alphabetic));
+    span.ok_or("expected a duration with its unit, like 90s, 10m, 3h or 7d")
 }
 
 pub(crate) fn show(date: Millis) -> String {

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow};
@@ -68,8 +69,11 @@ impl Keys {
         let draft = path.with_added_extension("new");
         let written =
             write_dump(&mut node, (selection, Now { instant: Instant(0), time, date }), &draft);
-        let set_aside = written.inspect_err(|_| _ = std::fs::remove_file(&draft))?;
-        std::fs::rename(&draft, &path)?;
+        let named = written.and_then(|set_aside| {
+            let renamed = std::fs::rename(&draft, &path);
+            renamed.map(|()| set_aside).with_context(|| format!("cannot write {}", path.display()))
+        });
+        let set_aside = named.inspect_err(|_| _ = std::fs::remove_file(&draft))?;
         drop(node);
         output::line(format!("read the keys as of {}", dates::show(source.date)))?;
         match target {
@@ -114,7 +118,8 @@ fn write_dump(
     path: &Path,
 ) -> anyhow::Result<Vec<SetAside>> {
     let cannot = || format!("cannot write {}", path.display());
-    let mut file = BufWriter::new(File::create(path).with_context(cannot)?);
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let mut file = BufWriter::new(file.with_context(cannot)?);
     let mut export = LocalExport::new(selection, node.settings().now.shard_count);
     let (mut meter, mut size) = (Meter::start(), 0);
     while let Some(bytes) =

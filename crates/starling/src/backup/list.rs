@@ -1,7 +1,6 @@
 //! `starling backup list`: what an archive can restore.
 
-use anyhow::Context as _;
-use archive::{Base, BaseState, Catalog, Quality, Span};
+use archive::{Base, BaseState, Quality, Span};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -22,11 +21,15 @@ pub(super) struct List {
 
 impl List {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let catalog = Catalog::load(&self.location.open()?).context(self.location.to_string())?;
+        let (catalog, is_sound) = super::load_catalog(&self.location, &self.location.open()?)?;
         let spans: Vec<Value> = catalog.spans().iter().map(describe_span).collect();
         let bases = catalog.bases.iter().filter(|base| base.state != BaseState::Abandoned);
         let bases: Vec<Value> = bases.map(describe_base).collect();
-        let exit = if catalog.newest().is_some() { Exit::Done } else { Exit::NotFound };
+        let exit = match catalog.newest() {
+            _ if !is_sound => Exit::Broken,
+            Some(_) => Exit::Done,
+            None => Exit::NotFound,
+        };
         let text = match self.json {
             true => {
                 let newest = catalog.newest().map(dates::show);

@@ -69,7 +69,11 @@ impl Restore {
 impl Source {
     pub(crate) fn open(location: Location, to: Moment, is_forced: bool) -> anyhow::Result<Self> {
         let archive = location.open()?;
-        let catalog = Catalog::load(&archive).context(location.to_string())?;
+        let (catalog, is_sound) = super::load_catalog(&location, &archive)?;
+        ensure!(
+            is_sound || is_forced || to != Moment::Latest,
+            "{location}: the latest moment is lost: choose one with --to, or add --force"
+        );
         let date = choose(&catalog, to, is_forced).context(location.to_string())?;
         Ok(Self { location, archive, catalog, date, is_forced })
     }
@@ -180,9 +184,8 @@ fn client_keys_count(replica: &replica::Replica) -> u64 {
     replica.key_count() - replica.key_count_of(cells::Keyspace::OWN)
 }
 
-/// The moment in a cluster's name.
-pub(crate) fn moment_in(name: &str) -> Option<Millis> {
-    dates::parse(name.rsplit_once('@')?.1)
+fn moment_in(name: &str) -> Option<Millis> {
+    server::Timestamp::in_name(name).map(|moment| moment.0)
 }
 
 /// A node's settings, as `starling serve --config` would have them.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use archive::{Archive, Archiver, Catalog, Error, Options, Quality};
 use causality::{Instant, Millis};
 use clap::Args;
@@ -38,7 +38,7 @@ pub(super) struct Run {
     #[command(flatten)]
     common: Common,
     /// For how long moments stay restorable
-    #[arg(long, value_name = "DURATION", default_value = "7d")]
+    #[arg(long, value_name = "DURATION", value_parser = dates::span, default_value = "7d")]
     keep: Span,
     /// How often the log is written [default: 1s, and 200ms in a directory]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
@@ -55,7 +55,7 @@ pub(super) struct Create {
     #[command(flatten)]
     common: Common,
     /// Delete what no restore to a moment of this age or younger needs [default: nothing]
-    #[arg(long, value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION", value_parser = dates::span)]
     keep: Option<Span>,
 }
 
@@ -64,11 +64,14 @@ struct Common {
     #[command(flatten)]
     location: Location,
     /// How often all data is copied again
-    #[arg(long, value_name = "DURATION", default_value = "1d")]
+    #[arg(long, value_name = "DURATION", value_parser = dates::span, default_value = "1d")]
     base_interval: Span,
     /// The most bytes of such a copy that a node is asked for in a second
     #[arg(long, value_name = "SIZE", default_value = "50mb")]
     rate: Size,
+    /// Go on although the cluster has none of the writes that the archive has
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     node: NodeAddress,
 }
@@ -112,6 +115,9 @@ impl Run {
                 Err(error @ Error::Overtaken(_)) => {
                     log(&format!("{error}: standing by"));
                     stand_by(&driver.archive, &is_stopped);
+                    if is_stopped.load(Ordering::Relaxed) {
+                        return Ok(Exit::Done);
+                    }
                     driver = self.common.start(options.clone())?;
                 }
                 Err(error) if logged_at.is_none_or(|at| driver.now().since(at) >= REMINDER_MS) => {
@@ -168,7 +174,7 @@ impl Create {
         }
         drop(meter);
         driver.finish().context(location.to_string())?;
-        let catalog = driver.archiver.catalog();
+        let catalog = &Catalog::load(&driver.archive).context(location.to_string())?;
         archive::sweep(&driver.archive, catalog).context(location.to_string())?;
         let last = catalog.spans().pop().context("nothing was archived")?;
         if driver.is_restorable() {
@@ -194,6 +200,13 @@ impl Common {
             Ok(head) => {
                 let date = Millis(head.time.0.saturating_add_signed(head.calendar_ahead_ms));
                 let archive = self.location.open_or_create(&head.cluster)?;
+                let catalog = Catalog::load(&archive).context(self.location.to_string())?;
+                ensure!(
+                    self.force || !catalog.is_stranger(&head),
+                    "{}: the cluster has the name of the archived one, but none of its writes. \
+                     Choose another place; with --force, retention will delete what is there",
+                    self.location
+                );
                 (archive, head.cluster, Some(head.actor.node()), date)
             }
             // The archive knows other members.

@@ -45,7 +45,10 @@ impl Authority {
         }
         let known = self.known.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let others = members.iter().filter_map(|member| http_client::http_of(member).ok());
+        let mut why = String::new();
+        let others = members.iter().filter_map(|member| {
+            http_client::http_of(member).inspect_err(|error| why = format!(": {error:#}")).ok()
+        });
         let target = ChangesQuery { pattern: None, from: None, ..*query }.target();
         for node in known.into_iter().chain(others) {
             let answer = match http_client::exchange(&node, ("GET", &target), authorization) {
@@ -61,7 +64,8 @@ impl Authority {
             *self.known.lock().unwrap_or_else(PoisonError::into_inner) = Some(node);
             return answer;
         }
-        Err(Problem::not_ready("no node says what this user may read").response())
+        Err(Problem::not_ready(&format!("no node tells the archiver what this user may read{why}"))
+            .response())
     }
 }
 

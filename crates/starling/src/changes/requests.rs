@@ -46,13 +46,20 @@ struct Session<'a> {
 #[error("refused")]
 struct Refusal(Response);
 
-pub(super) fn serve(server: &FeedServer, socket: TcpStream) -> anyhow::Result<()> {
+/// Answers one request. `heard` is called when its user is known.
+pub(super) fn serve(
+    server: &FeedServer,
+    socket: TcpStream,
+    heard: &dyn Fn(),
+) -> anyhow::Result<()> {
     socket.set_read_timeout(Some(HEAD_TIMEOUT))?;
     socket.set_write_timeout(Some(WRITE_TIMEOUT))?;
     socket.set_nodelay(true)?;
     let mut stream = server::tls::accept(socket, server.tls.as_ref())?;
     let answered = read_request(&mut stream).and_then(|request| {
         let mut session = Session::open(server, &request)?;
+        let _place = server.admit().ok_or_else(|| refuse(Problem::busy("too many readers")))?;
+        heard();
         let start =
             String::from_utf8_lossy(session.query.from.as_deref().unwrap_or(b"now")).parse();
         match start.map_err(|why| refuse(Problem::bad_parameter(&format!("from: {why}"))))? {

@@ -1,8 +1,9 @@
 //! The feed inside an archiver: the thread that writes it, and the port at which it is read.
 
-use std::net::{SocketAddr, TcpListener};
+use std::collections::BTreeMap;
+use std::net::{Shutdown, SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ use crate::clock;
 
 /// The most readers at a time; each has a thread.
 const READERS_COUNT_MAX: usize = 256;
+/// The most connections whose user is not known yet; the oldest makes room.
+const SILENT_COUNT_MAX: usize = 64;
 /// How often threads look whether there is a new object.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 /// The pauses while a base is awaited, and after a failure.
@@ -72,7 +75,7 @@ pub(crate) struct FeedServer {
     pub(super) written_count: AtomicU64,
     /// The date of the next expiry; 0 if there is none.
     next_expiry: AtomicU64,
-    readers_count: AtomicUsize,
+    readers: Arc<()>,
 }
 
 impl FeedOptions {
@@ -121,7 +124,7 @@ impl Listening {
             stored_count: AtomicU64::new(0),
             written_count: AtomicU64::new(0),
             next_expiry: AtomicU64::new(0),
-            readers_count: AtomicUsize::new(0),
+            readers: Arc::default(),
         });
         let (writing, accepting, archive) =
             (Arc::clone(&server), Arc::clone(&server), location.open_in(patient)?);
@@ -176,20 +179,30 @@ impl FeedServer {
     }
 
     fn accept(self: &Arc<Self>, listener: &TcpListener) {
-        for socket in listener.incoming() {
-            let Ok(socket) = socket else {
+        let silent = Arc::new(Mutex::new(BTreeMap::new()));
+        for (number, socket) in (0_u64..).zip(listener.incoming()) {
+            let Ok((socket, handle)) = socket.and_then(|it| Ok((it.try_clone()?, it))) else {
                 clock::sleep(BASE_PAUSE);
                 continue;
             };
-            if self.readers_count.load(Ordering::Relaxed) < READERS_COUNT_MAX {
-                self.readers_count.fetch_add(1, Ordering::Relaxed);
-                let server = Arc::clone(self);
-                clock::spawn(move || {
-                    // A reader that is gone or too slow comes again with its position.
-                    let _ = requests::serve(&server, socket);
-                    server.readers_count.fetch_sub(1, Ordering::Relaxed);
-                });
+            let mut all = silent.lock().unwrap_or_else(PoisonError::into_inner);
+            all.insert(number, handle);
+            if all.len() > SILENT_COUNT_MAX {
+                all.pop_first().inspect(|(_, oldest)| _ = oldest.shutdown(Shutdown::Both));
             }
+            let (server, silent) = (Arc::clone(self), Arc::clone(&silent));
+            clock::spawn(move || {
+                let heard =
+                    || drop(silent.lock().unwrap_or_else(PoisonError::into_inner).remove(&number));
+                // A reader that is gone or too slow comes again with its position.
+                let _ = requests::serve(&server, socket, &heard);
+                heard();
+            });
         }
+    }
+
+    /// Returns a place among the readers, which is free again when it is dropped.
+    pub(super) fn admit(&self) -> Option<Arc<()>> {
+        Some(Arc::clone(&self.readers)).filter(|it| Arc::strong_count(it) <= READERS_COUNT_MAX + 1)
     }
 }

@@ -34,6 +34,8 @@ const PEER_PORT_OFFSET: u16 = 2000;
 const FEED_PORT_OFFSET: u16 = 3000;
 /// The name of a cluster that is not restored.
 pub(super) const NAME: &str = "up";
+/// The file that is there while `--restore` writes the nodes' directories.
+pub(super) const RESTORING: &str = "restoring";
 const NODES_COUNT_MAX: u16 = 64;
 /// Node certificates are recreated at every start.
 const CERTIFICATE_DAYS: u32 = 90;
@@ -109,7 +111,9 @@ impl Layout {
     pub(super) fn remove(&self) {
         // What stays is refused by the next attempt.
         self.nodes().for_each(|node| _ = fs::remove_dir_all(self.directory(node)));
-        let _ = fs::remove_file(self.root.join("cluster.json"));
+        for name in ["cluster.json", RESTORING] {
+            let _ = fs::remove_file(self.root.join(name));
+        }
     }
 
     /// The ids of all nodes.
