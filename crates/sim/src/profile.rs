@@ -29,7 +29,7 @@ pub struct Profile {
 
 impl Profile {
     /// Every profile.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self { name: "mixed", draw: mixed },
         Self { name: "narrow", draw: narrow },
         Self { name: "small", draw: small },
@@ -55,6 +55,7 @@ impl Profile {
         Self { name: "homes", draw: homes },
         Self { name: "linearizable", draw: linearizable },
         Self { name: "backups", draw: backups },
+        Self { name: "deposed", draw: deposed },
     ];
 
     /// Finds a profile by name.
@@ -313,11 +314,28 @@ fn backups(rng: &mut Rng) -> Setup {
         9 | 10 => truncated(rng),
         11 | 12 => behind(rng),
         13..=16 => applications(rng),
+        22 => members(rng),
+        23 => homes(rng),
         _ => mixed(rng),
     };
     let log_history_size =
         *pick(rng, &[0, 16 << 10, setup.log_history_size, setup.log_history_size]);
     Setup { has_archive: true, log_history_size, ..setup }
+}
+
+/// An archiver follows busy primaries that are cut off again and again. Nothing excuses a gap.
+fn deposed(rng: &mut Rng) -> Setup {
+    Setup {
+        has_archive: true,
+        shards: *pick(rng, &[4, 4, 4, 4, 4, 64]),
+        sessions: 0,
+        clients: 8,
+        duration_ms: 20_000,
+        ask_every_ms: 30,
+        faults: vec!["cut", "cut", "kill"],
+        fault_every_ms: Some(1_500),
+        ..Setup::default()
+    }
 }
 
 /// Wall clocks drift and are hours off, at one node or all, while keys of every type expire.

@@ -99,6 +99,12 @@ impl Node<dyn Store> {
         }
     }
 
+    /// Whether this node can still withdraw a write.
+    #[must_use]
+    pub fn is_tentative(&self, shard: u16, dot: Dot) -> bool {
+        self.cx.replicas.get(shard).is_some_and(|replica| replica.is_tentative(dot))
+    }
+
     /// Runs a read on the replica here, whatever its level: for restored data that no cluster has.
     pub fn read_locally(&mut self, call: &Call) -> Outcome {
         assert!(!call.operation.is_write(), "nothing is replicated from here");

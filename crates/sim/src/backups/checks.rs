@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use archive::{Archive, Catalog, ChangeReader, Feed, Goal, Player, Position, Quality};
-use causality::{Clock, Counters, Millis};
+use causality::{Clock, Counters, Dot, Millis};
 
 use super::copy::{Copy, text};
 use super::{Backups, empty_store};
@@ -43,7 +43,7 @@ pub(super) struct Seen {
 /// The cluster at one time.
 struct Sample {
     at: Millis,
-    /// The writes of present primaries that a majority has flushed.
+    /// The writes of present primaries that a majority has flushed, as those primaries know.
     committed: Clocks,
     /// All that the running actors have minted.
     minted: Clocks,
@@ -72,7 +72,9 @@ impl Seen {
                     && is_running
                     && node.has_lease(*shard)
                 {
-                    committed.entry(*shard).or_default().insert_all(actor, &Counters::up_to(*base));
+                    let is_settled = |it: &u64| !node.is_tentative(*shard, Dot::new(actor, *it));
+                    let settled = Counters::up_to((1..=*base).rfind(is_settled).unwrap_or(0));
+                    committed.entry(*shard).or_default().insert_all(actor, &settled);
                 }
             }
         }
@@ -224,11 +226,7 @@ impl Backups {
             Ok(all)
         };
         let before = read_all().map_err(text)?;
-        let first_base = |shard| {
-            let mut bases = catalog.bases.iter().filter(|base| base.is_complete());
-            bases.find(|base| base.shards.contains_key(&shard)).map_or(0, |base| base.log)
-        };
-        let playable = (0..archive.shard_count()).map(first_base).fold(from.object(), u64::max);
+        let playable = from.object().max(catalog.first_playable().unwrap_or(1) - 1);
         let kept = format!("changes/{playable:012}~");
         self.bucket.sound.objects().retain(|it, _| !it.starts_with("changes/") || *it < kept);
         run_feed().map_err(text)?;
@@ -304,7 +302,16 @@ fn restore(archive: &Archive, catalog: &Catalog, date: Millis) -> Result<Clocks,
     player.ignore_digests();
     let shards: Vec<u16> = (0..archive.shard_count()).collect();
     player.restore(catalog, (&shards, Goal::Date(date)), &mut |_| {}).map_err(text)?;
-    Ok(player.finish().0.iter().map(|replica| (replica.shard(), replica.whole_clock())).collect())
+    let ((replicas, mut store), mut clocks) = (player.finish(), Clocks::new());
+    for mut replica in replicas {
+        let (shard, before) = (replica.shard(), (replica.whole_clock(), replica.sum()));
+        replica.seal_all(&mut store).map_err(|error| error.to_string())?;
+        if (replica.whole_clock(), replica.sum()) != before || !replica.clock().is_empty() {
+            return Err(format!("changes shard {shard} when it retires the old actors"));
+        }
+        clocks.insert(shard, before.0);
+    }
+    Ok(clocks)
 }
 
 /// Whether nodes may have other rows than their operations give.

@@ -2,6 +2,7 @@
 //! once in hundreds of seeds, and in other seeds whenever the protocol changes.
 
 use api::Level;
+use archive::Mutation as A;
 use node::{CoordinationConfig, Mutation as M};
 use sim::{Mix, Mutation, Noise, Profile, Setup};
 
@@ -29,6 +30,9 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
                 flush_ms_max: 20,
                 ..usual
             });
+        }
+        Mutation::Archive(A::WithdrawnTaken | A::LatenessUnsaid | A::RetentionDropsBase) => {
+            return Some(variant("deposed", seed));
         }
         _ => return None,
     };
@@ -66,6 +70,7 @@ pub(crate) fn aimed_at(mutation: Mutation, seed: u64) -> Option<Setup> {
             mix: Mix::values(1),
             ..lossy(seed)
         },
+        M::TentativeArchived => variant("deposed", seed),
         M::ForwardedTwice | M::AnswerToAnyCall => variant("small", seed).shipped(),
         M::LevelInOldOwnersOnly | M::ServedBeforeReady => moving(seed),
         _ => return None,

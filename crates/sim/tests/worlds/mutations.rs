@@ -182,6 +182,15 @@ fn wrong_rules_of_bounded_counters_are_caught() {
 }
 
 #[test]
+fn wrong_rules_of_backups_are_caught() {
+    let known = [20, 3, 35, 21, 41, 93, 80, 41, 14, 1, 22, 2, 61, 14];
+    for (mutation, known) in archive::Mutation::ALL.into_iter().zip(known) {
+        check_caught_in("backups", Mutation::Archive(mutation), known, 300);
+    }
+    check_caught_in("backups", Mutation::Node(node::Mutation::TentativeArchived), 6, 300);
+}
+
+#[test]
 fn time_mutations_are_caught() {
     for mutation in node::Mutation::OF_TIME {
         check_caught_in("clocks", Mutation::Node(mutation), 0, 400);

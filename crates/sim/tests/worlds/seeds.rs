@@ -170,6 +170,38 @@ fn large() {
 }
 
 #[test]
+fn backups() {
+    check("backups", 24, 30);
+}
+
+#[test]
+fn deposed() {
+    check("deposed", 4, 30);
+}
+
+/// A follower had it, and its primary never learned that.
+#[test]
+fn a_withdrawn_write_is_archived_from_when_it_comes_back() {
+    pass_plan("deposed", &Plan::draw(226, profile("deposed").variant(226)));
+}
+
+#[test]
+fn doubts_of_a_time_that_was_ahead_end_when_it_goes_back() {
+    pass("backups", 1_278);
+}
+
+#[test]
+fn a_reader_begins_again_when_retention_has_left_no_feed() {
+    pass("backups", 1_027);
+}
+
+/// The empty removal that a withdrawal leaves had the time of the write before it.
+#[test]
+fn a_restore_has_nothing_of_a_later_withdrawal() {
+    pass("backups", 10);
+}
+
+#[test]
 fn editors() {
     check("editors", 20, 40);
 }
