@@ -34,11 +34,10 @@ impl Settings {
         let mut members = members(&settings, me)?;
         let own = members.iter_mut().find(|member| member.id() == me);
         let listen = listen(&settings, own.expect("checked with the list"))?;
-        let log = logging(&settings, me)?;
+        let (log, verification) = (logging(&settings, me)?, verification(&settings)?);
         let (founding, stated) = cluster_settings(&settings)?;
         let coordination = coordination(&settings, founding)?;
         let (tls, secret) = (tls(&settings)?, secret(&settings)?);
-        let verification = verification(&settings)?;
         let is_guarded = choice(&settings.auth, "auth", &[("on", true), ("off", false)])?;
         let given_memory = settings.store_memory_max.map(Size::in_memory);
         let password = settings.password_file.as_deref();
