@@ -251,7 +251,10 @@ impl World<'_> {
             self.run_for(1_000);
             reason = self.with_archive(|_, world, archive| lag_of(world, archive)).err();
         }
+        let is_led = |shard| self.processes().any(|node| node.has_lease(shard));
         let checked = match reason {
+            // A majority of a shard's earlier owners was removed: writes wait for an operator.
+            Some(_) if self.setup.has_changes() && !(0..self.setup.shards).all(is_led) => Ok(()),
             Some(reason) => Err(reason),
             None => self.with_archive(Backups::check_end),
         };

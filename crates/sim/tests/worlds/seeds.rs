@@ -186,6 +186,16 @@ fn a_withdrawn_write_is_archived_from_when_it_comes_back() {
 }
 
 #[test]
+fn slow_links_do_not_move_the_dates_of_an_archive() {
+    pass("backups", 5_226);
+}
+
+#[test]
+fn an_archive_stays_doubtful_while_a_shard_can_have_no_primary() {
+    pass("backups", 5_381);
+}
+
+#[test]
 fn doubts_of_a_time_that_was_ahead_end_when_it_goes_back() {
     pass("backups", 1_278);
 }
