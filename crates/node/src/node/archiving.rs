@@ -21,9 +21,6 @@ use crate::mutation::Mutation;
 
 /// A pin that is not used for this long ends.
 const IDLE_MS_MAX: u64 = 60_000;
-/// A smaller difference between the calendar and cluster time may come from slow links, and would
-/// date writes before they were made.
-const STEP_MS_MIN: i64 = 1_000;
 /// The most pins; the oldest makes room.
 const PINS_COUNT_MAX: usize = 8;
 /// A page of the log is so many pages of a snapshot sync. An archiver gets one in a turn, so it
@@ -178,12 +175,12 @@ impl Node<dyn Store> {
     ) -> Head {
         let cx = &self.cx;
         let members = self.members().into_iter().filter(|member| !member.state.is_out());
-        let (homes, ahead_ms) = (cx.membership.roster.homes.iter(), self.calendar_ahead_ms());
+        let homes = cx.membership.roster.homes.iter();
         Head {
             actor: cx.config.actor(),
             position: mark.position,
             time: Millis(mark.time),
-            calendar_ahead_ms: if ahead_ms.abs() < STEP_MS_MIN { 0 } else { ahead_ms },
+            calendar_ahead_ms: self.calendar_ahead_ms(),
             is_unordered: mark.is_unordered,
             is_one_scope: cx.topology.is_one_scope(),
             cluster: Cluster {

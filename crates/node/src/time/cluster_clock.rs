@@ -132,6 +132,8 @@ pub(crate) struct ClusterClock {
     wall: i64,
     /// The last known time of the majority of wall clocks.
     calendar: i64,
+    /// The largest error of the readings that `calendar` is from.
+    calendar_error_ms: i64,
     agreement: ClockAgreement,
     trust: Trust,
     doubted_until: Option<Instant>,
@@ -168,6 +170,7 @@ impl ClusterClock {
             time,
             wall,
             calendar: wall,
+            calendar_error_ms: 0,
             agreement: ClockAgreement::Unknown,
             trust,
             doubted_until: is_doubted.then(|| clocks.now.plus(DOUBT_MS)),
@@ -198,7 +201,7 @@ impl ClusterClock {
         // Smaller offsets are measurement noise, and would keep a date from reading back as set.
         const NOISE_MS: i64 = 20;
         let ahead_ms = self.calendar - self.time;
-        if ahead_ms.abs() > NOISE_MS { ahead_ms } else { 0 }
+        if ahead_ms.abs() > NOISE_MS + self.calendar_error_ms { ahead_ms } else { 0 }
     }
 
     /// Notes what the wall clock shows.
@@ -358,7 +361,7 @@ impl ClusterClock {
                 if has_enough { ClockAgreement::NoMajority } else { ClockAgreement::Unknown };
             return None;
         }
-        self.calendar = median(&group);
+        (self.calendar, self.calendar_error_ms) = (median(&group), self.slack_ms);
         let ahead_ms = self.wall - self.calendar;
         let is_right = ahead_ms.abs() <= BOUND_MS;
         self.agreement =
