@@ -116,11 +116,8 @@ impl Default for Options {
 
 impl Archiver {
     /// Goes on where an archive ends, with the members that it knows and those of `cluster`.
-    ///
-    /// # Errors
-    /// The archive's catalog cannot be read.
-    pub fn open(archive: Archive, options: Options, cluster: &Cluster) -> Result<Self, Error> {
-        let catalog = Catalog::load(&archive)?;
+    #[must_use]
+    pub fn new(archive: Archive, catalog: Catalog, options: Options, cluster: &Cluster) -> Self {
         let (known, bases) = (catalog.cluster.clone(), catalog.bases.clone());
         let mut archiver = Self {
             shards: catalog.shards.iter().map(|_| ShardState::default()).collect(),
@@ -135,7 +132,7 @@ impl Archiver {
         for base in bases.iter().filter(|base| base.state == BaseState::Copying) {
             archiver.end_base(base.id, BaseState::Abandoned);
         }
-        Ok(archiver)
+        archiver
     }
 
     /// Returns the requests that are due, each with its node.

@@ -10,7 +10,7 @@ use codec::{DecodeError, coded_struct};
 use wire::archive::{Cluster, Head, Logged};
 
 use crate::error::Error;
-use crate::objects::{Archive, LOG, log_name, number_in};
+use crate::objects::{Archive, End, LOG, log_name, number_in};
 use crate::records::{Base, Doubt, LogObject, Record};
 
 /// A smaller step back of the date is smoothed over.
@@ -56,10 +56,8 @@ impl Catalog {
     /// # Errors
     /// One of the log's last objects cannot be read.
     pub fn load(archive: &Archive) -> Result<Self, Error> {
-        let latest = archive.latest()?;
-        let known = latest.as_ref().and_then(|latest| latest.next.checked_sub(1));
-        let later = archive.list(LOG, &known.map(log_name).unwrap_or_default())?;
-        let Some(last) = later.last().and_then(|name| number_in(name)).or(known) else {
+        let End { next, through } = archive.end()?;
+        let Some(last) = next.checked_sub(1) else {
             let shards = vec![Progress::default(); archive.shard_count().into()];
             return Ok(Self { shards, ..Self::default() });
         };
@@ -72,10 +70,8 @@ impl Catalog {
             let (name, object) = object?;
             catalog.apply_all(&name, &object)?;
         }
-        catalog.next = last + 1;
-        if let Some(latest) = latest.filter(|latest| latest.next == catalog.next) {
-            catalog.shards.iter_mut().zip(latest.through).for_each(|(it, date)| it.reach(date));
-        }
+        catalog.next = next;
+        catalog.shards.iter_mut().zip(through).for_each(|(it, date)| it.reach(date));
         Ok(catalog)
     }
 

@@ -34,7 +34,7 @@ pub use feed::reader::{ChangeReader, Position};
 pub use feed::{Feed, read_all_data};
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
-pub use objects::{Archive, Random};
+pub use objects::{Archive, End, Random};
 pub use player::{Goal, Played, Player};
 pub use records::{Base, BaseState, Time};
 pub use retention::sweep;

@@ -13,6 +13,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use causality::Millis;
 use codec::{Coded, coded_struct};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -61,6 +62,15 @@ pub struct Archive {
     key: Option<Arc<[u8]>>,
     random: Random,
     mutation: Option<Mutation>,
+}
+
+/// Where a log ends. It changes as long as an archiver gets on.
+#[derive(Debug, PartialEq, Eq)]
+pub struct End {
+    /// The number of the next object.
+    pub(crate) next: u64,
+    /// By shard, the date up to which nothing has happened since the last; it may be empty.
+    pub(crate) through: Vec<Millis>,
 }
 
 pub(crate) fn log_name(number: u64) -> String {
@@ -161,6 +171,19 @@ impl Archive {
 
     pub(crate) fn get<T: Coded>(&self, name: &str) -> Result<T, Error> {
         self.find(name)?.ok_or_else(|| Error::Missing(name.into()))
+    }
+
+    /// Returns where the log ends, without reading any of it.
+    ///
+    /// # Errors
+    /// The bucket failed.
+    pub fn end(&self) -> Result<End, Error> {
+        let latest = self.latest()?;
+        let known = latest.as_ref().and_then(|latest| latest.next.checked_sub(1));
+        let later = self.list(LOG, &known.map(log_name).unwrap_or_default())?;
+        let next = later.last().and_then(|name| number_in(name)).or(known).map_or(0, |it| it + 1);
+        let through = latest.filter(|latest| latest.next == next).map(|latest| latest.through);
+        Ok(End { next, through: through.unwrap_or_default() })
     }
 
     /// Reads `latest`. Without it the newest moment is only earlier, so damage counts as absence.

@@ -144,7 +144,10 @@ impl Backups {
         };
         let (bucket, random) = (Arc::clone(&self.bucket) as _, self.random());
         let archive = Archive::open_or_create(&bucket, self.key, &random, &head.cluster);
-        let open = |it| Archiver::open(world.mutated(it), self.options.clone(), &head.cluster);
+        let open = |archive| {
+            let catalog = Catalog::load(&archive)?;
+            Ok(Archiver::new(world.mutated(archive), catalog, self.options.clone(), &head.cluster))
+        };
         match archive.and_then(open) {
             Ok(archiver) => {
                 self.started_count += 1;

@@ -173,6 +173,14 @@ coded_struct!(Head {
     sealed,
 });
 
+impl Head {
+    /// Returns its time by the calendar.
+    #[must_use]
+    pub const fn date(&self) -> Millis {
+        Millis(self.time.0.saturating_add_signed(self.calendar_ahead_ms))
+    }
+}
+
 /// One replica at a mark.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardHead {

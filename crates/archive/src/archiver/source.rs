@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use causality::{Actor, Clock, Instant, Millis, NodeId, Sealed};
+use causality::{Actor, Clock, Instant, NodeId, Sealed};
 use wire::archive::{Head, Report, Request, Sum};
 
 use super::bases::{Copy, Pinning};
@@ -132,6 +132,7 @@ impl Source {
 
     /// Completes a head with the retired actors that it has left out.
     pub(super) fn complete(&mut self, head: Head, datacenter: &str) -> Seen {
+        let date = head.date();
         if let Some(sealed) = head.sealed {
             self.sealed = (head.sealed_hash, sealed);
         }
@@ -151,7 +152,6 @@ impl Source {
                 );
             }
         }
-        let date = Millis(head.time.0.saturating_add_signed(head.calendar_ahead_ms));
         let near = head.cluster.members.iter().filter(|(_, (own, _))| own == datacenter);
         Seen {
             actor: head.actor,

@@ -196,9 +196,8 @@ impl Create {
 impl Common {
     fn start(&self, options: Options) -> anyhow::Result<Driver> {
         let seed = self.node.endpoint()?;
-        let (archive, cluster, seed_node, date) = match first_head(&seed) {
+        let (archive, catalog, cluster, seed_node, date) = match first_head(&seed) {
             Ok(head) => {
-                let date = Millis(head.time.0.saturating_add_signed(head.calendar_ahead_ms));
                 let archive = self.location.open_or_create(&head.cluster)?;
                 let catalog = Catalog::load(&archive).context(self.location.to_string())?;
                 ensure!(
@@ -207,17 +206,19 @@ impl Common {
                      Choose another place; with --force, retention will delete what is there",
                     self.location
                 );
-                (archive, head.cluster, Some(head.actor.node()), date)
+                let date = head.date();
+                (archive, catalog, head.cluster, Some(head.actor.node()), date)
             }
             // The archive knows other members.
             Err(error)
                 if options.is_continuous && error.downcast_ref::<std::io::Error>().is_some() =>
             {
                 let archive = self.location.open().map_err(|_| error)?;
-                let cluster = Catalog::load(&archive).context(self.location.to_string())?.cluster;
+                let catalog = Catalog::load(&archive).context(self.location.to_string())?;
+                let cluster = catalog.cluster.clone();
                 let is_seed = |(_, (_, address)): &(_, &(String, String))| *address == seed.address;
                 let seed_node = cluster.members.iter().find(is_seed).map(|(node, _)| *node);
-                (archive, cluster, seed_node, Millis(clock::date()))
+                (archive, catalog, cluster, seed_node, Millis(clock::date()))
             }
             Err(error) => return Err(error),
         };
@@ -227,8 +228,7 @@ impl Common {
             base_rate: self.rate.0.max(1 << 16),
             ..options
         };
-        let archiver = Archiver::open(archive.clone(), options, &cluster);
-        let archiver = archiver.context(self.location.to_string())?;
+        let archiver = Archiver::new(archive.clone(), catalog, options, &cluster);
         let nodes = Nodes::new(seed, seed_node);
         Ok(Driver { archive, archiver, nodes, started: clock::now(), date, failing: None })
     }
@@ -320,7 +320,7 @@ fn stand_by(archive: &Archive, is_stopped: &AtomicBool) {
     let (mut last, mut still_ms) = (None, 0);
     while still_ms < STANDBY_MS && !is_stopped.load(Ordering::Relaxed) {
         clock::sleep(Duration::from_millis(2 * RETRY_MS));
-        let state = Catalog::load(archive).ok().map(|catalog| (catalog.next, catalog.floor()));
+        let state = archive.end().ok();
         still_ms = if state.is_some() && state == last { still_ms + 2 * RETRY_MS } else { 0 };
         last = state;
     }
