@@ -213,7 +213,7 @@ impl Catalog {
         }
         // When time has gone back in every shard, the doubts of dates to come are void.
         let future = date.plus(STEP_BACK_MS_MAX);
-        if self.shards.iter().all(|shard| shard.through <= future) {
+        if self.shards.iter().all(|shard| shard.floor <= future) {
             self.doubts.iter_mut().filter(|it| it.1 > future).for_each(|it| it.1 = date.minus(1));
             self.doubts.retain(|(from, until)| from <= until);
         }

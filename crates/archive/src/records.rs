@@ -132,6 +132,12 @@ impl Time {
         }
     }
 
+    /// The time of a record that is made now and gets a date. After the calendar has gone back that
+    /// date may be hours ahead, and keys must not expire by it.
+    pub(crate) fn dated(self, date: Millis) -> Self {
+        Self { date, cluster: self.at(date).cluster.min(self.cluster) }
+    }
+
     /// The date of a cluster time.
     pub(crate) const fn date_of(self, cluster: Millis) -> Millis {
         Millis(cluster.0.saturating_add(self.date.0).saturating_sub(self.cluster.0))

@@ -125,7 +125,7 @@ impl Archiver {
         if !shards.iter().all(|shard| head.shards[shard].clock.covers(catalog.clock(*shard))) {
             return self.end_pin(node, Some(pin));
         }
-        let time = head.time.at(self.floor(shards).max(head.time.date));
+        let time = head.time.dated(self.floor(shards).max(head.time.date));
         let (id, log, state) = (catalog.next_base(), catalog.next, BaseState::Copying);
         let base =
             Base { id, log, time, shards: shards.iter().map(|it| (*it, None)).collect(), state };

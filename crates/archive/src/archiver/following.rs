@@ -141,7 +141,7 @@ impl Archiver {
             {
                 self.writer.push(Record::Late { from, until: floor.minus(1) });
             }
-            self.writer.push(Record::Unit { time: head.at(floor), entries: unit.entries });
+            self.writer.push(Record::Unit { time: head.dated(floor), entries: unit.entries });
         }
     }
 
@@ -227,7 +227,7 @@ impl Archiver {
             }
         }
         if !sums.is_empty() {
-            let time = head.time.at(self.floor(shards).max(head.time.date));
+            let time = head.time.dated(self.floor(shards).max(head.time.date));
             self.writer.push(Record::Sums { time, sums });
         }
     }
@@ -254,7 +254,7 @@ impl Archiver {
                     || self.now.since(*since) >= self.options.lost_after_ms
                     || clock.iter().any(|(actor, _)| seen.sealed.is_retired(actor))
             });
-            let why = match catalog.shard(shard).through {
+            let why = match catalog.shard(shard).floor {
                 _ if catalog.bases_of(shard).next().is_none() => Some("it is the first"),
                 _ if !seen.is_primary => None,
                 _ if is_lost && !keeps_lost => {

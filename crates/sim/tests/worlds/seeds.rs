@@ -196,8 +196,15 @@ fn an_archive_stays_doubtful_while_a_shard_can_have_no_primary() {
 }
 
 #[test]
+fn no_key_expires_in_the_feed_because_the_calendar_goes_back() {
+    pass("backups", 30_329);
+}
+
+#[test]
 fn doubts_of_a_time_that_was_ahead_end_when_it_goes_back() {
-    pass("backups", 1_278);
+    for seed in [1_278, 30_363] {
+        pass("backups", seed);
+    }
 }
 
 #[test]
