@@ -188,7 +188,12 @@ impl Catalog {
                 let oldest = self.bases.iter().map(|base| base.time.date).min().unwrap_or_default();
                 self.doubts.retain(|(_, last)| *last >= oldest);
             }
-            Record::Sums { .. } => {}
+            Record::Sums { time, sums } => {
+                for shard in sums.keys() {
+                    let progress = self.shard_mut(*shard)?;
+                    progress.floor = progress.floor.max(time.date);
+                }
+            }
         }
         Ok(())
     }

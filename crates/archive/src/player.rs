@@ -157,10 +157,11 @@ impl Player {
         Ok(self.store.checkpoint()?)
     }
 
-    /// Lets time pass in a shard.
+    /// Lets time pass in a shard. Dates stand still after the calendar has gone back, and keys
+    /// still expire.
     pub(crate) fn reach(&mut self, shard: u16, time: Time) {
-        if let Some(shard) = self.shards.get_mut(&shard).filter(|it| it.time.date < time.date) {
-            shard.time = Time { cluster: time.cluster.max(shard.time.cluster), ..time };
+        if let Some(Shard { time: Time { date, cluster }, .. }) = self.shards.get_mut(&shard) {
+            (*date, *cluster) = (time.date.max(*date), time.cluster.max(*cluster));
         }
     }
 
