@@ -20,4 +20,5 @@ pub use connection::LoadError;
 pub use keys::{Distribution, Keys};
 pub use load::{Plan, run};
 pub use mix::{Mix, MixError};
+pub use requests::Encoder;
 pub use results::{Point, Results, Statistics};

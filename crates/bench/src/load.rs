@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use crate::clock;
 use crate::connection::{Connection, LoadError};
 use crate::keys::Keys;
-use crate::mix::{Action, Mix};
-use crate::requests::encode;
+use crate::mix::Mix;
+use crate::requests::{Action, Encoder};
 use crate::results::{Results, Tallies};
 use crate::server_cpu::Servers;
 use crate::worker::Worker;
@@ -34,6 +34,8 @@ pub struct Plan {
     pub warmup: Duration,
     /// How long to measure.
     pub duration: Duration,
+    /// How many requests to send and measure, in place of a warm-up and a duration.
+    pub requests: Option<u64>,
     /// The request mix.
     pub mix: Mix,
     /// The key distribution.
@@ -52,6 +54,8 @@ pub(crate) struct Shared<'a> {
     pub(crate) start: Instant,
     /// Keys inserted since the beginning.
     inserted: AtomicU64,
+    /// How many more requests may be sent.
+    left: AtomicU64,
     is_measuring: AtomicBool,
     is_over: AtomicBool,
 }
@@ -70,9 +74,7 @@ pub fn run(plan: &Plan) -> Result<Results, LoadError> {
     // Connections are assigned round-robin, so the first ones cover each server once.
     let one_each = plan.servers.len().min(connections.len());
     let servers = Servers::find(&mut connections[..one_each]);
-    if plan.is_filled {
-        fill(plan, &mut connections[0])?;
-    }
+    prepare(plan, &mut connections[0])?;
     for connection in &mut connections {
         connection.set_nonblocking()?;
     }
@@ -85,31 +87,46 @@ pub fn run(plan: &Plan) -> Result<Results, LoadError> {
         plan,
         start: clock::now(),
         inserted: AtomicU64::new(0),
-        is_measuring: AtomicBool::new(false),
+        left: AtomicU64::new(plan.requests.unwrap_or(u64::MAX)),
+        is_measuring: AtomicBool::new(plan.requests.is_some()),
         is_over: AtomicBool::new(false),
     };
+    measure(&shared, shares, &servers)
+}
+
+/// Runs a thread for each share of the connections.
+fn measure(
+    shared: &Shared<'_>,
+    shares: Vec<Vec<(usize, Connection)>>,
+    servers: &Servers,
+) -> Result<Results, LoadError> {
+    let (plan, look) = (shared.plan, || (clock::now(), servers.seconds()));
     std::thread::scope(|scope| {
+        let (mut first, mut last) = (look(), None);
         let workers: Vec<_> = shares
             .into_iter()
             .map(|share| {
-                let worker = Worker::new(&shared, share);
+                let worker = Worker::new(shared, share);
                 std::thread::Builder::new().spawn_scoped(scope, move || worker.run())
             })
             .collect();
-        clock::sleep_until(shared.start + plan.warmup);
-        shared.is_measuring.store(true, Ordering::Relaxed);
-        let (start, used) = (clock::now(), servers.seconds());
-        clock::sleep_until(start + plan.duration);
-        shared.is_over.store(true, Ordering::Relaxed);
-        let (span, used_after) = (start.elapsed(), servers.seconds());
+        if plan.requests.is_none() {
+            clock::sleep_until(shared.start + plan.warmup);
+            shared.is_measuring.store(true, Ordering::Relaxed);
+            first = look();
+            clock::sleep_until(first.0 + plan.duration);
+            shared.is_over.store(true, Ordering::Relaxed);
+            last = Some(look());
+        }
         let mut tallies = Tallies::default();
         for worker in workers {
             let worker = worker
                 .map_err(|source| LoadError::Socket { address: "a load thread".into(), source })?;
             tallies.merge(&worker.join().expect("loaders do not panic")?);
         }
-        let used = used.zip(used_after).map(|(before, after)| after - before);
-        Ok(tallies.results(plan.to_string(), span, used))
+        let last = last.unwrap_or_else(look);
+        let used = first.1.zip(last.1).map(|(before, after)| after - before);
+        Ok(tallies.results(plan.to_string(), last.0 - first.0, used))
     })
 }
 
@@ -122,24 +139,20 @@ fn connect(plan: &Plan, number: usize) -> Result<Connection, LoadError> {
     Ok(connection)
 }
 
-/// Writes every key once, and the index when the mix reads it.
-fn fill(plan: &Plan, connection: &mut Connection) -> Result<(), LoadError> {
-    let value = vec![b'v'; plan.value_size];
-    let actions = plan.mix.preload();
-    let mut rng = fastrand::Rng::with_seed(plan.seed);
-    for first in (0..plan.keys.count()).step_by(FILL_BATCH) {
-        let keys = (first..plan.keys.count()).take(FILL_BATCH);
-        let mut expected = 0;
-        for key in keys {
-            for action in &actions {
-                encode(connection.unsent(), *action, key, &value, &mut rng);
-                expected += 1;
-            }
-        }
+/// Loads the scripts, and writes what the requests are to find.
+fn prepare(plan: &Plan, connection: &mut Connection) -> Result<(), LoadError> {
+    let send = |connection: &mut Connection, count| {
         connection.flush()?;
-        for _ in 0..expected {
-            connection.success()?;
-        }
+        (0..count).try_for_each(|_| connection.success().map(drop))
+    };
+    let count = plan.mix.encode_scripts(connection.unsent());
+    send(connection, count)?;
+    let mut encoder = Encoder::new(plan.seed, plan.keys.count(), plan.value_size);
+    for first in (0..plan.keys.count()).step_by(FILL_BATCH).take_while(|_| plan.is_filled) {
+        let keys = (first..plan.keys.count()).take(FILL_BATCH);
+        let out = connection.unsent();
+        let count = keys.map(|key| plan.mix.encode_preload(&mut encoder, out, key)).sum();
+        send(connection, count)?;
     }
     Ok(())
 }
@@ -154,14 +167,22 @@ impl Shared<'_> {
         self.is_measuring.load(Ordering::Relaxed) && !self.is_over()
     }
 
+    /// Takes one of the requests that may be sent, if any is left.
+    pub(crate) fn take_request(&self) -> bool {
+        let take = |left: u64| left.checked_sub(1);
+        self.plan.requests.is_none()
+            || self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+    }
+
+    pub(crate) fn has_sent_all(&self) -> bool {
+        self.left.load(Ordering::Relaxed) == 0
+    }
+
     /// Picks the key for an action; inserts get a new one.
-    pub(crate) fn draw_key(&self, action: Action, rng: &mut fastrand::Rng) -> u64 {
-        let keys = &self.plan.keys;
-        match action {
-            Action::Insert | Action::Index => {
-                keys.count() + self.inserted.fetch_add(1, Ordering::Relaxed)
-            }
-            _ => keys.draw(rng, self.inserted.load(Ordering::Relaxed)),
+    pub(crate) fn draw_key(&self, action: &Action, rng: &mut fastrand::Rng) -> u64 {
+        match action.is_insert() {
+            true => self.plan.keys.count() + self.inserted.fetch_add(1, Ordering::Relaxed),
+            false => self.plan.keys.draw(rng, self.inserted.load(Ordering::Relaxed)),
         }
     }
 }

@@ -6,8 +6,6 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-use crate::mix::Action;
-
 /// Latencies are clamped to this.
 const LATENCY_MAX_NS: u64 = 60_000_000_000;
 /// The reported quantiles.
@@ -24,7 +22,7 @@ pub(crate) struct Tally {
 
 /// The tallies by kind of request.
 #[derive(Default)]
-pub(crate) struct Tallies(BTreeMap<Action, Tally>);
+pub(crate) struct Tallies(BTreeMap<&'static str, Tally>);
 
 /// The latency at one quantile.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -99,7 +97,7 @@ impl Tally {
 }
 
 impl Tallies {
-    pub(crate) fn note(&mut self, action: Action, latency: Duration, error: Option<&[u8]>) {
+    pub(crate) fn note(&mut self, action: &'static str, latency: Duration, error: Option<&[u8]>) {
         let tally = self.0.entry(action).or_insert_with(Tally::new);
         let ns = crate::clock::nanos(latency).clamp(1, LATENCY_MAX_NS);
         tally.latencies.record(ns).expect("it is within the bounds");
@@ -111,7 +109,7 @@ impl Tallies {
 
     pub(crate) fn merge(&mut self, other: &Self) {
         for (action, tally) in &other.0 {
-            self.0.entry(*action).or_insert_with(Tally::new).merge(tally);
+            self.0.entry(action).or_insert_with(Tally::new).merge(tally);
         }
     }
 
@@ -127,7 +125,7 @@ impl Tallies {
         self.0.values().for_each(|tally| all.merge(tally));
         let mut figures = vec![all.figures("all", seconds)];
         if self.0.len() > 1 {
-            let kinds = self.0.iter().map(|(action, tally)| tally.figures(action.name(), seconds));
+            let kinds = self.0.iter().map(|(action, tally)| tally.figures(action, seconds));
             figures.extend(kinds);
         }
         let count = figures[0].count.max(1) as f64;
@@ -154,9 +152,9 @@ mod tests {
         let mut one = Tallies::default();
         let mut other = Tallies::default();
         for ms in 1..=99 {
-            one.note(Action::Get, Duration::from_millis(ms), None);
+            one.note("get", Duration::from_millis(ms), None);
         }
-        other.note(Action::Set, Duration::from_millis(500), Some(b"ERR no"));
+        other.note("set", Duration::from_millis(500), Some(b"ERR no"));
         one.merge(&other);
         let measured = one.results("plan".into(), Duration::from_secs(2), Some(0.5));
         let [all, get, set] = &measured.figures[..] else { panic!("{measured:?}") };

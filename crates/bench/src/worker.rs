@@ -13,8 +13,7 @@ use rustix::io::Errno;
 use crate::clock;
 use crate::connection::{Connection, LoadError, TIMEOUT};
 use crate::load::Shared;
-use crate::mix::Action;
-use crate::requests::encode;
+use crate::requests::{Action, Encoder};
 use crate::results::Tallies;
 
 /// The size of one read.
@@ -24,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request in flight.
 struct Sent {
-    action: Action,
+    action: &'static Action,
     key: u64,
     due: Instant,
     /// Whether this is the write of a read-modify-write.
@@ -34,7 +33,6 @@ struct Sent {
 /// One connection under load.
 struct Link {
     connection: Connection,
-    rng: fastrand::Rng,
     sent: VecDeque<Sent>,
     sent_at: Instant,
     /// When its next request is due, in an open loop.
@@ -45,7 +43,7 @@ struct Link {
 pub(crate) struct Worker<'a> {
     shared: &'a Shared<'a>,
     links: Vec<Link>,
-    value: Vec<u8>,
+    encoder: Encoder,
     /// The interval between a connection's requests; `None` in a closed loop.
     pause: Option<Duration>,
     tallies: Tallies,
@@ -60,19 +58,19 @@ impl<'a> Worker<'a> {
         };
         let link = |(number, connection): (usize, Connection)| {
             let number = number as u64;
-            let seed = plan.seed.wrapping_mul(1_000_003).wrapping_add(number);
             Link {
                 connection,
-                rng: fastrand::Rng::with_seed(seed),
                 sent: VecDeque::new(),
                 sent_at: shared.start,
                 due: shared.start + plan.rate.map_or(Duration::ZERO, |rate| step(number, rate)),
             }
         };
+        let first = connections.first().map_or(0, |(number, _)| *number as u64);
+        let seed = plan.seed.wrapping_mul(1_000_003).wrapping_add(first);
         Self {
             shared,
             links: connections.into_iter().map(link).collect(),
-            value: vec![b'x'; plan.value_size],
+            encoder: Encoder::new(seed, plan.keys.count(), plan.value_size),
             pause: plan.rate.map(|rate| step(plan.connections.max(1) as u64, rate)),
             tallies: Tallies::default(),
         }
@@ -90,6 +88,9 @@ impl<'a> Worker<'a> {
                     wait = wait.min(self.send(at, now)?);
                 }
             }
+            if self.shared.has_sent_all() && self.links.iter().all(|link| link.sent.is_empty()) {
+                break;
+            }
             self.wait(wait, &mut ready)?;
             for at in ready.drain(..) {
                 self.receive(at, &mut buffer)?;
@@ -103,11 +104,11 @@ impl<'a> Worker<'a> {
         let count = self.shared.plan.pipeline.max(1);
         let link = &mut self.links[at];
         match self.pause {
-            None => (0..count).for_each(|_| link.push(self.shared, &self.value, now)),
+            None => (0..count).for_each(|_| link.push(self.shared, &mut self.encoder, now)),
             // The schedule does not shift when earlier requests were late.
             Some(pause) => {
-                while link.due <= now && link.sent.len() < count {
-                    link.push(self.shared, &self.value, link.due);
+                while link.due <= now && link.sent.len() < count && !self.shared.has_sent_all() {
+                    link.push(self.shared, &mut self.encoder, link.due);
                     link.due += pause;
                 }
             }
@@ -155,13 +156,15 @@ impl<'a> Worker<'a> {
             let Some(Sent { action, key, due, is_write_back }) = link.sent.pop_front() else {
                 return Err(link.connection.io_error(io::ErrorKind::InvalidData.into()));
             };
-            if action == Action::Modify && !is_write_back && !reply.is_error() {
-                let out = link.connection.unsent();
-                encode(out, Action::Set, key, &self.value, &mut link.rng);
+            if let Some(command) = action.write_back()
+                && !is_write_back
+                && !reply.is_error()
+            {
+                self.encoder.encode(link.connection.unsent(), command, key);
                 link.sent.push_back(Sent { action, key, due, is_write_back: true });
             } else if self.shared.is_measuring() {
                 let error = if reply.is_error() { reply.as_bytes() } else { None };
-                self.tallies.note(action, now.saturating_duration_since(due), error);
+                self.tallies.note(action.name, now.saturating_duration_since(due), error);
             }
         }
         link.connection.flush()
@@ -170,10 +173,13 @@ impl<'a> Worker<'a> {
 
 impl Link {
     /// Draws a request and appends it to the output buffer.
-    fn push(&mut self, shared: &Shared<'_>, value: &[u8], due: Instant) {
-        let action = shared.plan.mix.draw(&mut self.rng);
-        let key = shared.draw_key(action, &mut self.rng);
-        encode(self.connection.unsent(), action, key, value, &mut self.rng);
+    fn push(&mut self, shared: &Shared<'_>, encoder: &mut Encoder, due: Instant) {
+        if !shared.take_request() {
+            return;
+        }
+        let action = shared.plan.mix.draw(&mut encoder.rng);
+        let key = shared.draw_key(action, &mut encoder.rng);
+        encoder.encode(self.connection.unsent(), action.command, key);
         self.sent.push_back(Sent { action, key, due, is_write_back: false });
     }
 }

@@ -50,6 +50,7 @@ fn plan(address: String) -> Plan {
         rate: None,
         warmup: Duration::ZERO,
         duration: Duration::from_secs(1),
+        requests: None,
         mix: "get:50,modify:50".parse().expect("it is a mix"),
         keys: Keys::new(Distribution::Uniform, 100),
         value_size: 10,
@@ -77,4 +78,12 @@ fn a_closed_load_waits_for_the_server() {
     assert_eq!(all.count, get.count + modify.count);
     assert!(get.count > 0 && modify.count > 0 && all.errors == 0, "{all:?}");
     assert!(all.latency_us(1.0) > 300_000.0, "{all:?}");
+}
+
+#[test]
+fn a_number_of_requests_is_sent_exactly() {
+    for rate in [None, Some(100_000)] {
+        let plan = Plan { requests: Some(1001), rate, ..plan(serve(0)) };
+        assert_eq!(bench::run(&plan).expect("the server answers").figures[0].count, 1001);
+    }
 }

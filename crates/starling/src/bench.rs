@@ -23,8 +23,9 @@ use crate::{Exit, output};
 /// time, which avoids coordinated omission.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Mixes: get, set, insert, modify, scan, index, incr, hset, sadd, zadd, lpush, stock, take; several
-with their shares, as in get:80,set:20; or ycsb-a to ycsb-f.
+Mixes: get, set, insert, modify, setex, expire, del, mget, lock, incr, limit, hset, hset5, hgetall,
+sadd, zadd, zincrby, zscore, zrank, zrange, index, scan, lpush, rpop, lrange, xadd, publish, stock,
+take; several with their shares, as in get:80,set:20; or sessions, leaderboard, ycsb-a to ycsb-f.
 
 Example:
   starling bench --mix ycsb-b --choice zipfian --save before.json
@@ -57,6 +58,9 @@ pub(crate) struct Bench {
     /// How long to load before measuring
     #[arg(long, value_name = "SPAN", default_value = "1s", value_parser = crate::duration::parse)]
     warmup: u64,
+    /// Measure this many requests instead
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["duration", "warmup"])]
+    requests: Option<u64>,
     /// How many keys
     #[arg(long, default_value_t = 100_000)]
     keys: u64,
@@ -148,6 +152,7 @@ impl Bench {
             rate: self.rate,
             warmup: Duration::from_millis(self.warmup),
             duration: Duration::from_millis(self.duration),
+            requests: self.requests,
             mix: self.mix.clone(),
             keys: Keys::new(self.choice, self.keys),
             value_size: self.value,
